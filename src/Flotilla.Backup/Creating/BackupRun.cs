@@ -107,7 +107,7 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
             using var reader = new BackupReader(backup, default, _time);
             return new BackupCheck(await reader.CheckAsync(reporter, stop), Damage: null);
         }
-        catch (Exception problem) when (BackupFolder.IsUnsound(problem))
+        catch (Exception problem) when (BackupFolder.IsDamage(problem))
         {
             return new BackupCheck(Summary: null, BackupFolder.Describe(problem));
         }

@@ -13,6 +13,7 @@ namespace Flotilla.Backup.Creating;
 /// <param name="stop">Cancels the work.</param>
 internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IReporter reporter, CancellationToken stop)
 {
+    /// <summary>The name of the new backup; null until it is stored and verified.</summary>
     private BackupName? _made;
 
     /// <summary>The series of the new backup if it differs from the one that the cluster has recorded; otherwise null.</summary>
@@ -20,8 +21,8 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
 
     /// <summary>Writes the backup, and verifies it.</summary>
     /// <param name="run">Fetches the records.</param>
-    /// <param name="folder">A listing from before the cluster was asked for its backups.</param>
-    /// <param name="longestChain">The most backups in a chain; 1 for a full backup.</param>
+    /// <param name="folder">The listing of the folder. It must be older than the cluster's record of its backups.</param>
+    /// <param name="longestChain">The maximum number of backups in a chain; 1 for a full backup.</param>
     public Task<BackupSummary> AddAsync(BackupRun run, BackupFolder folder, int longestChain)
     {
         var series = own.Series;
@@ -36,7 +37,10 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         return AddAsync(run, folder, series ?? RandomNumberGenerator.GetHexString(16, lowercase: true), longestChain);
     }
 
-    /// <summary>Deletes what the newest backups do not need. A failure is only a warning, because the new backup is still valid.</summary>
+    /// <summary>
+    /// Deletes the chains that the newest <paramref name="keep"/> backups do not need. Call it after a backup was added. A failure is only
+    /// a warning, because the new backup is still valid.
+    /// </summary>
     public async Task PruneAsync(BackupRun run, int keep, int longestChain)
     {
         var made = _made!;
@@ -101,25 +105,25 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         foreach (var chain in chains)
         {
             var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, made.Chain) && other.All(IsOwn));
-            var counting = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
-            if (older.Count == 0 || counting.Count == 0)
+            var restorable = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
+            if (older.Count == 0 || restorable.Count == 0)
             {
                 continue;
             }
 
-            var isOldest = kept + counting.Count >= keep;
-            var needsCheck = chain.Key != made.Chain && (isOldest || counting.Count < longestChain);
-            if (needsCheck && await run.CheckAsync(store, counting[0].Text) is { Damage: { } damage })
+            var isOldestKept = kept + restorable.Count >= keep;
+            var needsCheck = chain.Key != made.Chain && (isOldestKept || restorable.Count < longestChain);
+            if (needsCheck && await run.CheckAsync(store, restorable[0].Text) is { Damage: { } damage })
             {
-                reporter.Warn($"--keep does not count {counting[0].Text} and the backups that it builds on: {damage}");
+                reporter.Warn($"--keep does not count {restorable[0].Text} and the backups that it builds on: {damage}");
             }
-            else if (isOldest)
+            else if (isOldestKept)
             {
                 return older.AsEnumerable().Reverse();
             }
             else
             {
-                kept += counting.Count;
+                kept += restorable.Count;
             }
         }
 

@@ -7,15 +7,19 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Creating;
 
-/// <summary>Fetches each shard at a different point in time. That is consistent as long as no transaction spans several slots.</summary>
+/// <summary>
+/// Fetches the shards one after another without a backup snapshot, so each shows a different point in time. Such a backup is consistent
+/// only if no transaction spans several slots. It serves clusters that do not support transactions yet, and <c>--ignore-transactions</c>.
+/// </summary>
 /// <param name="client">Looks up the shards and their nodes.</param>
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
 /// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
 /// <param name="snapshotId">The value of the <c>view</c> parameter; null for nodes that may not know this parameter.</param>
-internal sealed class SeparateFetcher(IClusterTransport client, ShardSource source, BackupWriter backup, string? only, string? snapshotId)
+internal sealed class SeparateFetcher(
+    IClusterTransport client, ShardSource source, BackupWriter backup, string? only, string? snapshotId)
 {
-    /// <summary>How often shards are read again at most, while slots keep moving.</summary>
+    /// <summary>While slots keep moving, the backup gives up after reading this many times as many images as there are shards.</summary>
     private const int MaxRounds = 8;
 
     private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
@@ -27,8 +31,8 @@ internal sealed class SeparateFetcher(IClusterTransport client, ShardSource sour
     public async Task<string?> FetchAsync(ulong clusterId, IReadOnlyList<int> shards, CancellationToken stop)
     {
         var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
-        var most = MaxRounds * shards.Count;
-        var lastNew = time.MonotonicMs();
+        var maxImages = MaxRounds * shards.Count;
+        var lastFetchedMs = time.MonotonicMs();
         while (true)
         {
             foreach (var shard in shards)
@@ -38,7 +42,7 @@ internal sealed class SeparateFetcher(IClusterTransport client, ShardSource sour
                     return reason;
                 }
 
-                lastNew = time.MonotonicMs();
+                lastFetchedMs = time.MonotonicMs();
             }
 
             var missing = source.Cover.Missing;
@@ -47,7 +51,7 @@ internal sealed class SeparateFetcher(IClusterTransport client, ShardSource sour
                 return null;
             }
 
-            if (source.Cover.Images >= most || time.MonotonicMs() - lastNew > timeout.TotalMilliseconds)
+            if (source.Cover.Images >= maxImages || time.MonotonicMs() - lastFetchedMs > timeout.TotalMilliseconds)
             {
                 return $"{missing.Count} slots kept moving while the shards were read: try again when flotilla status shows no moves";
             }
@@ -88,7 +92,7 @@ internal sealed class SeparateFetcher(IClusterTransport client, ShardSource sour
                 reason = $"node {node.Id}: {reason}";
             }
 
-            if (time.MonotonicMs() - Math.Max(begun, source.LastNews) > timeout.TotalMilliseconds)
+            if (time.MonotonicMs() - Math.Max(begun, source.LastReceivedMs) > timeout.TotalMilliseconds)
             {
                 return $"shard {shard.Shard} could not be read: {status.Error?.Message ?? reason}";
             }

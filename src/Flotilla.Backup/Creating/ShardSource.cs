@@ -14,7 +14,7 @@ namespace Flotilla.Backup.Creating;
 
 /// <summary>Fetches shards from nodes into a backup, one at a time. Not thread-safe, except <see cref="Records"/>.</summary>
 /// <param name="options">
-/// Endpoints that forward the request if a node can't be reached directly, and the timeout: how long a node may send nothing.
+/// The endpoints forward a request if a node can't be reached directly. The timeout limits how long a node may send nothing.
 /// </param>
 /// <param name="connections">Replaces the sockets of this machine, as in the simulator.</param>
 internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? connections = null) : IDisposable
@@ -31,7 +31,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     private readonly HashSet<HostPort> _unreached = [];
     private long _records;
 
-    /// <summary>Records received so far. Thread-safe.</summary>
+    /// <summary>The number of records received so far. Thread-safe.</summary>
     public long Records => Volatile.Read(ref _records);
 
     /// <summary>
@@ -39,10 +39,12 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// </summary>
     public bool UsesFingerprints { get; init; }
 
-    /// <summary>Whether <see cref="Cover"/> gets no digest, because the check of the finished backup computes it.</summary>
+    /// <summary>
+    /// Whether computing the digest of the records is skipped, because the verification of the finished backup computes it.
+    /// </summary>
     public bool SkipsDigest { get; init; }
 
-    /// <summary>Which image counts for each slot, among those received so far.</summary>
+    /// <summary>Which image provides the records of each slot, among those received so far.</summary>
     public SlotCover Cover { get; private set; } = new();
 
     /// <summary>The highest format level among the images received so far.</summary>
@@ -52,7 +54,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     public bool IsSnapshotGone { get; private set; }
 
     /// <summary>When data last arrived, in milliseconds of the client's clock.</summary>
-    public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
+    public long LastReceivedMs { get; private set; } = options.TimeProvider.MonotonicMs();
 
     /// <summary>
     /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and the partial image
@@ -158,7 +160,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={into.Salt:x16}");
         await using var body = await SendAsync(request, cancel);
         var frames = new BackupFrameReader(body);
-        var first = await OfTheNode(NextAsync(frames, cancel), cancel);
+        var first = await AsNodeFailure(NextAsync(frames, cancel), cancel);
         first.Require(
             first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
             "the node sent another shard, or the shard of another cluster");
@@ -174,7 +176,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
                 Volatile.Write(ref _records, _records + 1);
             }
         });
-        while (await OfTheNode(NextAsync(frames, cancel), cancel) is var frame && !blocks.Take(frame))
+        while (await AsNodeFailure(NextAsync(frames, cancel), cancel) is var frame && !blocks.Take(frame))
         {
             if (blocks.IsInHead)
             {
@@ -187,13 +189,13 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
             }
 
             records.Clear();
-            LastNews = options.TimeProvider.MonotonicMs();
+            LastReceivedMs = options.TimeProvider.MonotonicMs();
         }
 
         if (!hasValues)
         {
             // The backup snapshot accepts the next request only after this response has ended.
-            _ = await OfTheNode(frames.ReadAsync(cancel).AsTask(), cancel);
+            _ = await AsNodeFailure(frames.ReadAsync(cancel).AsTask(), cancel);
         }
 
         return blocks;
@@ -204,9 +206,9 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     {
         using var request = new HttpRequestMessage(HttpMethod.Post, url) { Content = new ReadOnlyMemoryContent(keys) };
         await using var body = await SendAsync(request, cancel);
-        while (await OfTheNode(ReadValueAsync(body, cancel), cancel) is { } value)
+        while (await AsNodeFailure(ReadValueAsync(body, cancel), cancel) is { } value)
         {
-            LastNews = options.TimeProvider.MonotonicMs();
+            LastReceivedMs = options.TimeProvider.MonotonicMs();
             yield return value;
         }
     }
@@ -229,7 +231,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     private async Task<Stream> SendAsync(HttpRequestMessage request, CancellationToken cancel)
     {
         using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
-        var answer = await OfTheNode(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, silence.Token), cancel);
+        var answer = await AsNodeFailure(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, silence.Token), cancel);
         if (answer.IsSuccessStatusCode)
         {
             return new ReadTimeoutStream(await answer.Content.ReadAsStreamAsync(cancel), options.Timeout, options.TimeProvider);
@@ -238,7 +240,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         using (answer)
         {
             IsSnapshotGone = answer.StatusCode == HttpStatusCode.NotFound;
-            var error = await OfTheNode(RefusedException.ErrorOfAsync(answer, silence.Token), cancel);
+            var error = await AsNodeFailure(RefusedException.ErrorOfAsync(answer, silence.Token), cancel);
             throw new NodeFailure($"{error.Message} ({error.Code})") { Error = error };
         }
     }
@@ -250,7 +252,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// Awaits a task, and reports its errors as a failure of the node or the network, after which another node may succeed. Failures to
     /// write the file are never caught here.
     /// </summary>
-    private async Task<T> OfTheNode<T>(Task<T> task, CancellationToken cancel)
+    private async Task<T> AsNodeFailure<T>(Task<T> task, CancellationToken cancel)
     {
         try
         {

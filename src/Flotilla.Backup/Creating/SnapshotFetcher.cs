@@ -32,7 +32,10 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     private readonly HttpClient _http =
         DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, client.Options.Credentials, client.Options.TimeProvider);
 
+    /// <summary>The latest status that the cluster has sent; null before the first.</summary>
     private StatusDocument? _status;
+
+    /// <summary>Why the latest attempt has failed. It becomes the result if no later attempt succeeds.</summary>
     private string? _reason;
 
     private long NowMs => _options.TimeProvider.MonotonicMs();
@@ -40,7 +43,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     /// <summary>The endpoints, then the live nodes. A node may reach leaders that an endpoint does not.</summary>
     private IEnumerable<HostPort> Endpoints => _options.Endpoints.Union(AddressesOf(static node => node.Alive));
 
-    /// <summary>Replaces all shards in the file. Returns null, or the reason for a failure.</summary>
+    /// <summary>Fetches all shards, and discards any that the file already has. Returns null, or the reason for a failure.</summary>
     public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
     {
         for (var snapshots = 0; snapshots < MaxSnapshots && await CreateAsync(stop) is var (snapshot, endpoint); snapshots++)
@@ -61,7 +64,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
             {
                 timer.Dispose();
                 await renewing;
-                await TellAsync(HttpMethod.Delete, snapshot, endpoint);
+                await NotifyNodesAsync(HttpMethod.Delete, snapshot, endpoint);
             }
         }
 
@@ -71,6 +74,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     /// <inheritdoc/>
     public void Dispose() => _http.Dispose();
 
+    /// <summary>Asks one endpoint after another to create a backup snapshot. Returns null if none succeeds within the timeout.</summary>
     private async Task<(BackupViewDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
     {
         _reason = null;
@@ -102,13 +106,14 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
         }
     }
 
+    /// <summary>Fetches one shard from any node that holds its backup snapshot. Returns false if no node can provide it.</summary>
     private async ValueTask<bool> TryFetchAsync(
         ulong clusterId, BackupViewDocument snapshot, KeptShardDocument shard, CancellationToken stop)
     {
         var isOnly = only is not null
             && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
         List<string> nodes = isOnly ? [only!] : [.. shard.Nodes];
-        for (var begun = NowMs; nodes.Count > 0 && NowMs - Math.Max(begun, source.LastNews) <= _options.Timeout.TotalMilliseconds;)
+        for (var begun = NowMs; nodes.Count > 0 && NowMs - Math.Max(begun, source.LastReceivedMs) <= _options.Timeout.TotalMilliseconds;)
         {
             foreach (var node in nodes.ToArray())
             {
@@ -137,12 +142,12 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     {
         while (await timer.WaitForNextTickAsync())
         {
-            await TellAsync(HttpMethod.Post, snapshot, first);
+            await NotifyNodesAsync(HttpMethod.Post, snapshot, first);
         }
     }
 
-    // Also runs after Ctrl+C. If the request fails, the backup snapshot expires by itself.
-    private async Task TellAsync(HttpMethod method, BackupViewDocument snapshot, HostPort first)
+    // Renews (POST) or releases (DELETE) a backup snapshot, even after Ctrl+C. If the request fails, the snapshot expires by itself.
+    private async Task NotifyNodesAsync(HttpMethod method, BackupViewDocument snapshot, HostPort first)
     {
         foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))
         {

@@ -36,7 +36,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
     ]);
 
     /// <summary>Whether an error says that a backup is damaged, missing or unreadable, rather than that its store is unavailable.</summary>
-    public static bool IsUnsound(Exception problem) =>
+    public static bool IsDamage(Exception problem) =>
         problem is BackupDamagedException or IOException or StoreException { Kind: FailureKind.Permanent };
 
     /// <summary>The message of an error, preceded by the file's path if a file is damaged.</summary>
@@ -58,7 +58,8 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
     };
 
     /// <summary>
-    /// Names the next backup of a series, and opens its base. There is no base if the chain is long enough, or is damaged.
+    /// Names the next backup of a series, and opens the backup that it will build on. If the current chain has reached
+    /// <paramref name="longestChain"/> backups or is damaged, the next backup is a full one, and the base is null.
     /// </summary>
     public async Task<(BackupName Name, StoredBackup? Base)> NextAsync(
         string series, string id, int longestChain, Action<string> warn, CancellationToken stop)
@@ -72,7 +73,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
                 await earlier.CheckIndexAsync(stop);
                 return (BackupName.Of(last.Chain, last.Step + 1, id, series), earlier);
             }
-            catch (Exception problem) when (IsUnsound(problem))
+            catch (Exception problem) when (IsDamage(problem))
             {
                 earlier?.Dispose();
                 warn($"this is a full backup, since the last one can't be used: {Describe(problem)}");
@@ -82,12 +83,12 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
         return (BackupName.Of((Names.LastOrDefault()?.Chain ?? 0) + 1, 0, id, series), null);
     }
 
-    /// <summary>Whether a backup and each step before it are listed.</summary>
+    /// <summary>Whether the folder has a backup and all earlier backups of its chain, which a restore needs too.</summary>
     public bool IsWhole(BackupName backup) => Names.Contains(backup)
         && Names.Where(name => (name.Series, name.Chain) == (backup.Series, backup.Chain) && name.Step < backup.Step)
             .DistinctBy(static name => name.Step).Count() == backup.Step;
 
-    /// <summary>The chains of a series, keyed by chain number. The newest chain comes first, and in each chain the last step.</summary>
+    /// <summary>The chains of a series, keyed by chain number. The chains and their backups are ordered newest first.</summary>
     public List<IGrouping<int, BackupName>> ChainsOf(string series) =>
         [.. Names.Where(name => name.Series == series).Reverse().GroupBy(static name => name.Chain)];
 }

@@ -27,14 +27,14 @@ internal sealed partial record BackupName(string Text, int Chain, int Step, Date
     /// <summary>The ID by which a cluster remembers a backup: the start time and the random part, as 16 hexadecimal digits.</summary>
     public string Id => $"{Begun.ToUnixTimeSeconds():x10}{Text[..^Extension.Length][^RandomDigits..]}";
 
-    /// <summary>Makes an <see cref="Id"/> that no other backup has.</summary>
+    /// <summary>Generates a new <see cref="Id"/> for a backup that begins at the given time.</summary>
     public static string NewId(DateTimeOffset begun) =>
         $"{begun.ToUnixTimeSeconds():x10}{RandomNumberGenerator.GetHexString(RandomDigits, lowercase: true)}";
 
     /// <summary>When the backup with an <see cref="Id"/> began, in milliseconds since the Unix epoch.</summary>
     public static long BegunMsOf(string id) => Convert.ToInt64(id[..^RandomDigits], 16) * 1000;
 
-    /// <summary>The name of the backup with an <see cref="Id"/>.</summary>
+    /// <summary>Builds the name of a backup from its place in a chain, its <see cref="Id"/> and its series.</summary>
     public static BackupName Of(int chain, int step, string id, string series)
     {
         var time = DateTimeOffset.FromUnixTimeMilliseconds(BegunMsOf(id)).ToString(TimeFormat, CultureInfo.InvariantCulture);

@@ -2,26 +2,36 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Backup.Folders;
 
-/// <summary>Distinguishes a cluster's backups from those of a clone that was made from its disks, and so has the same series.</summary>
+/// <summary>
+/// Decides whether a backup in a folder was made by this cluster, so that <c>--keep</c> never deletes another cluster's backups. The series
+/// in the file's name is not enough, because a cluster that was cloned from disk images has the same series as its original.
+/// </summary>
 /// <remarks>
+/// A backup is the cluster's own in three cases:
 /// <list type="number">
-/// <item>A cluster learns the ID of each backup before the file exists, and remembers the newest IDs of each folder.</item>
-/// <item>A cluster continues its series in a folder only if all files of that series there are its own. So a file that it remembers (the
-/// witness) proves that it also owns the earlier files, whose IDs it may have forgotten.</item>
-/// <item>A file that a clone wrote while the witness was being written has escaped that check. But such a file is too recent for the
-/// cluster to have forgotten its ID, so it is still recognized as foreign.</item>
-/// <item>Earlier releases report no IDs. Their files count as the cluster's own if they are no newer than the last backup that such a
-/// release recorded.</item>
+/// <item>The cluster remembers the backup's ID. Each ID is registered before its file exists, but the cluster keeps only the newest IDs of
+/// each folder.</item>
+/// <item>The cluster has forgotten the ID, but it remembers a later backup in the folder, called the witness. The cluster would have begun
+/// a new series instead of writing the witness if any earlier file had been foreign. A clone may have written a file at the same time as
+/// the witness, so this rule applies only to files that are no newer than the folder's oldest remembered ID.</item>
+/// <item>An earlier release made the backup, and registered no ID. This is assumed for files that are no newer than the last backup that
+/// such a release recorded.</item>
 /// </list>
 /// </remarks>
 internal sealed class OwnBackups
 {
     private readonly IReadOnlyList<BegunBackupDocument> _remembered;
+
+    /// <summary>The oldest backup in the folder whose ID the cluster remembers as complete; null if there is none.</summary>
     private readonly BackupName? _witness;
+
+    /// <summary>The cluster may have forgotten the IDs of backups in this folder that began up to this time.</summary>
     private readonly long _forgottenUntilMs;
+
+    /// <summary>Backups that began up to this time may come from a release that registered no IDs.</summary>
     private readonly long _withoutIdsUntilMs;
 
-    /// <param name="last">What the cluster remembers.</param>
+    /// <param name="last">The cluster's record of its backups.</param>
     /// <param name="listed">The backups in the folder, the oldest first.</param>
     /// <param name="nowMs">When the cluster answered, by the clock of this machine.</param>
     public OwnBackups(LastBackupDocument last, IEnumerable<BackupName> listed, long nowMs)

@@ -41,10 +41,10 @@ internal sealed class BackupWriter : IDisposable
         }
     }
 
-    /// <summary>Bytes written.</summary>
+    /// <summary>The number of bytes written so far.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>Shards with an image.</summary>
+    /// <summary>The number of shards that have a complete image in the file.</summary>
     public int Shards => _images.DistinctBy(static image => image.Shard).Count();
 
     /// <summary>The highest mode epoch of the records' versions.</summary>
@@ -61,7 +61,7 @@ internal sealed class BackupWriter : IDisposable
 
     /// <summary>Begins a backup.</summary>
     /// <param name="upload">The file.</param>
-    /// <param name="head">Where it comes from.</param>
+    /// <param name="head">The header, which names the cluster and the time.</param>
     /// <param name="hasIndex">Whether later backups can build on it.</param>
     /// <param name="earlier">The base of an incremental backup, or null.</param>
     /// <param name="stop">Cancels the writing.</param>
@@ -78,7 +78,7 @@ internal sealed class BackupWriter : IDisposable
 
     /// <summary>Begins an image of a shard. An image that has not ended is abandoned.</summary>
     /// <param name="shard">The shard.</param>
-    /// <param name="values">Null if records come with their values. Otherwise they come with fingerprints.</param>
+    /// <param name="values">Fetches the changed values if the records come with fingerprints; null if they come with their values.</param>
     /// <param name="stop">Cancels the writing.</param>
     public async Task BeginImageAsync(int shard, ValueSource? values, CancellationToken stop)
     {
@@ -162,7 +162,10 @@ internal sealed class BackupWriter : IDisposable
         _index?.File.Dispose();
     }
 
-    /// <summary>Writes what comes before a record, or before the end: the head, and deletions of the base's keys up to there.</summary>
+    /// <summary>
+    /// Writes everything that precedes a record: the end of the image's head, and a deletion for each smaller key of the base that the
+    /// shard no longer has. With null, it does so for the end of the image.
+    /// </summary>
     private async ValueTask<OpenImage> MoveToAsync(Change? record, CancellationToken stop)
     {
         var image = _image!;
@@ -222,6 +225,7 @@ internal sealed class BackupWriter : IDisposable
         return _upload.WriteAsync(bytes, stop);
     }
 
+    /// <summary>The image that is being written.</summary>
     private sealed class OpenImage(int shard, long offset, IAsyncEnumerator<Change> baseIndex)
     {
         public int Shard => shard;
@@ -232,7 +236,7 @@ internal sealed class BackupWriter : IDisposable
 
         public ulong Sum { get; set; }
 
-        /// <summary>The first key of the base that has not been passed; null at its end.</summary>
+        /// <summary>The next entry of the base's index to compare with; null when the index has ended.</summary>
         public Change? Old { get; private set; }
 
         public async ValueTask NextOldAsync() => Old = await baseIndex.MoveNextAsync() ? baseIndex.Current : null;

@@ -4,12 +4,12 @@ using System.Runtime.CompilerServices;
 namespace Flotilla.Backup.Format;
 
 /// <summary>
-/// An item of a section of records or of an index: <c>keyLength:u16 key body</c>. The body is <c>expiresAt:i64 value</c> for a record,
-/// <c>fingerprint:u64</c> in an index, and empty if the key was deleted.
+/// One item of a backup file: a record, an entry of an index, or the deletion of a key. Its bytes are <c>keyLength:u16 key body</c>. The
+/// body is <c>expiresAt:i64 value</c> for a record, <c>fingerprint:u64</c> for an entry of an index, and empty for a deletion.
 /// </summary>
 internal readonly record struct Change(byte[] Bytes)
 {
-    /// <summary>Whether the other members can be read.</summary>
+    /// <summary>Whether the bytes are long enough for the key and a body. If not, the other properties may throw.</summary>
     public bool IsWellFormed => Bytes.Length > sizeof(ushort) && Bytes.Length - KeyEnd is 0 or >= sizeof(long);
 
     /// <summary>The key.</summary>
@@ -32,7 +32,7 @@ internal readonly record struct Change(byte[] Bytes)
 
     private int KeyEnd => sizeof(ushort) + BinaryPrimitives.ReadUInt16LittleEndian(Bytes);
 
-    /// <summary>A record.</summary>
+    /// <summary>Encodes a record.</summary>
     public static Change Of(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
     {
         Span<byte> expiry = stackalloc byte[sizeof(long)];
@@ -68,12 +68,12 @@ internal readonly record struct Change(byte[] Bytes)
         }
     }
 
-    /// <summary>Negative if this key comes first.</summary>
+    /// <summary>Compares the keys of two items. The result is negative if this item's key comes first.</summary>
     public int CompareKeys(Change other) => Key.SequenceCompareTo(other.Key);
 
-    /// <summary>The deletion of this key.</summary>
+    /// <summary>Creates the item that deletes this item's key.</summary>
     public Change Deleted() => new(Bytes[..KeyEnd]);
 
-    /// <summary>The item of an index for this key.</summary>
+    /// <summary>Creates the entry of an index for this item's key.</summary>
     public Change Indexed(ulong fingerprint) => Of(Key, [], (long)fingerprint);
 }

@@ -16,7 +16,7 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
     private readonly FileStream _file = TemporaryFile.Create();
     private long _count;
 
-    /// <summary>How many values are needed.</summary>
+    /// <summary>The number of values that must be fetched from the node.</summary>
     public long Values { get; private set; }
 
     /// <summary>The fingerprint that a node has sent as the value of a record.</summary>
@@ -26,6 +26,7 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
         return BinaryPrimitives.ReadUInt64LittleEndian(record.Value);
     }
 
+    /// <summary>Adds a deletion, or a record whose value is a fingerprint. Keys must come in ascending order.</summary>
     public void Add(Change change)
     {
         _file.Write(BitConverter.GetBytes(change.Bytes.Length));
@@ -34,7 +35,7 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
         Values += change.IsDeletion ? 0 : 1;
     }
 
-    /// <summary>The changes in their order, with their values.</summary>
+    /// <summary>Fetches the values from the node, verifies them against their fingerprints, and returns all changes in key order.</summary>
     /// <exception cref="BackupDamagedException">The node's answer is wrong.</exception>
     public async IAsyncEnumerable<Change> FetchAsync()
     {

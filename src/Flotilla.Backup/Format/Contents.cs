@@ -14,12 +14,12 @@ internal sealed record Contents(
 /// <summary>The base of an incremental backup, which is in the same folder.</summary>
 internal sealed record BaseBackup(string Name, ulong Id);
 
-/// <summary>A shard at one moment.</summary>
-/// <param name="Shard">Its number.</param>
+/// <summary>The state of one shard in a backup, with the positions of its sections in the file.</summary>
+/// <param name="Shard">The shard's ID.</param>
 /// <param name="Head">The blocks before the records: slots, users, idempotency keys.</param>
-/// <param name="Records">The changes to the last image of this shard in the base, or to no records.</param>
-/// <param name="Index">The same changes with fingerprints in place of values. Null if no backup can build on this one.</param>
-/// <param name="Sum">The sum of the fingerprints of all records, also of the unchanged ones.</param>
+/// <param name="Records">All records, or in an incremental backup the changes since the base's image of this shard.</param>
+/// <param name="Index">The same items with fingerprints in place of values. Null if no backup can build on this one.</param>
+/// <param name="Sum">The sum of the fingerprints of all records, including the unchanged ones.</param>
 internal sealed record StoredImage(int Shard, Section Head, Section Records, Section? Index, ulong Sum);
 
 /// <summary>Where a compressed list of items lies in the file.</summary>

@@ -5,9 +5,10 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Format;
 
-/// <summary>Reads what <see cref="SectionWriter"/> wrote.</summary>
+/// <summary>Reads the items of one section of a backup file, and decompresses its chunks (see <see cref="SectionWriter"/>).</summary>
 internal sealed class SectionReader(BackupFrameReader frames)
 {
+    /// <summary>A longer item counts as damage, so that a corrupted length can't exhaust the memory.</summary>
     public const int LongestItemBytes = 16 * ReplicaOptions.LongestValueBytes;
 
     private readonly byte[] _chunk = new byte[SectionWriter.ChunkBytes];

@@ -39,7 +39,7 @@ internal sealed class StoredBackup : IDisposable
     /// <summary>The backup that this incremental backup builds on; null for a full backup.</summary>
     public StoredBackup? Base { get; private set; }
 
-    /// <summary>The most images whose records may be read together.</summary>
+    /// <summary>The maximum number of images whose records may be read at the same time.</summary>
     public int MaxMergedImages => MaxOpenSections / Files;
 
     private int Files => 1 + (Base?.Files ?? 0);
@@ -48,9 +48,12 @@ internal sealed class StoredBackup : IDisposable
     public static async Task<StoredBackup> OpenAsync(IStore folder, string name, CancellationToken stop) =>
         await OpenAsync(folder.PathOf(name), await folder.OpenAsync(name, stop), folder, stop);
 
-    /// <summary>Reads the beginning and the end of a file, and of each that it builds on. A pipe has no folder.</summary>
-    /// <exception cref="BackupDamagedException">One of them is damaged there.</exception>
-    /// <exception cref="FileNotFoundException">One of them is missing.</exception>
+    /// <summary>
+    /// Opens a backup and all backups that it builds on, and reads their headers and tables of contents. The earlier backups are looked up
+    /// in <paramref name="folder"/>, which is null for a pipe.
+    /// </summary>
+    /// <exception cref="BackupDamagedException">A header or a table of contents is damaged.</exception>
+    /// <exception cref="FileNotFoundException">A backup that this one builds on is missing.</exception>
     public static async Task<StoredBackup> OpenAsync(string path, IStoredFile file, IStore? folder, CancellationToken stop)
     {
         var newest = new StoredBackup(path, file);
@@ -87,21 +90,21 @@ internal sealed class StoredBackup : IDisposable
         }
     }
 
-    /// <summary>All frames behind the head, for the formats without <see cref="Contents"/>.</summary>
+    /// <summary>Reads all frames after the header. Only for formats 1 to 3, which have no <see cref="Contents"/>.</summary>
     public BackupFrameReader Frames() => FramesOf(Head.EncodeStart().Length, Bytes, Head.ChecksumBehind());
 
     /// <summary>The items of a section.</summary>
     public IAsyncEnumerable<byte[]> ItemsOf(Section section, CancellationToken stop) =>
         ItemsOf(section, together: 1, static item => item, stop);
 
-    /// <summary>All records of an image, also those in earlier files.</summary>
+    /// <summary>All records of an image, including the unchanged ones from the backups that this one builds on.</summary>
     public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) => Merged(image, static one => one.Records, stop);
 
-    /// <summary>All records of some images in key order, also those in earlier files. Each comes with the index of its image.</summary>
+    /// <summary>All records of several images, merged in key order. Each record comes with the position of its image in the list.</summary>
     public IAsyncEnumerable<(int Image, Change Record)> RecordsOf(IReadOnlyList<StoredImage> images, CancellationToken stop) =>
         KeyMerge.OfAsync(images.Select(image => Merged(image, static one => one.Records, stop, images.Count)), stop);
 
-    /// <summary>Whether it has an image of a shard.</summary>
+    /// <summary>Whether the backup has an image of a shard.</summary>
     public bool Has(int shard) => LastOf(shard) is not null;
 
     /// <summary>The keys of a shard with their fingerprints.</summary>
@@ -141,6 +144,7 @@ internal sealed class StoredBackup : IDisposable
 
     private StoredImage? LastOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
 
+    /// <summary>Reads the records or the index of an image, and applies them as changes to those of the same shard in the base.</summary>
     private IAsyncEnumerable<Change> Merged(StoredImage? image, Func<StoredImage, Section?> part, CancellationToken stop, int together = 1)
     {
         if (image is null)

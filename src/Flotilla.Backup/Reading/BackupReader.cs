@@ -14,8 +14,13 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Backup.Reading;
 
 /// <summary>
-/// Reads a backup. A restore uses two readers: the first verifies the whole backup, and finds out which image counts for each slot. The
-/// second uses that result to deliver the records; it relies on the checksums, and computes no digests.
+/// Reads a backup once. A backup consists of images, each of which is the state of one shard. A slot that moved during the backup may be in
+/// several images, so a restore needs two readers:
+/// <list type="number">
+/// <item>The first verifies the whole backup, and chooses the image that provides each slot (<see cref="Cover"/>).</item>
+/// <item>The second gets that choice as <see cref="VerifiedCover"/>, and delivers the records to <see cref="OnRecord"/>. It relies on the
+/// checksums, and computes no digests.</item>
+/// </list>
 /// </summary>
 internal sealed class BackupReader(StoredBackup backup, Selection selection, TimeProvider time) : IDisposable
 {
@@ -24,7 +29,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private readonly long _nowMs = time.UtcMs();
     private long _records;
 
-    /// <summary>Selected records seen so far. Thread-safe.</summary>
+    /// <summary>The number of selected records that have been read so far. Thread-safe.</summary>
     public long Records => Volatile.Read(ref _records);
 
     /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
@@ -33,34 +38,38 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>The largest sizes and the latest expiry among the selected records so far. Only the first pass collects them.</summary>
     public RecordExtremes Extremes { get; private set; }
 
-    /// <summary>Which image counts for each slot. Complete once the whole backup is read.</summary>
+    /// <summary>Which image provides the records of each slot. Complete once the whole backup is read.</summary>
     public SlotCover Cover { get; } = new();
 
     /// <summary>The users, with their permissions and the digests of their tokens. Complete once the whole backup is read.</summary>
     public AccessPages Users { get; private set; } = AccessPages.Empty;
 
-    /// <summary>The <see cref="Cover"/> of an earlier pass. If null, the reader only verifies the backup.</summary>
-    public SlotCover? Counting { get; init; }
+    /// <summary>The <see cref="Cover"/> of the reader that has verified the backup. If null, the reader only verifies the backup.</summary>
+    public SlotCover? VerifiedCover { get; init; }
 
     /// <summary>
     /// Whether the second pass delivers the records of several images together, in key order. Requires format 4 or later.
     /// </summary>
     public bool MergesImages { get; init; }
 
-    /// <summary>Called for every selected record that counts, and for the hidden records of their slots. Versions are not kept.</summary>
+    /// <summary>
+    /// Receives each selected record from its slot's chosen image, and the hidden records of those slots, without versions.
+    /// </summary>
     public ImageRecordHandler? OnRecord { get; init; }
 
-    /// <summary>Called for every idempotency key that counts, before the records of its shard. Not called in a partial restore.</summary>
+    /// <summary>Receives the idempotency keys of each chosen image before its records. Not called in a partial restore.</summary>
     public Action<RestoredKey>? OnKey { get; init; }
 
-    /// <summary>Called whenever some records or keys have been handed out.</summary>
+    /// <summary>Called after each block of records or idempotency keys, so that the receiver can send what it has collected.</summary>
     public Func<ValueTask> AfterBlock { get; init; } = static () => default;
 
-    /// <summary>Called when all records of a shard's image, or of the merged images, have been handed out.</summary>
+    /// <summary>Called when all records of a shard's image, or of the merged images, have been delivered.</summary>
     public Func<Task> AfterImage { get; init; } = static () => Task.CompletedTask;
 
     /// <summary>Reads the whole backup.</summary>
-    /// <exception cref="BackupDamagedException">It is damaged or incomplete. Some records may already have been handed out.</exception>
+    /// <exception cref="BackupDamagedException">
+    /// The backup is damaged or incomplete, possibly after some records were delivered.
+    /// </exception>
     public async Task<BackupSummary> ReadAsync(CancellationToken stop)
     {
         try
@@ -68,8 +77,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             await (backup.Contents switch
             {
                 null => ReadFramesAsync(backup.Frames(), stop),
-                var contents when Counting is null => CheckSectionsAsync(contents, stop),
-                var contents => HandOutSectionsAsync(contents, stop),
+                var contents when VerifiedCover is null => CheckSectionsAsync(contents, stop),
+                var contents => DeliverSectionsAsync(contents, stop),
             });
         }
         catch (BackupDamagedException damage)
@@ -117,7 +126,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         }
     }
 
-    private async Task HandOutSectionsAsync(Contents contents, CancellationToken stop)
+    private async Task DeliverSectionsAsync(Contents contents, CancellationToken stop)
     {
         foreach (var images in contents.Images.Chunk(MergesImages ? backup.MaxMergedImages : 1))
         {
@@ -130,7 +139,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             var bytes = 0;
             await foreach (var (index, record) in backup.RecordsOf(images, stop))
             {
-                HandOut(first + index, record.Key, record.Value, record.ExpiresAtMs);
+                Deliver(first + index, record.Key, record.Value, record.ExpiresAtMs);
                 if ((bytes += record.Bytes.Length) >= ImageWriter.MaxBlockBytes)
                 {
                     bytes = 0;
@@ -196,7 +205,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         {
             // An idempotency key does not say which records its write changed. In a partial restore, it could confirm a write whose record
             // was left out.
-            if (selection.IsAll && Counting?.ImageOf(key.Slot) == Cover.Images + 1)
+            if (selection.IsAll && VerifiedCover?.ImageOf(key.Slot) == Cover.Images + 1)
             {
                 OnKey?.Invoke(key);
             }
@@ -206,9 +215,9 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Take(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
-        if (Counting is not null)
+        if (VerifiedCover is not null)
         {
-            HandOut(Cover.Images + 1, key, value, expiresAtMs);
+            Deliver(Cover.Images + 1, key, value, expiresAtMs);
         }
         else if (!HiddenRange.Contains(key) && selection.Has(key))
         {
@@ -219,11 +228,11 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, UInt128 digest)
     {
         Extremes = Extremes.With(key, value, expiresAtMs);
-        Cover.Add(Slot.Of(key), digest, RestoreCapacity.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
+        Cover.Add(Slot.Of(key), digest, RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs) ? value.Length : 0);
         Volatile.Write(ref _records, _records + 1);
     }
 
-    private void HandOut(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    private void Deliver(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
     {
         if (!HiddenRange.Contains(key))
         {
@@ -236,7 +245,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         }
 
         var slot = Slot.Of(key);
-        if (Counting!.ImageOf(slot) == image && Counting.HasRecords(slot))
+        if (VerifiedCover!.ImageOf(slot) == image && VerifiedCover.HasRecords(slot))
         {
             OnRecord?.Invoke(key, value, default, expiresAtMs);
         }

@@ -4,7 +4,7 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Reading;
 
-/// <summary>Summary of a backup.</summary>
+/// <summary>Where a backup came from and what it contains, as the commands print it.</summary>
 /// <param name="File">The file's name.</param>
 /// <param name="ClusterId">The cluster that was backed up.</param>
 /// <param name="BegunAt">When the backup began, as ISO 8601 in UTC. The backup has every write that was acknowledged before.</param>

@@ -13,7 +13,7 @@ internal sealed class ContentDigest : IDisposable
 {
     private readonly IncrementalHash _hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
 
-    /// <summary>The value that a record adds to the sum.</summary>
+    /// <summary>The hash of one record. The digest is the sum of these hashes.</summary>
     public UInt128 Of(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         Span<byte> buffer = stackalloc byte[SHA256.HashSizeInBytes];
@@ -25,7 +25,7 @@ internal sealed class ContentDigest : IDisposable
         return BinaryPrimitives.ReadUInt128LittleEndian(buffer);
     }
 
-    /// <summary>The sum as text.</summary>
+    /// <summary>Formats a digest as 32 hexadecimal digits.</summary>
     public static string Show(UInt128 sum) => sum.ToString("x32");
 
     /// <inheritdoc/>

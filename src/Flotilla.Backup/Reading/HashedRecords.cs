@@ -6,7 +6,7 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Reading;
 
-/// <summary>Some records of a backup, with the hashes that its check needs.</summary>
+/// <summary>A batch of a backup's records, with the hashes that the verification of the backup needs.</summary>
 /// <param name="Selected">The selected records without the hidden ones, each with its <see cref="ContentDigest"/>.</param>
 /// <param name="Sum">The sum of the fingerprints of all records.</param>
 internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selected, ulong Sum)
@@ -17,7 +17,7 @@ internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selec
     /// <summary>The maximum number of concurrent hashing tasks. A single reader can't keep more threads busy.</summary>
     private const int MaxUnderWay = 4;
 
-    /// <summary>Hashes records on other threads, while it reads the next ones. They keep their order.</summary>
+    /// <summary>Hashes batches of records on the thread pool while the next records are read. Returns the batches in order.</summary>
     public static async IAsyncEnumerable<HashedRecords> OfAsync(
         IAsyncEnumerable<Change> records, Selection selection, ulong salt, [EnumeratorCancellation] CancellationToken stop)
     {

@@ -12,13 +12,13 @@ internal readonly record struct Selection(ReadOnlyMemory<byte> Prefix, bool IsSh
     /// <summary>Whether the restore writes the whole backup as it is.</summary>
     public bool IsAll => Prefix.IsEmpty && !IsShardedDatabase && NewPrefix is null;
 
-    /// <summary>The place in the cluster that the records are written to.</summary>
+    /// <summary>The keys of the cluster that the restore may write: this selection with the new prefix in place of the old one.</summary>
     public Selection Destination => NewPrefix is null ? this : new(NewPrefix, IsShardedDatabase: false);
 
     /// <summary>Whether a client-visible key is selected.</summary>
     public bool Has(ReadOnlySpan<byte> key) => key.StartsWith(Prefix.Span) && !(IsShardedDatabase && RedisDatabase.PrefixLength(key) > 0);
 
-    /// <summary>Whether some of the keys may begin with a prefix.</summary>
+    /// <summary>Whether any selected key could begin with the given prefix.</summary>
     public bool Overlaps(string prefix)
     {
         var bytes = Encoding.UTF8.GetBytes(prefix);

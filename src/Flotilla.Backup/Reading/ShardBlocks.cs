@@ -10,12 +10,15 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Reading;
 
-/// <summary>Checks the blocks of one shard in their order, from a file or from a node.</summary>
+/// <summary>Validates and parses the blocks of one shard's image in their order, as they arrive from a file or from a node.</summary>
+/// <param name="time">The clock.</param>
+/// <param name="record">Receives each record of the image; may be null.</param>
+/// <param name="key">Receives each idempotency key of the image; may be null.</param>
 internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record, Action<RestoredKey>? key = null)
 {
     private readonly ImageReader _image = ImageReader.Passing(record, key, time.UtcMs());
 
-    /// <summary>Blocks so far.</summary>
+    /// <summary>The number of blocks that have been read.</summary>
     public long Blocks { get; private set; }
 
     /// <summary>Number of records that the first block announces.</summary>
@@ -36,7 +39,7 @@ internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record,
     /// <summary>Whether all blocks so far come before the records.</summary>
     public bool IsInHead => _image.IsInHead;
 
-    /// <summary>Ends an image whose records are stored apart from its blocks.</summary>
+    /// <summary>Ends the image after its head. Format 4 stores the records in a separate section, so no record blocks follow.</summary>
     public void EndHead(long offset)
     {
         try
@@ -49,7 +52,7 @@ internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record,
         }
     }
 
-    /// <summary>Checks the next frame. Returns true for the end of the shard.</summary>
+    /// <summary>Validates and parses the next frame. Returns true if the frame ends the shard's image.</summary>
     /// <exception cref="BackupDamagedException">The frame is not valid at this place.</exception>
     public bool Take(in BackupFrame frame)
     {

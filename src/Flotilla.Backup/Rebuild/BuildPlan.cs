@@ -7,10 +7,10 @@ using static Flotilla.Server.Requests.ElementPage;
 
 namespace Flotilla.Backup.Rebuild;
 
-/// <summary>Commands that run as one transaction, and the key under which they find the collection.</summary>
+/// <summary>One transaction of a build: its commands, and the collection's key when the transaction begins.</summary>
 internal sealed record BuildPart(byte[] Key, List<ReadOnlyMemory<byte>[]> Commands)
 {
-    /// <summary>Whether no node would take these commands, whatever its flags are.</summary>
+    /// <summary>Whether the commands exceed the fixed limits of a transaction, so that every node would refuse them.</summary>
     public bool IsTooLarge => Commands.Sum(static command => command.Length) > RedisBatch.MaxArguments
         || Commands.Sum(static command => command.Sum(static word => (long)word.Length)) > RedisBatch.MaxBytes;
 }
@@ -19,14 +19,16 @@ internal sealed record BuildPart(byte[] Key, List<ReadOnlyMemory<byte>[]> Comman
 /// <param name="source">The collection.</param>
 /// <param name="key">The key of the copy.</param>
 /// <param name="expiresAtMs">When the copy expires; 0 for never.</param>
-/// <param name="maxKeyBytes">The longest key that the cluster takes.</param>
+/// <param name="maxKeyBytes">The longest key that the cluster accepts.</param>
 internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expiresAtMs, int maxKeyBytes)
 {
-    /// <summary>The most steps in a transaction.</summary>
+    /// <summary>The maximum number of steps in a transaction.</summary>
     public const int MaxSteps = 900;
 
     private const int MaxBytes = 256 << 10;
     private const int ArgumentBytes = 16;
+
+    // The time to live of a temporary key, so that an interrupted build leaves nothing behind.
     private const int PartialLifeMs = 3_600_000;
     private const int ShortestPartialKey = 12;
 

@@ -4,9 +4,11 @@ using static Flotilla.Server.Requests.ElementPage;
 namespace Flotilla.Backup.Rebuild;
 
 /// <summary>A command that builds a part of a collection.</summary>
-/// <param name="Name">The words before the key.</param>
-/// <param name="Arguments">What follows the key.</param>
-/// <param name="Options">Further words. They are not compared, since they depend on the time or on the release of Redis.</param>
+/// <param name="Name">The command's name, with its subcommand if it has one.</param>
+/// <param name="Arguments">The arguments after the key.</param>
+/// <param name="Options">
+/// Arguments at the end that depend on the time or on the release of Redis. A comparison of two collections ignores them.
+/// </param>
 internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Arguments, string Options = "")
 {
     /// <summary>Arguments between the name and the key; null for none.</summary>
@@ -15,7 +17,9 @@ internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Ar
     /// <summary>The whole command for a key.</summary>
     public ReadOnlyMemory<byte>[] CommandFor(byte[] key) => [.. Words(Name), .. BeforeKey ?? [], key, .. Arguments, .. Words(Options)];
 
-    /// <summary>The commands that build a collection from nothing. None if it is gone.</summary>
+    /// <summary>
+    /// The commands that build a copy of a collection under an unused key. There are none if the source no longer exists.
+    /// </summary>
     public static IAsyncEnumerable<BuildStep> AllOf(ICollectionSource source)
     {
         return source.Type switch

@@ -31,10 +31,10 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
 
     private const int MaxAttempts = 10;
 
-    /// <summary>The longest key that the cluster takes.</summary>
+    /// <summary>The longest key that the cluster accepts.</summary>
     public int MaxKeyBytes { get; init; } = ReplicaOptions.LongestKeyBytes;
 
-    /// <summary>The collection under a key.</summary>
+    /// <summary>Returns a reader for the collection that the cluster has under a key.</summary>
     public CollectionSource Open(RecordType type, byte[] key, CancellationToken stop) => new(type, key, async command =>
     {
         var result = await SendAsync(key, [command], null, stop);

@@ -9,10 +9,10 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Backup.Rebuild;
 
-/// <summary>A collection in a Redis or a cluster, which commands read.</summary>
-/// <param name="Type">Its type.</param>
-/// <param name="Key">Its key there.</param>
-/// <param name="Call">Runs a command there.</param>
+/// <summary>Reads a collection from a Redis server or a Flotilla cluster with Redis commands.</summary>
+/// <param name="Type">The collection's type.</param>
+/// <param name="Key">The collection's key on the server.</param>
+/// <param name="Call">Runs a command on the server.</param>
 internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall Call) : ICollectionSource
 {
     private const int FirstCount = 16;
@@ -28,7 +28,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     public static bool IsGone(RespReply reply) =>
         reply.Bytes.Span.StartsWith("WRONGTYPE"u8) || reply.Bytes.Span.StartsWith("NOGROUP"u8) || reply.Text is "ERR no such key";
 
-    /// <summary>All elements. The size of one page decides how many the next one has.</summary>
+    /// <summary>Reads all elements page by page. The number of elements in a page adapts, so that a page has about 256 KiB.</summary>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync()
     {
         var count = FirstCount;

@@ -1,6 +1,6 @@
 namespace Flotilla.Backup.Rebuild;
 
-/// <summary>Ends a copy from Redis, or of a collection.</summary>
+/// <summary>A failure that stops <c>copy-redis</c>, or the rebuilding of collections in a restore.</summary>
 /// <param name="message">The reason, for people.</param>
 /// <param name="kind">Whether a later attempt may succeed.</param>
 internal sealed class CopyException(string message, FailureKind kind = FailureKind.Permanent) : Exception(message)

@@ -9,18 +9,20 @@ internal interface ICollectionSource
     /// <summary>The collection's type.</summary>
     RecordType Type { get; }
 
-    /// <summary>Each element as the arguments that add it. None if the collection is gone.</summary>
+    /// <summary>
+    /// Reads each element as the arguments of the command that adds it. There are none if the collection no longer exists.
+    /// </summary>
     IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync();
 
-    /// <summary>The counters of a stream; null if it is gone.</summary>
+    /// <summary>The counters of a stream; null if the stream no longer exists.</summary>
     Task<StreamState?> StreamAsync();
 
-    /// <summary>The groups of a stream, by name.</summary>
+    /// <summary>The consumer groups of a stream, ordered by name.</summary>
     IAsyncEnumerable<GroupState> GroupsAsync();
 
-    /// <summary>The names of a group's consumers, in their order.</summary>
+    /// <summary>The names of a group's consumers, in sorted order.</summary>
     IAsyncEnumerable<ReadOnlyMemory<byte>> ConsumersAsync(GroupState group);
 
-    /// <summary>The pending entries of a group, by id.</summary>
+    /// <summary>The pending entries of a group, ordered by ID.</summary>
     IAsyncEnumerable<PendingState> PendingAsync(GroupState group);
 }

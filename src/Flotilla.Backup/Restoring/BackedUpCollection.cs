@@ -4,18 +4,18 @@ using Flotilla.Redis.Streams;
 
 namespace Flotilla.Backup.Restoring;
 
-/// <summary>A collection in a backup.</summary>
+/// <summary>A list, set, sorted set, hash or stream in a backup, as the source from which a restore rebuilds it.</summary>
 internal sealed class BackedUpCollection(byte[] key, long expiresAtMs, StoredCollection stored) : ICollectionSource
 {
     private readonly StoredStream _stream = new(stored);
 
-    /// <summary>The key that it gets in the cluster.</summary>
+    /// <summary>The key that the collection gets in the cluster.</summary>
     public byte[] Key => key;
 
-    /// <summary>When it expires, in milliseconds since the Unix epoch; 0 for never.</summary>
+    /// <summary>When the collection expires, in milliseconds since the Unix epoch; 0 for never.</summary>
     public long ExpiresAtMs => expiresAtMs;
 
-    /// <summary>The size of its elements.</summary>
+    /// <summary>The total size of the collection's elements.</summary>
     public long Bytes => stored.Root.Bytes;
 
     /// <inheritdoc/>

@@ -15,7 +15,7 @@ namespace Flotilla.Backup.Restoring;
 internal sealed class BackedUpUsers
 {
     /// <summary>The maximum number of users that one request restores.</summary>
-    private const int AtOnce = 20;
+    private const int UsersAtOnce = 20;
 
     // Together, these two limits keep a request within its maximum of 256 KiB.
     private const int UserBytesAtOnce = 128 << 10;
@@ -25,6 +25,8 @@ internal sealed class BackedUpUsers
     private static readonly TimeSpan QuotaWait = TimeSpan.FromMilliseconds(500);
 
     private readonly StoredUserDocument[] _users;
+
+    /// <summary>The revoked identities, each with the time until which its revocation lasts.</summary>
     private readonly Dictionary<string, long> _revoked = new(StringComparer.Ordinal);
 
     /// <summary>Reads the users and quotas from their stored pages.</summary>
@@ -129,7 +131,9 @@ internal sealed class BackedUpUsers
         return null;
     }
 
-    private static IEnumerable<StoredUsersDocument> PartsOf(IEnumerable<StoredUserDocument> users) => users.Chunk(AtOnce).SelectMany(Split);
+    /// <summary>Divides users into documents that each fit into one request.</summary>
+    private static IEnumerable<StoredUsersDocument> PartsOf(IEnumerable<StoredUserDocument> users) =>
+        users.Chunk(UsersAtOnce).SelectMany(Split);
 
     private static IEnumerable<StoredUsersDocument> Split(StoredUserDocument[] users)
     {

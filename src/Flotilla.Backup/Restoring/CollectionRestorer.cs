@@ -26,26 +26,27 @@ internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvide
     /// <summary>Maps the keys of the collections to their keys in the cluster.</summary>
     public Selection Selection { get; init; }
 
-    /// <summary>Says that some collections could not be built; null if all could.</summary>
+    /// <summary>The failure to report if the cluster has refused any collection; otherwise null.</summary>
     public LoadFailure? Failure => _failed == 0 ? null : new($"collections that are not restored: {_failed:N0}", FailureKind.Permanent);
 
-    /// <summary>Collections stored.</summary>
+    /// <summary>The number of collections that are stored so far.</summary>
     public long Stored => Interlocked.Read(ref _stored);
 
-    /// <summary>Collections left out because they had expired.</summary>
+    /// <summary>The number of collections that were left out because they had expired.</summary>
     public long Expired => Interlocked.Read(ref _expired);
 
-    /// <summary>Whether a record is a collection or hidden, so that no client may put it.</summary>
-    public static bool Takes(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => HiddenRange.Contains(key) || RootOf(value) is not null;
+    /// <summary>Whether a record is the root or a hidden page of a collection. No client may write such a record with a put.</summary>
+    public static bool IsPartOfCollection(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        HiddenRange.Contains(key) || RootOf(value) is not null;
 
-    /// <summary>Like <see cref="Root.Read"/>, but does not copy the value if it is a string.</summary>
+    /// <summary>Reads a collection's root from a record's value. Returns null if the value is not a collection.</summary>
     public static Root? RootOf(ReadOnlySpan<byte> value) => RecordTypes.Of(value) == RecordType.String ? null : Root.Read(value.ToArray());
 
-    /// <summary>Spools a record of the current image.</summary>
+    /// <summary>Keeps a root or a page in a temporary file until the current shard has been read completely.</summary>
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) =>
         (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
 
-    /// <summary>Builds the collections of the image that has ended.</summary>
+    /// <summary>Builds all collections that were added since the last call. Call it when a shard has been read completely.</summary>
     /// <exception cref="CopyException">The cluster has not answered for too long.</exception>
     public async Task BuildAsync(int workers, CancellationToken stop)
     {

@@ -5,13 +5,19 @@ using Flotilla.Topology;
 
 namespace Flotilla.Backup.Restoring;
 
+/// <summary>Idempotency keys of one slot, which a single put restores.</summary>
+/// <param name="Key">An arbitrary record key in the slot. It only routes the put to the right shard.</param>
+/// <param name="Body">The encoded idempotency keys.</param>
+/// <param name="Count">The number of idempotency keys.</param>
+internal sealed record KeyBatch(byte[] Key, byte[] Body, int Count);
+
 /// <summary>Collects the idempotency keys of a backup by slot, in batches that fit into one put. Expired keys are left out.</summary>
 internal sealed class KeyBatches(TimeProvider time)
 {
     private readonly Dictionary<Slot, (ArrayBufferWriter<byte> Body, int Count)> _bySlot = [];
-    private readonly List<(byte[] Key, byte[] Body, int Count)> _full = [];
+    private readonly List<KeyBatch> _full = [];
 
-    /// <summary>Adds a key.</summary>
+    /// <summary>Adds an idempotency key to its slot's batch, unless the key has expired.</summary>
     public void Add(RestoredKey key)
     {
         if (key.DueMs <= time.UtcMs())
@@ -28,28 +34,28 @@ internal sealed class KeyBatches(TimeProvider time)
         }
     }
 
-    /// <summary>
-    /// Returns the full batches once, or with <paramref name="all"/> every batch: a key in the slot, the body of the put, and the
-    /// number of idempotency keys in it.
-    /// </summary>
-    public IReadOnlyList<(byte[] Key, byte[] Body, int Count)> Take(bool all)
+    /// <summary>Removes and returns the batches that are full.</summary>
+    public IReadOnlyList<KeyBatch> TakeFull()
     {
-        if (all)
-        {
-            foreach (var slot in _bySlot.Keys.ToArray())
-            {
-                Close(slot);
-            }
-        }
-
-        (byte[] Key, byte[] Body, int Count)[] taken = [.. _full];
+        KeyBatch[] taken = [.. _full];
         _full.Clear();
         return taken;
+    }
+
+    /// <summary>Removes and returns all batches, including those that are not full.</summary>
+    public IReadOnlyList<KeyBatch> TakeAll()
+    {
+        foreach (var slot in _bySlot.Keys.ToArray())
+        {
+            Close(slot);
+        }
+
+        return TakeFull();
     }
 
     private void Close(Slot slot)
     {
         _ = _bySlot.Remove(slot, out var batch);
-        _full.Add((RestoredKeys.KeyIn(slot), batch.Body.WrittenSpan.ToArray(), batch.Count));
+        _full.Add(new KeyBatch(RestoredKeys.KeyIn(slot), batch.Body.WrittenSpan.ToArray(), batch.Count));
     }
 }

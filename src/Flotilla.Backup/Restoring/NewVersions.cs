@@ -16,6 +16,7 @@ namespace Flotilla.Backup.Restoring;
 /// </summary>
 internal static class NewVersions
 {
+    /// <summary>How long the server waits for the shards before it responds with their progress.</summary>
     private static readonly TimeSpan Wait = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
@@ -68,7 +69,7 @@ internal static class NewVersions
                 return null;
             }
 
-            if (RetryBudget.IsOfClient(result.Outcome, result.Error))
+            if (RetryBudget.RejectsClient(result.Outcome, result.Error))
             {
                 return new RestoreOutcome.RenewalFailed(result.Outcome, result.Error);
             }

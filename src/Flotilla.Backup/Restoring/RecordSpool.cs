@@ -37,7 +37,7 @@ internal sealed class RecordSpool : IDisposable
         }
     }
 
-    /// <summary>Ends the writing, and returns the collections, each with the key that it gets in the cluster.</summary>
+    /// <summary>Returns the collections, each with the key that it gets in the cluster. No record may be added afterwards.</summary>
     public IEnumerable<BackedUpCollection> Collections(Selection selection)
     {
         // A stream flushes when it is asked for its handle.
@@ -53,7 +53,7 @@ internal sealed class RecordSpool : IDisposable
         }
     }
 
-    /// <summary>The value under a key; empty if there is none.</summary>
+    /// <summary>Finds the value of a key by binary search. Returns an empty value if the key was not added.</summary>
     public ReadOnlyMemory<byte> Find(byte[] key)
     {
         for (var (low, high) = (0L, _count); low < high;)
@@ -93,6 +93,7 @@ internal sealed class RecordSpool : IDisposable
 
     private byte[] ValueAt(Place place) => Read(_recordsHandle, place.Offset + place.KeyBytes, place.ValueBytes);
 
+    /// <summary>An entry of the index file, which says where a record is in the file of records.</summary>
     [StructLayout(LayoutKind.Sequential)]
     private readonly record struct Place(long Offset, int KeyBytes, int ValueBytes, long ExpiresAtMs);
 }

@@ -25,18 +25,19 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
     /// <summary>The number of refused records.</summary>
     public long Refused { get; private set; }
 
-    /// <summary>Whether the reading has found idempotency keys that the restore would write.</summary>
+    /// <summary>Whether the backup has unexpired idempotency keys. Known only after the reader of <see cref="ReaderOf"/> has run.</summary>
     public bool HasIdempotencyKeys { get; private set; }
 
     /// <summary>
-    /// Checks using only the results of the first pass. Returns false if some record might be refused, so that all must be read.
+    /// Tries to accept all records at once, from the largest sizes that the backup's verification has found. Returns false if some record
+    /// might be refused. The caller must then check each record with <see cref="ReaderOf"/>.
     /// </summary>
     public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
     {
-        var takesAll = selection.NewPrefix is null && !extremes.HasRedisTypes && target.MayWrite([])
-            && !BulkPuts.IsFar(extremes.ExpiresAtMs, _nowMs)
+        var acceptsAll = selection.NewPrefix is null && !extremes.HasRedisTypes && target.MayWrite([])
+            && !BulkPuts.IsBeyondMaxTtl(extremes.ExpiresAtMs, _nowMs)
             && extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
-        if (!takesAll)
+        if (!acceptsAll)
         {
             return false;
         }
@@ -49,11 +50,11 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
         return true;
     }
 
-    /// <summary>Creates a reader that performs this check. <paramref name="counting"/> is the slot cover from an earlier pass.</summary>
-    public BackupReader ReaderOf(StoredBackup backup, SlotCover counting, CancellationToken stop) =>
+    /// <summary>Creates a reader that validates each record. <paramref name="cover"/> comes from the verification of the backup.</summary>
+    public BackupReader ReaderOf(StoredBackup backup, SlotCover cover, CancellationToken stop) =>
         new(backup, selection, time)
         {
-            Counting = counting,
+            VerifiedCover = cover,
             OnKey = key => HasIdempotencyKeys |= key.DueMs > _nowMs,
             OnRecord = CheckRecord,
             AfterImage = () => CheckCollectionsAsync(stop),
@@ -66,7 +67,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
 
     private void CheckRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        if (CollectionRestorer.Takes(key, value))
+        if (CollectionRestorer.IsPartOfCollection(key, value))
         {
             (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
             return;
@@ -86,7 +87,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
 
     private void NeedSpace(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
     {
-        if (RestoreCapacity.Lasts(expiresAtMs, _nowMs))
+        if (RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs))
         {
             target.Capacity.Add(Slot.Of(key), bytes);
         }
@@ -101,7 +102,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
             refusal ??= RecordTypes.RefusalOf(put.Value) ?? target.LevelRefusal("a hash", put.Level);
         }
 
-        if (BulkPuts.IsFar(expiresAtMs, _nowMs))
+        if (BulkPuts.IsBeyondMaxTtl(expiresAtMs, _nowMs))
         {
             refusal ??= target.CommandRefusal("an expiry in over 100 years", key);
         }

@@ -16,17 +16,18 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     /// </summary>
     public bool IsTooSmall => shards.All(static shard => shard.Moves is null or []) && shards.Any(LacksMajority);
 
-    /// <summary>A sentence for each node that can't hold its part.</summary>
+    /// <summary>A warning for each node whose disk is too small for its share of the records.</summary>
     public IEnumerable<string> Shortages => _disks.Keys.Where(IsShort).Select(node =>
         $"{node} needs at least {NeededAt(node):N0} bytes for its records, but its disk can only hold {_disks[node].Room:N0}");
 
-    /// <summary>False for a record that may expire while the restore runs.</summary>
-    public static bool Lasts(long expiresAtMs, long nowMs) => expiresAtMs == 0 || expiresAtMs > nowMs + TimeSpan.MillisecondsPerHour;
+    /// <summary>Whether a record lives for at least another hour, so that it will probably still need space after the restore.</summary>
+    public static bool OutlastsRestore(long expiresAtMs, long nowMs) =>
+        expiresAtMs == 0 || expiresAtMs > nowMs + TimeSpan.MillisecondsPerHour;
 
     /// <summary>Records what a node reports about its disk. Nodes without a report are assumed to have enough space.</summary>
     public void AddDisk(string node, StorageDocument disk) => _disks[node] = disk;
 
-    /// <summary>Counts values that outlast the restore. Keys do not count, since a node stores their common prefixes once.</summary>
+    /// <summary>Adds the size of values in a slot. Keys are not counted, because a node stores their common prefixes only once.</summary>
     public void Add(Slot slot, long bytes) => _bytesBySlot[slot.Value] += bytes;
 
     /// <summary>The size of all values that are restored.</summary>

@@ -7,7 +7,10 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Backup.Restoring;
 
-/// <summary>What a cluster accepts from the user who runs the restore. The default accepts everything that any cluster can.</summary>
+/// <summary>
+/// The limits of the cluster that a backup is restored into, and the permissions of the user who runs the restore. A new instance has the
+/// highest limits that any cluster can have; <c>backup --verify</c> checks records against those.
+/// </summary>
 internal sealed class RestoreTarget
 {
     private readonly ShardDocument?[] _owners = new ShardDocument?[Topology.Slot.Count];
@@ -81,7 +84,7 @@ internal sealed class RestoreTarget
         return false;
     }
 
-    /// <summary>Why nothing can be written under a key; null if it can.</summary>
+    /// <summary>Why the cluster would refuse a key, for its length or for a missing permission; null if it would accept the key.</summary>
     public string? KeyRefusal(ReadOnlySpan<byte> key)
     {
         if (key.Length > MaxKeyBytes)
@@ -92,15 +95,19 @@ internal sealed class RestoreTarget
         return MayWrite(key) ? null : "this user lacks permission to write it";
     }
 
-    /// <summary>Why a value or an element of this length is refused; null if it is not.</summary>
+    /// <summary>Why the cluster would refuse a value or an element of this length; null if it would accept it.</summary>
     public string? ValueRefusal(int bytes) =>
         bytes > MaxValueBytes ? $"it has a value of {bytes} bytes, and --max-value of the nodes is {MaxValueBytes}" : null;
 
-    /// <summary>Why <paramref name="what"/>, which needs a format level, is refused; null if it is not.</summary>
+    /// <summary>
+    /// Returns null if the cluster has the needed format level. Otherwise explains that it refuses <paramref name="what"/>.
+    /// </summary>
     public string? LevelRefusal(string what, int needed) =>
         Level < needed ? $"{what} needs format level {needed}, and the cluster has {Level}: run flotilla upgrade finish" : null;
 
-    /// <summary>Why <paramref name="what"/>, which needs Redis commands for a key, is refused; null if it is not.</summary>
+    /// <summary>
+    /// Returns null if the shard of a key can run Redis commands. Otherwise explains that it can't write <paramref name="what"/>.
+    /// </summary>
     public string? CommandRefusal(string what, ReadOnlySpan<byte> key) => _owners[KeySlot.Of(key)] is { Mode: "quorum" or "async" } shard
         ? $"shard {shard.Id} is in mode {shard.Mode}, which can't write {what}: run flotilla mode raft"
         : LevelRefusal(what, FormatLevel.Collections);

@@ -65,7 +65,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         var restoresKeys = plan.SkippedKeys.Count == 0 && plan.Target.MayWrite([]);
         using var reader = new BackupReader(plan.Backup.File, options.Selection, _time)
         {
-            Counting = plan.Backup.Cover,
+            VerifiedCover = plan.Backup.Cover,
             MergesImages = HasOnlyStrings,
             OnKey = restoresKeys ? _idempotencyKeys.Add : SkipKey,
             OnRecord = (key, value, _, expiresAtMs) => AddRecord(key, value, expiresAtMs, collections),
@@ -75,7 +75,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         try
         {
             await reader.ReadAsync(halt.Token);
-            await PutKeysAsync(_idempotencyKeys.Take(all: true), halt);
+            await PutKeysAsync(_idempotencyKeys.TakeAll(), halt);
         }
         catch (OperationCanceledException) when (halt.IsCancellationRequested)
         {
@@ -119,7 +119,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
             return;
         }
 
-        if (!CollectionRestorer.Takes(key, value))
+        if (!CollectionRestorer.IsPartOfCollection(key, value))
         {
             _block.Add(new OutgoingRecord(newKey.ToArray(), value.ToArray(), expiresAtMs));
         }
@@ -132,7 +132,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
     private async ValueTask SendBlockAsync(BulkPuts puts, CancellationTokenSource halt)
     {
         // All idempotency keys of a shard are read before its first record, so a block with records completes their batches.
-        await PutKeysAsync(_idempotencyKeys.Take(all: _block.Count > 0), halt);
+        await PutKeysAsync(_block.Count > 0 ? _idempotencyKeys.TakeAll() : _idempotencyKeys.TakeFull(), halt);
         foreach (var record in _block)
         {
             await puts.AddAsync(record);
@@ -154,14 +154,14 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
     }
 
     /// <summary>Puts batches of idempotency keys concurrently, and retries each batch until it is stored or the restore halts.</summary>
-    private Task PutKeysAsync(IReadOnlyList<(byte[] Key, byte[] Body, int Count)> batches, CancellationTokenSource halt)
+    private Task PutKeysAsync(IReadOnlyList<KeyBatch> batches, CancellationTokenSource halt)
     {
         return Workers.ForEachAsync(batches, options.Workers, PutBatchAsync, halt.Token);
 
-        async ValueTask PutBatchAsync((byte[] Key, byte[] Body, int Count) batch, CancellationToken cancel)
+        async ValueTask PutBatchAsync(KeyBatch batch, CancellationToken cancel)
         {
             // After a stop, only wait for the requests that were already sent.
-            while (!halt.IsCancellationRequested && !await TryPutKeysAsync(batch.Key, batch.Body, batch.Count))
+            while (!halt.IsCancellationRequested && !await TryPutKeysAsync(batch))
             {
                 if (_budget.Failure is not null)
                 {
@@ -172,19 +172,19 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
     }
 
     /// <summary>Puts one batch of idempotency keys. True if the batch needs no further attempt.</summary>
-    private async Task<bool> TryPutKeysAsync(byte[] key, byte[] body, int count)
+    private async Task<bool> TryPutKeysAsync(KeyBatch batch)
     {
-        var result = await _cluster.PutIdempotencyKeysAsync(key, body, CancellationToken.None);
+        var result = await _cluster.PutIdempotencyKeysAsync(batch.Key, batch.Body, CancellationToken.None);
         if (result.Outcome == CallOutcome.Ok)
         {
             _budget.Stored();
-            Interlocked.Add(ref _keysStored, count);
+            Interlocked.Add(ref _keysStored, batch.Count);
             return true;
         }
 
         if (result.Error!.Code == "unsupported_in_mode")
         {
-            Interlocked.Add(ref _keysLeftOut, count);
+            Interlocked.Add(ref _keysLeftOut, batch.Count);
             return true;
         }
 

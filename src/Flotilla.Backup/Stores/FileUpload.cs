@@ -5,7 +5,7 @@ namespace Flotilla.Backup.Stores;
 /// <summary>Writes a file under a temporary name, and renames it when it is complete and durable.</summary>
 internal sealed class FileUpload : IUpload
 {
-    /// <summary>The end of the temporary name.</summary>
+    /// <summary>The suffix that a file's name has until the file is complete.</summary>
     public const string Partial = ".partial";
 
     private readonly string _path;
@@ -29,7 +29,7 @@ internal sealed class FileUpload : IUpload
     /// <summary>Prints a warning if the file system can't make the file durable.</summary>
     public Action<string> Warn { get; init; } = static _ => { };
 
-    /// <summary>Makes the names in a folder durable. Tests replace it.</summary>
+    /// <summary>Syncs a folder, so that a rename in it survives a power loss. Tests replace it.</summary>
     public Func<string, bool> SyncFolder { get; init; } = FileSync.TrySyncDirectory;
 
     /// <inheritdoc/>
@@ -51,7 +51,7 @@ internal sealed class FileUpload : IUpload
         }
         catch (IOException problem)
         {
-            throw NotTaken(problem);
+            throw NotWritten(problem);
         }
 
         using var written = new LocalFile(_file, leavesOpen: true);
@@ -71,7 +71,7 @@ internal sealed class FileUpload : IUpload
         return _file.DisposeAsync();
     }
 
-    private static StoreException NotTaken(IOException cause) =>
+    private static StoreException NotWritten(IOException cause) =>
         new($"the backup could not be written to disk, so it is not recorded, and older backups are kept: {cause.Message}");
 
     /// <summary>Renames the file durably. If the folder's sync fails, the older backup gets its name back.</summary>
@@ -105,7 +105,7 @@ internal sealed class FileUpload : IUpload
                 File.Delete(_path);
             }
 
-            throw NotTaken(problem);
+            throw NotWritten(problem);
         }
 
         if (keepsOlder)

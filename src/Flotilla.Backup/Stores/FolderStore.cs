@@ -1,7 +1,7 @@
 namespace Flotilla.Backup.Stores;
 
 /// <summary>A folder on this machine.</summary>
-/// <param name="folder">Empty, or ends with a slash.</param>
+/// <param name="folder">The folder's path with a trailing slash; empty for the current directory.</param>
 internal sealed class FolderStore(string folder) : IStore
 {
     /// <inheritdoc cref="FileUpload.Warn"/>

@@ -10,10 +10,10 @@ internal interface IStore : IDisposable
     Task<IReadOnlyList<(string Name, long Bytes)>> ListAsync(CancellationToken stop);
 
     /// <summary>Opens a file.</summary>
-    /// <exception cref="FileNotFoundException">It is missing.</exception>
+    /// <exception cref="FileNotFoundException">The file is missing.</exception>
     Task<IStoredFile> OpenAsync(string name, CancellationToken stop);
 
-    /// <summary>Begins a file. An older one of this name stays until the new one is complete.</summary>
+    /// <summary>Begins writing a file. An existing file of this name stays until the new one is complete.</summary>
     /// <param name="name">The file.</param>
     /// <param name="expectedBytes">An estimate of its length.</param>
     /// <param name="stop">Cancels the request.</param>
@@ -29,16 +29,16 @@ internal interface IStore : IDisposable
     Task DeleteUnfinishedAsync(Func<string, bool> which, CancellationToken stop);
 }
 
-/// <summary>A complete file.</summary>
+/// <summary>A complete file in a store, open for reading.</summary>
 internal interface IStoredFile : IDisposable
 {
     /// <summary>The file's length.</summary>
     long Bytes { get; }
 
-    /// <summary>How many reads may be under way at a time.</summary>
+    /// <summary>The maximum number of concurrent reads.</summary>
     int MaxReads => 1;
 
-    /// <summary>Fills all of <paramref name="into"/>.</summary>
+    /// <summary>Reads exactly as many bytes as <paramref name="into"/> holds, starting at an offset in the file.</summary>
     Task ReadAsync(long offset, Memory<byte> into, CancellationToken stop);
 }
 

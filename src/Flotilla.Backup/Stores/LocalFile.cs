@@ -1,12 +1,12 @@
 namespace Flotilla.Backup.Stores;
 
-/// <summary>A file on this machine. Owns the stream, unless it <paramref name="leavesOpen"/>.</summary>
+/// <summary>A file on this machine. Disposing it closes the stream, unless <paramref name="leavesOpen"/> is true.</summary>
 internal sealed class LocalFile(Stream file, bool leavesOpen = false) : IStoredFile
 {
     /// <inheritdoc/>
     public long Bytes { get; } = file.Length;
 
-    /// <summary>Takes a file as it is. Copies a pipe to the disk, since a restore reads its backup twice.</summary>
+    /// <summary>Wraps a seekable stream. Any other stream is first copied to a temporary file, because a restore reads it twice.</summary>
     public static async Task<IStoredFile> OfAsync(Stream from, CancellationToken stop)
     {
         if (from.CanSeek)

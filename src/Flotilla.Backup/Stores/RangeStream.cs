@@ -14,7 +14,7 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     /// <summary>Whether later chunks are prefetched, as far as the file allows. Disposing the stream cancels these reads.</summary>
     public bool ReadsAhead { get; init; }
 
-    /// <summary>How many such streams are read at the same time. More streams use smaller chunks.</summary>
+    /// <summary>The number of streams that read this file at the same time. To bound the memory, more streams use smaller chunks.</summary>
     public int Together { get; init; } = 1;
 
     /// <inheritdoc/>

@@ -10,7 +10,10 @@ namespace Flotilla.Backup.Stores;
 /// </summary>
 internal sealed class S3Http : HttpClientFactory
 {
-    /// <summary>If a caller of the SDK sets this, the answer is read here, and the action is called whenever some bytes arrive.</summary>
+    /// <summary>
+    /// Set this before a call of the SDK to observe a slow response. The handler then buffers the response itself, and calls the action
+    /// whenever bytes arrive.
+    /// </summary>
     public static AsyncLocal<Action?> Progress { get; } = new();
 
     /// <inheritdoc/>

@@ -8,8 +8,8 @@ namespace Flotilla.Backup.Stores;
 /// </summary>
 /// <param name="store">The folder.</param>
 /// <param name="name">The object's final name.</param>
-/// <param name="temporary">The name of <paramref name="upload"/>; null if it has the final one.</param>
-/// <param name="upload">Takes the bytes.</param>
+/// <param name="temporary">The name of the temporary object; null if the upload goes directly to the final name.</param>
+/// <param name="upload">The upload that receives the bytes.</param>
 /// <param name="check">Throws <see cref="StoreException"/> if an object is damaged.</param>
 internal sealed class S3Replacement(S3Store store, string name, string? temporary, IUpload upload, Func<IStoredFile, Task> check) : IUpload
 {

@@ -28,9 +28,12 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
     /// <summary>Refreshed before each attempt; null if the requests need no credentials, or use a fixed key.</summary>
     public S3CloudCredentials? Credentials { get; init; }
 
-    /// <summary>Sends a request until it succeeds. A long one calls the action whenever it makes progress.</summary>
+    /// <summary>
+    /// Sends a request until it succeeds. An attempt is cancelled if it makes no progress for a quarter of the timeout, so a long request
+    /// must call the action that it receives whenever it makes progress.
+    /// </summary>
     /// <exception cref="FileNotFoundException">The object or the upload is missing.</exception>
-    /// <exception cref="StoreException">It is refused, or has failed for too long.</exception>
+    /// <exception cref="StoreException">The request is refused, or has failed for too long.</exception>
     public async Task<T> SendAsync<T>(string what, Func<Action, CancellationToken, Task<T>> request, CancellationToken stop)
     {
         var begun = time.GetTimestamp();
@@ -53,7 +56,7 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
                 stop.ThrowIfCancellationRequested();
                 var why = limit.IsCancellationRequested ? $"it was silent for {Durations.Show(silence)}" : ReasonOf(problem);
                 var message = Printable.Field($"{server} could not {what}: {why}");
-                if (!limit.IsCancellationRequested && !MayPass(problem))
+                if (!limit.IsCancellationRequested && !IsTransient(problem))
                 {
                     throw problem is AmazonServiceException { StatusCode: HttpStatusCode.NotFound }
                         ? new FileNotFoundException(message)
@@ -77,7 +80,7 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
         }
     }
 
-    private static bool MayPass(Exception problem) => problem switch
+    private static bool IsTransient(Exception problem) => problem switch
     {
         AmazonServiceException { ErrorCode: "RequestTimeout" or "BadDigest" or "IncompleteBody" or "OperationAborted" } => true,
         AmazonServiceException { ErrorCode: "Throttling" or "IDPCommunicationError" } => true, // STS sends these with status 400.

@@ -7,13 +7,13 @@ namespace Flotilla.Backup.Stores;
 /// <param name="client">The SDK's client.</param>
 /// <param name="retries">Sends each request.</param>
 /// <param name="bucket">The bucket.</param>
-/// <param name="folder">Empty, or ends with a slash.</param>
+/// <param name="folder">The prefix of the objects' keys with a trailing slash; empty for the root of the bucket.</param>
 internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string bucket, string folder) : IStore
 {
     /// <summary>The server-side encryption of new objects, such as <c>aws:kms</c>; null for the bucket's default.</summary>
     public string? Encryption { get; init; }
 
-    /// <summary>The key of KMS for new objects; null for the default one.</summary>
+    /// <summary>The KMS key for new objects; null for the default one.</summary>
     public string? KmsKey { get; init; }
 
     /// <summary>The length of an upload's parts; null to choose it by the expected length of the file.</summary>

@@ -7,11 +7,17 @@ using Flotilla.Contracts;
 namespace Flotilla.Backup.Stores;
 
 /// <summary>A multipart upload. One part is uploaded while the next one is filled. The object appears only at the end.</summary>
+/// <param name="client">The SDK's client.</param>
+/// <param name="retries">Sends each request.</param>
+/// <param name="bucket">The bucket.</param>
+/// <param name="key">The key of the object.</param>
+/// <param name="id">The ID that the store has given the upload.</param>
+/// <param name="open">Opens the finished object, to confirm that the store has completed the upload.</param>
 internal sealed class S3Upload(
     AmazonS3Client client, S3Retries retries, string bucket, string key, string id, Func<CancellationToken, Task<IStoredFile>> open)
     : IUpload
 {
-    /// <summary>The longest part.</summary>
+    /// <summary>The maximum size of a part.</summary>
     public const int MaxPartBytes = 1 << 30;
 
     private const int MaxParts = 10_000;
@@ -92,7 +98,7 @@ internal sealed class S3Upload(
         }
     }
 
-    // A store may need minutes for this, and sends spaces meanwhile.
+    // A store may need minutes to join the parts. Meanwhile it sends spaces, which count as progress.
     private async Task<CompleteMultipartUploadResponse> SendCompletionAsync(Action progress, CancellationToken stop)
     {
         S3Http.Progress.Value = progress;

@@ -27,7 +27,7 @@ internal readonly record struct OutgoingRecord(byte[] Key, byte[] Value, long Ex
 /// <param name="client">The cluster.</param>
 /// <param name="workers">Number of batches in flight at a time.</param>
 /// <param name="budget">Stops the workers if nothing could be stored for too long.</param>
-/// <param name="ended">Called for each record that is stored (no error) or refused for good. Returning false stops the workers.</param>
+/// <param name="ended">Called for each record that is stored (no error) or refused permanently. Returning false stops the workers.</param>
 /// <param name="halt">When cancelled, the workers only wait for requests that were already sent.</param>
 internal sealed class BulkPuts(
     IClusterTransport client, int workers, RetryBudget budget, Func<OutgoingRecord, CallError?, bool> ended, CancellationTokenSource halt)
@@ -48,7 +48,7 @@ internal sealed class BulkPuts(
     private long _stored;
     private long _expired;
 
-    /// <summary>Client options for this many workers on one client.</summary>
+    /// <summary>Adapts the options of a client that this many workers will share.</summary>
     public static FlotillaClientOptions Options(FlotillaClientOptions options, int workers) => options with
     {
         DirectRouting = true,
@@ -56,7 +56,7 @@ internal sealed class BulkPuts(
     };
 
     /// <summary>Whether an expiry is too far in the future for a put, so that only a Redis command can set it.</summary>
-    public static bool IsFar(long expiresAtMs, long nowMs) => expiresAtMs - nowMs > RecordRules.MaxTtlMs;
+    public static bool IsBeyondMaxTtl(long expiresAtMs, long nowMs) => expiresAtMs - nowMs > RecordRules.MaxTtlMs;
 
     /// <summary>Called for each record that is left out because it has expired.</summary>
     public Action<OutgoingRecord>? LeftOut { get; init; }
@@ -64,10 +64,10 @@ internal sealed class BulkPuts(
     /// <summary>Whether no key is added twice. If so, the workers share one queue, so that records arrive roughly in order.</summary>
     public bool HasDistinctKeys { get; init; }
 
-    /// <summary>Records stored.</summary>
+    /// <summary>The number of records that are stored so far.</summary>
     public long Stored => Interlocked.Read(ref _stored);
 
-    /// <summary>Records left out because they had expired.</summary>
+    /// <summary>The number of records that were left out because they had expired.</summary>
     public long Expired => Interlocked.Read(ref _expired);
 
     /// <summary>Starts the workers. Call it once, first.</summary>
@@ -85,7 +85,9 @@ internal sealed class BulkPuts(
         }
     }
 
-    /// <summary>Adds a record. Waits while too many are held. One caller at a time.</summary>
+    /// <summary>
+    /// Queues a record, and waits while the queued records use too much memory. Only one caller may add records at a time.
+    /// </summary>
     public async ValueTask AddAsync(OutgoingRecord record)
     {
         while (Interlocked.Read(ref _heldBytes) > MaxHeldBytes)
@@ -145,12 +147,12 @@ internal sealed class BulkPuts(
         return bytes;
     }
 
-    /// <summary>Sends a batch. Leaves in it the records that must be sent again.</summary>
+    /// <summary>Sends a batch once. Afterwards the list contains only the records that must be sent again.</summary>
     private async Task PutAsync(List<OutgoingRecord> batch)
     {
         // Computed again for each attempt, so that the record expires on time.
         var now = client.Options.TimeProvider.UtcMs();
-        Interlocked.Add(ref _expired, batch.RemoveAll(record => IsOver(record, now)));
+        Interlocked.Add(ref _expired, batch.RemoveAll(record => HasExpired(record, now)));
         if (batch.Count == 0)
         {
             return;
@@ -160,7 +162,7 @@ internal sealed class BulkPuts(
         var (stored, left) = (0, 0);
         for (var i = 0; i < batch.Count; i++)
         {
-            if (results[i].Outcome == CallOutcome.Ok && IsFar(batch[i].ExpiresAtMs, now))
+            if (results[i].Outcome == CallOutcome.Ok && IsBeyondMaxTtl(batch[i].ExpiresAtMs, now))
             {
                 // The quorum and async modes lack this command. In those modes the record keeps the longest expiry that a put allows.
                 var extended = await ExpireAsync(batch[i]);
@@ -195,15 +197,15 @@ internal sealed class BulkPuts(
         }
     }
 
-    private bool IsOver(in OutgoingRecord record, long now)
+    private bool HasExpired(in OutgoingRecord record, long now)
     {
-        var isOver = record.ExpiresAtMs > 0 && record.ExpiresAtMs <= now;
-        if (isOver)
+        var hasExpired = record.ExpiresAtMs > 0 && record.ExpiresAtMs <= now;
+        if (hasExpired)
         {
             LeftOut?.Invoke(record);
         }
 
-        return isOver;
+        return hasExpired;
     }
 
     private async Task<BatchResult[]> PutTogetherAsync(List<OutgoingRecord> batch, long now)
@@ -213,7 +215,7 @@ internal sealed class BulkPuts(
 
         // A node refuses the whole batch if one record is invalid. Single puts give each record its own result.
         int[] refused = [.. Enumerable.Range(0, results.Length).Where(i =>
-            results[i].Outcome == CallOutcome.Failed && !RetryBudget.IsOfClient(results[i].Outcome, results[i].Error))];
+            results[i].Outcome == CallOutcome.Failed && !RetryBudget.RejectsClient(results[i].Outcome, results[i].Error))];
         await Workers.ForEachAsync(
             refused, SinglesAtOnce, async (i, _) => results[i] = await PutAsync(batch[i], now), CancellationToken.None);
         return results;

@@ -15,28 +15,29 @@ internal sealed record LoadFailure(string Message, FailureKind Kind);
 /// <param name="verb">What the workers do, for the message when they stop.</param>
 internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Action<string> warn, string verb = "stored")
 {
-    private const int SayEveryMs = 10_000;
+    private const int WarnEveryMs = 10_000;
     private readonly Lock _gate = new();
     private long _repeated;
     private long _lastSuccess = time.MonotonicMs();
-    private long _saidAt = long.MinValue / 2;
+    private long _warnedAtMs = long.MinValue / 2;
     private LoadFailure? _failure;
 
-    /// <summary>Puts that were repeated because their outcome was unknown.</summary>
+    /// <summary>The number of puts that were repeated because their outcome was unknown.</summary>
     public long Repeated => Interlocked.Read(ref _repeated);
 
     /// <summary>Why the workers stop, or null.</summary>
     public LoadFailure? Failure => Volatile.Read(ref _failure);
 
-    /// <summary>Records a success.</summary>
+    /// <summary>Records a success, which restarts the time until the workers give up.</summary>
     public void Stored() => Volatile.Write(ref _lastSuccess, time.MonotonicMs());
 
     /// <summary>
-    /// Records a failed put. False if the failure is final; otherwise send the put again, unless there is a <see cref="Failure"/> by now.
+    /// Records a failed request, and decides what follows. Returns false if the cluster has refused this particular request permanently.
+    /// Otherwise the caller sends the request again, unless <see cref="Failure"/> is set by now.
     /// </summary>
     public bool Retries(CallOutcome outcome, CallError error)
     {
-        if (IsOfClient(outcome, error))
+        if (RejectsClient(outcome, error))
         {
             Fail(new LoadFailure($"{error.Message} ({error.Code})", FailureKind.Permanent));
             return true;
@@ -52,7 +53,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
             Interlocked.Increment(ref _repeated);
         }
 
-        Say(error);
+        WarnOfWaiting(error);
         if (time.MonotonicMs() - Volatile.Read(ref _lastSuccess) > giveUpAfter.TotalMilliseconds)
         {
             var message = $"nothing could be {verb} for {Durations.Show(giveUpAfter)}: {error.Message} ({error.Code})";
@@ -63,7 +64,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
     }
 
     /// <summary>Whether a put failed because the cluster refuses this client, whatever the record is.</summary>
-    public static bool IsOfClient(CallOutcome outcome, CallError? error) =>
+    public static bool RejectsClient(CallOutcome outcome, CallError? error) =>
         RefusedException.IsRefusal(outcome, error) && error?.Code is not "forbidden"; // Permissions depend on the key.
 
     /// <summary>Stops the workers. The first reason is kept.</summary>
@@ -75,13 +76,13 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
         }
     }
 
-    private void Say(CallError error)
+    private void WarnOfWaiting(CallError error)
     {
         lock (_gate)
         {
-            if (time.MonotonicMs() - _saidAt > SayEveryMs)
+            if (time.MonotonicMs() - _warnedAtMs > WarnEveryMs)
             {
-                _saidAt = time.MonotonicMs();
+                _warnedAtMs = time.MonotonicMs();
                 warn($"waiting: {error.Message} ({error.Code})");
             }
         }

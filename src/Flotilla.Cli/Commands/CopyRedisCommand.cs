@@ -6,7 +6,6 @@ using Flotilla.Backup.Transport;
 using Flotilla.Cli.Certificates;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.FromRedis;
-using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Security;

@@ -1,5 +1,4 @@
 using Flotilla.Backup.Transport;
-using Flotilla.Cli.Commands;
 using Flotilla.Contracts;
 using Flotilla.Wire.Rpc;
 

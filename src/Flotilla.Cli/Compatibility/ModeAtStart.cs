@@ -1,5 +1,4 @@
 using Flotilla.Backup.Transport;
-using Flotilla.Cli.Commands;
 using Flotilla.Client;
 
 namespace Flotilla.Cli.Compatibility;

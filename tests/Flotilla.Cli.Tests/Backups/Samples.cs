@@ -110,7 +110,7 @@ internal static class Samples
         var merges = 0;
         using var reader = new BackupReader(backup, default, TimeProvider.System)
         {
-            Counting = check.Cover,
+            VerifiedCover = check.Cover,
             MergesImages = true,
             OnRecord = (key, value, _, expiry) =>
             {

@@ -155,7 +155,11 @@ public sealed class Backing_up
         var file = Samples.Write(1000, [Samples.Put("a", "1"), Samples.Put("b", "2", ttlMs: 5000)], [Samples.Put("c", "3")]);
         var restore = await Terminal.RunAsync(["restore", file, "--output", "json"], server.Env);
         Assert.True(restore.Exit == 0, restore.Err);
-        Assert.Contains("\"records\":2,\"expired\":1,\"repeated\":1,", restore.Out, StringComparison.Ordinal);
+
+        // If both records happen to be sent in one batch, the broken connection leaves both in doubt.
+        var repeated = server.Requests.Count(static seen => seen.Key is "a" or "c") - 2;
+        Assert.Equal(2, server.Requests.Count(static seen => seen.Key == "a"));
+        Assert.Contains($"\"records\":2,\"expired\":1,\"repeated\":{repeated},", restore.Out, StringComparison.Ordinal);
         Assert.Equal((2, "1", "3"), (server.Count, server.Get("a"), server.Get("c")));
     }
 

@@ -14,14 +14,17 @@ internal static class Polling
 {
     private const double Growth = 1.5;
 
+    /// <summary>A task that never completes, and so ends no pause early.</summary>
+    public static Task NoNews => Machine.Current.Delay(Timeout.Infinite);
+
     /// <summary>Repeats an attempt until its result is final or the deadline has passed, and returns the last result.</summary>
     /// <param name="attempt">Runs at least once, even if the deadline has already passed.</param>
     /// <param name="isFinal">Is called once for each result.</param>
     /// <param name="deadline">The time of the last attempt.</param>
     /// <param name="interval">The pauses between the attempts.</param>
-    /// <param name="endsPause">Returns a task that ends the pause after a result early, or null.</param>
+    /// <param name="endsPause">Returns a task that ends the pause after a result early, or <see cref="NoNews"/>.</param>
     public static async Task<T> UntilAsync<T>(
-        Func<Task<T>> attempt, Func<T, bool> isFinal, Instant deadline, PollInterval interval, Func<T, Task?>? endsPause = null)
+        Func<Task<T>> attempt, Func<T, bool> isFinal, Instant deadline, PollInterval interval, Func<T, Task>? endsPause = null)
     {
         for (var pauseMs = interval.FirstMs; ; pauseMs = Math.Min(pauseMs * Growth, interval.LongestMs))
         {
@@ -33,7 +36,7 @@ internal static class Polling
             }
 
             var pause = TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(pauseMs, leftMs)));
-            await (endsPause?.Invoke(result)?.Within(pause) ?? Machine.Current.Delay(pause)).Quietly();
+            await (endsPause?.Invoke(result) ?? NoNews).Within(pause).Quietly();
         }
     }
 

@@ -7,6 +7,7 @@ public sealed class FolderLayerTests
     public static TheoryData<string, string> Diagrams { get; } = new()
     {
         { "src/Flotilla.Shards", "The parts of a shard" },
+        { "src/Flotilla.Server", "The parts of the server" },
         { "src/Flotilla.Server/Redis", "The parts of the Redis port" },
     };
 

@@ -61,20 +61,22 @@ internal sealed partial class FolderLayers
         var types = own.SelectMany(static file => TypeDeclared().Matches(file.Text).Select(static type => type.Groups[1].Value));
         var folders = own.SelectMany(file => file.Path[_folder.Length..].Split('/').Skip(1).SkipLast(1));
         var names = string.Join('|', types.Union(folders, StringComparer.Ordinal));
-        if (layer == RootFiles)
+        var space = _folder["src/".Length..].Replace('/', '.');
+        var globalUsing = $"<Using Include=\"{space}{layer}\"";
+        if (layer == RootFiles || Repository.Projects.Any(project =>
+            project.Path.StartsWith(_folder, StringComparison.Ordinal) && project.Text.Contains(globalUsing, StringComparison.Ordinal)))
         {
             return new Regex($@"\b({names})\b", RegexOptions.CultureInvariant); // These types are visible everywhere without a using.
         }
 
         var parent = _folder.Split('/', '.')[^2]; // The last part of the folder's namespace.
-        var space = Regex.Escape(_folder["src/".Length..].Replace('/', '.'));
-        return new Regex($@"\b{space}{layer}\b|(?<![\w.])({parent}\.)?{layer}\.({names})\b", RegexOptions.CultureInvariant);
+        return new Regex($@"\b{Regex.Escape(space)}{layer}\b|(?<![\w.])({parent}\.)?{layer}\.({names})\b", RegexOptions.CultureInvariant);
     }
 
     [GeneratedRegex(@"```text\n(?:(\S+) [^\n]*\n)+```")]
     private static partial Regex Diagram();
 
-    [GeneratedRegex(@"^(?:public|internal)[a-z ]* ([A-Z]\w*)", RegexOptions.Multiline)]
+    [GeneratedRegex(@"^(?:public|internal)(?! delegate)[a-z ]* ([A-Z]\w*)", RegexOptions.Multiline)]
     private static partial Regex TypeDeclared();
 
     [GeneratedRegex(@"(?<!\$)""(?:[^""\\\n]|\\.)*""|//.*")]

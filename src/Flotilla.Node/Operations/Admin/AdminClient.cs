@@ -52,7 +52,7 @@ internal sealed class AdminClient(ClusterState cluster, PeerCalls calls)
             reply => IsFinal(reply) || isEnough?.Invoke(reply) == true,
             deadline,
             request.PollInterval,
-            endsPause: reply => reply.Code == ChangeCode.NotLeader ? knownLeader.Superseded : null);
+            endsPause: reply => reply.Code == ChangeCode.NotLeader ? knownLeader.Superseded : Polling.NoNews);
         return last.Code switch
         {
             ChangeCode.NotLeader => last with

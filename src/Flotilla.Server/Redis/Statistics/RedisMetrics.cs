@@ -27,7 +27,7 @@ internal sealed class RedisMetrics : IDisposable
     private const int MaxErrorCodes = 128;
     private const int LongestErrorCode = 32;
 
-    private static readonly string[] Ports = ["resp", "resp-cluster"];
+    private static readonly string[] PortNames = ["resp", "resp-cluster"];
 
     // These errors are exported before they occur, because Prometheus does not see the first increase of a new series.
     private static readonly string[] UsualErrors =
@@ -50,18 +50,18 @@ internal sealed class RedisMetrics : IDisposable
     public RedisMetrics(object scope, Func<IEnumerable<RedisClient>> clients, int maxClients)
     {
         _meter = new Meter(new MeterOptions("Flotilla.Redis") { Scope = scope });
-        _seconds = [.. Ports.Select(port => Enum.GetNames<CommandClass>().Select(kind => new BatchHistogram(
+        _seconds = [.. PortNames.Select(port => Enum.GetNames<CommandClass>().Select(kind => new BatchHistogram(
             _meter, "flotilla_redis_command_duration_seconds", "s",
                 "Time from the arrival of a Redis command to its reply, by kind: read, write or other.",
             [new("kind", kind.ToLowerInvariant()), new("port", port)])).ToArray())];
-        foreach (var key in Ports.SelectMany(static _ => UsualErrors, static (port, word) => (port, word)))
+        foreach (var key in PortNames.SelectMany(static _ => UsualErrors, static (port, word) => (port, word)))
         {
             _errors[key] = 0;
         }
 
         _meter.CreateObservableGauge(
             "flotilla_redis_connections",
-            () => Ports.Select(port => Of(clients().Count(client => PortOf(client.Ends) == port), "port", port)),
+            () => PortNames.Select(port => Of(clients().Count(client => PortOf(client.Ends) == port), "port", port)),
             "{connection}", "Connected Redis clients, by port: resp or resp-cluster.");
         _meter.CreateObservableGauge(
             "flotilla_redis_connections_limit", () => maxClients, "{connection}",
@@ -169,7 +169,7 @@ internal sealed class RedisMetrics : IDisposable
         }
     }
 
-    private static string PortOf(ClientEnds ends) => Ports[ends.IsCluster ? 1 : 0];
+    private static string PortOf(ClientEnds ends) => PortNames[ends.IsCluster ? 1 : 0];
 
     private static Measurement<long> Of(long value, string label, string text) =>
         new(value, new KeyValuePair<string, object?>(label, text));

@@ -18,7 +18,6 @@ using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Hosting.Modes;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.State.Transactions;
 using Flotilla.Shards.State.Watching;

@@ -4,7 +4,6 @@ using Flotilla.Raft.Membership;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;

@@ -6,7 +6,6 @@ using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.ExactlyOnce;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;

@@ -3,7 +3,7 @@ using System.Text;
 using Flotilla.Raft;
 using Flotilla.Registers;
 using Flotilla.Shards.Hosting.Moves;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Testing;
 
 namespace Flotilla.Simulation;

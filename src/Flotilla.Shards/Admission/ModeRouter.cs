@@ -8,7 +8,6 @@ using Flotilla.Shards.Hosting.Modes;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.ExactlyOnce;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 

@@ -4,7 +4,6 @@ using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Apply;
 

@@ -1,5 +1,4 @@
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 

@@ -3,7 +3,6 @@ using Flotilla.Raft;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology.Descriptors;
 

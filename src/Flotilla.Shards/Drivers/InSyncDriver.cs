@@ -3,7 +3,7 @@ using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Modes;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers;

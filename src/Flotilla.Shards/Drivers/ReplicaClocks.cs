@@ -1,7 +1,7 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers;
 

@@ -1,6 +1,5 @@
 using Flotilla.Raft;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Hosting;
 

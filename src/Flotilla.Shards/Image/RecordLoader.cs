@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;

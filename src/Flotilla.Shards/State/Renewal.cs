@@ -1,5 +1,4 @@
 using Flotilla.Primitives;
-using Flotilla.Shards.State.Moves;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State;

@@ -1,6 +1,5 @@
 using Flotilla.Node.Operations.Shards;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;

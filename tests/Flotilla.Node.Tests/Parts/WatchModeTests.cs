@@ -4,7 +4,7 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

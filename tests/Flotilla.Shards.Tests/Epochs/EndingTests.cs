@@ -3,6 +3,7 @@ using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;

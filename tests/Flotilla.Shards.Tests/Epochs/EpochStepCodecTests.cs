@@ -6,7 +6,6 @@ using Flotilla.Shards.Image;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology.Descriptors;
 using Version = Flotilla.Data.Version;

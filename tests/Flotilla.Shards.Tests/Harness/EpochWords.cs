@@ -4,7 +4,6 @@ using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Topology.Descriptors;
 using Version = Flotilla.Data.Version;
 

@@ -1,5 +1,5 @@
 using Flotilla.Shards.Hosting;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 

@@ -1,7 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology.Descriptors;
 using static Flotilla.Shards.Tests.Harness.Words;

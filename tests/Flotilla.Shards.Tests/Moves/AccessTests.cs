@@ -1,6 +1,6 @@
 using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Topology;

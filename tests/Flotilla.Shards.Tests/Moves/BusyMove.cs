@@ -3,6 +3,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;

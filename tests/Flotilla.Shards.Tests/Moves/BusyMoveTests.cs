@@ -1,5 +1,6 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Tests.Moves;

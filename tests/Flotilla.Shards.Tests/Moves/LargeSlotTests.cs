@@ -1,6 +1,6 @@
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;
 

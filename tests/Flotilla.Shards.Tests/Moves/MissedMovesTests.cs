@@ -6,7 +6,6 @@ using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;

@@ -2,6 +2,7 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 

@@ -4,6 +4,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;

@@ -1,7 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Gossip;

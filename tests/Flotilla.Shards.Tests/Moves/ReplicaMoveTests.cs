@@ -4,7 +4,7 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -5,7 +5,6 @@ using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Topology;
 

@@ -6,7 +6,6 @@ using Flotilla.Shards.Apply;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Testing.Records;

@@ -3,7 +3,7 @@ using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Transactions;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Testing;
 
 namespace Flotilla.Shards.Tests.Pinned;

@@ -1,5 +1,5 @@
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Shards.Tests.Scripting;

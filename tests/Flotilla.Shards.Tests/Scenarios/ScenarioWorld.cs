@@ -4,7 +4,6 @@ using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Moves;
 using Flotilla.Testing;
 using Flotilla.Topology;

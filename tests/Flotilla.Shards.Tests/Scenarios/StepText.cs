@@ -1,5 +1,6 @@
 using System.Globalization;
 using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using static Flotilla.Shards.Tests.Harness.Words;

@@ -1,7 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Scripting;
 using Flotilla.Shards.Tests.Image;
 using Flotilla.Shards.Tests.Redis;

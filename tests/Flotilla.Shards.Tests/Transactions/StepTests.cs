@@ -6,7 +6,7 @@ using Flotilla.Shards.Image;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Transactions;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;

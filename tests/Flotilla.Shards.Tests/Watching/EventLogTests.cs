@@ -3,7 +3,6 @@ using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Image;

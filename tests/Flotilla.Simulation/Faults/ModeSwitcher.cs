@@ -1,5 +1,5 @@
 using Flotilla.Shards.Drivers.Epochs;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 

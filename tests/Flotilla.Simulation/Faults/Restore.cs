@@ -1,4 +1,4 @@
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Simulation.Faults;
 

@@ -1,7 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 
 namespace Flotilla.Simulation.Invariants;

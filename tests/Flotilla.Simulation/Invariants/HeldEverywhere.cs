@@ -1,7 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

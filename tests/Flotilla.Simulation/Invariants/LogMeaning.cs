@@ -5,7 +5,6 @@ using Flotilla.Shards;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -1,5 +1,5 @@
 using Flotilla.Shards;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology.Access;
 
 namespace Flotilla.Simulation.Invariants;

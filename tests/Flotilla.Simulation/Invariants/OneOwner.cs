@@ -1,5 +1,5 @@
 using Flotilla.Shards;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Simulation.Invariants;

@@ -1,4 +1,5 @@
 using Flotilla.Shards;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;

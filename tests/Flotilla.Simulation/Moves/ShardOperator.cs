@@ -1,5 +1,6 @@
 using Flotilla.Primitives;
 using Flotilla.Shards;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Simulation.Faults;
 using Flotilla.Simulation.Nodes;

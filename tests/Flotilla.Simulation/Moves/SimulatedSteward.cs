@@ -1,7 +1,7 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Moves;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Simulation.Nodes;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

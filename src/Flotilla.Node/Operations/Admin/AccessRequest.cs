@@ -1,7 +1,7 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

@@ -1,6 +1,5 @@
 using Flotilla.Primitives;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;

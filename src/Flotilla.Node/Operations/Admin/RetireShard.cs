@@ -1,6 +1,6 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Shards;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;

@@ -2,7 +2,7 @@ using Flotilla.Node.Cluster;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;

@@ -1,5 +1,5 @@
 using Flotilla.Raft;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Ownership;
 

@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology.Descriptors;
 

@@ -5,7 +5,6 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Scripting;
 using Flotilla.Topology;
 

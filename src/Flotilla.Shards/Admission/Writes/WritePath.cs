@@ -6,7 +6,7 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Hosting.Modes;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Writes;

@@ -4,7 +4,7 @@ using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Epochs;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers.Epochs;

@@ -1,7 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Drivers.Moves;

@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 

@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Ownership;

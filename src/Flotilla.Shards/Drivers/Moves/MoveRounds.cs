@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting.Moves;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Moves;
 

@@ -8,6 +8,7 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Modes;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;

@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Topology.Ownership;

@@ -2,7 +2,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Admission.Quotas;
 using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Hosting;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 

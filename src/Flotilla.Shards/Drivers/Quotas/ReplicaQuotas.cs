@@ -5,7 +5,6 @@ using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Drivers.Moves;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 

@@ -3,7 +3,6 @@ using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Drivers.Saving;
 

@@ -1,6 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Raft.Quorum;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Hosting.Modes;
 

@@ -1,5 +1,6 @@
 using Flotilla.Primitives;
 using Flotilla.Redis.Streams;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
 

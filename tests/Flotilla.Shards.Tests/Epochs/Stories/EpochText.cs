@@ -4,8 +4,8 @@ using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
-using Flotilla.Shards.State.Moves;
 using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests.Epochs.Stories;

@@ -6,7 +6,7 @@ using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Topology;

@@ -5,7 +5,6 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State;
-using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 

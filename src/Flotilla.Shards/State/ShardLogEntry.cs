@@ -1,17 +1,19 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 using Version = Flotilla.Data.Version;
 
-namespace Flotilla.Shards.State.Moves;
+namespace Flotilla.Shards.State;
 
 /// <summary>
-/// An entry of a shard's log that changes its slots or its place in the cluster. A closed union. When a step is
-/// applied, the current state decides whether it has an effect. A step that is repeated, late or from a replaced leader
-/// has none. So any step may be proposed at any time; docs/internals/sharding.md lists the usual order.
+/// An entry of a shard's log that the cluster itself proposes, and no client: a step of a slot move, a change of the shard's mode, users or
+/// quotas, or an eviction. A closed union. When a step is applied, the current state decides whether it has an effect. A step that is
+/// repeated, late or from a replaced leader has none. So any step may be proposed at any time; docs/internals/sharding.md lists the usual
+/// order for a move.
 /// </summary>
 public abstract record ShardLogEntry
 {

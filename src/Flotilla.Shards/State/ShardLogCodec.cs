@@ -2,12 +2,13 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 
-namespace Flotilla.Shards.State.Moves;
+namespace Flotilla.Shards.State;
 
 /// <summary>
 /// The payload of an entry with one <see cref="ShardLogEntry"/>. It is on disk and on the wire, so the format is versioned
@@ -50,7 +51,7 @@ public static class ShardLogCodec
     public const byte Format = 0x81;
 
     /// <summary>
-    /// Whether an entry's payload is a step of a move, and neither commands nor a step of a register epoch
+    /// Whether an entry's payload is a <see cref="ShardLogEntry"/>, and neither commands nor a step of a register epoch
     /// (<see cref="EpochStepCodec"/>).
     /// </summary>
     public static bool IsStep(ReadOnlySpan<byte> payload) => !payload.IsEmpty && payload[0] == Format;

@@ -1,10 +1,11 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
-namespace Flotilla.Shards.State.Moves;
+namespace Flotilla.Shards.State;
 
 /// <summary>
 /// Encodes a shard's <see cref="Ownership"/> for images (docs/internals/storage.md), without slot epochs, which have their own

@@ -1,11 +1,12 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 
-namespace Flotilla.Shards.State.Moves;
+namespace Flotilla.Shards.State;
 
 /// <summary>
 /// The decisions in a shard's log about the shard itself: its slots with their epochs, its moves and its state. Part of the state machine,

@@ -5,7 +5,7 @@ using Flotilla.Topology;
 namespace Flotilla.Node;
 
 /// <summary>Carries questions to the other nodes and routers, and does not interpret them. Thread-safe.</summary>
-public interface IInquiries
+public interface IInsightCalls
 {
     /// <summary>The processes with which this one has a stream. Routers have none with each other.</summary>
     IEnumerable<NodeId> Connected { get; }

@@ -24,5 +24,5 @@ public interface IShell
     IReports Reports { get; }
 
     /// <summary>Sends queries to the other nodes and routers.</summary>
-    IInquiries Inquiries { get; }
+    IInsightCalls InsightCalls { get; }
 }

@@ -95,7 +95,7 @@ public sealed partial class NodeShell : IPeerEvents
     {
         if (call.Kind == CallKind.Inquiry)
         {
-            return await _core.Inquiries.AnswerAsync(call);
+            return await _core.InsightCalls.AnswerAsync(call);
         }
 
         return BackupStepRequest.Decode(call) is { } step

@@ -51,7 +51,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
     private readonly ShellNetwork _network;
     private readonly ShellCore _core;
     private readonly PeerTransport _transport;
-    private readonly Broadcast _broadcast;
+    private readonly PubSubBroadcast _broadcast;
     private readonly ClusterState _cluster;
     private readonly TopologySaver _saver;
     private readonly Gossip _gossip;
@@ -88,7 +88,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         state.Problems.Register(Obstacles.SourceOf("connecting to other nodes", () => _transport.Refusal));
         _transport.Guard.AssignedBootstrapId = state.AssignedBootstrapId;
         state.Problems.Register(_transport.Guard.Problems);
-        _broadcast = new Broadcast(() => _transport.Links.Select(static link => link.Session));
+        _broadcast = new PubSubBroadcast(() => _transport.Links.Select(static link => link.Session));
 
         _cluster.LearnTraits(options.NodeId, options.Zone is null ? default : new(options.Zone) { ReplaceAfter = options.ReplaceAfter });
         _cluster.LearnDirectory(options.NodeId, state.Incarnation);
@@ -145,7 +145,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
     public IBackupSnapshots BackupSnapshots => _core.BackupSnapshots;
 
     /// <inheritdoc/>
-    public IInquiries Inquiries => _core.Inquiries;
+    public IInsightCalls InsightCalls => _core.InsightCalls;
 
     /// <summary>Reads many records of the replicas here.</summary>
     public IBulkReads BulkReads => _bulkReads;
@@ -154,7 +154,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
     public IWatches Watches => _core.Watches;
 
     /// <summary>Brings messages of clients to the subscribers at all nodes.</summary>
-    public IBroadcast Broadcast => _broadcast;
+    public IPubSubBroadcast Broadcast => _broadcast;
 
     /// <inheritdoc/>
     public IClusterChanges Changes => _core.Changes;

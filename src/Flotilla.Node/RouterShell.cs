@@ -87,7 +87,7 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
     public IGateway Gateway => _core.Gateway;
 
     /// <inheritdoc/>
-    public IInquiries Inquiries => _core.Inquiries;
+    public IInsightCalls InsightCalls => _core.InsightCalls;
 
     /// <inheritdoc/>
     public IWatches Watches => _core.Watches;
@@ -221,8 +221,8 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
     {
     }
 
-    // Inquiries are the only calls that a router serves.
-    private Task<CallReply> HandleCallAsync(CallRequest call) => _core.Inquiries.AnswerAsync(call);
+    // The queries for insight are the only calls that a router serves.
+    private Task<CallReply> HandleCallAsync(CallRequest call) => _core.InsightCalls.AnswerAsync(call);
 
     /// <summary>Queries the configured nodes until one describes the cluster. Returns null on success, or the last error.</summary>
     private async Task<string?> DiscoverClusterAsync(HttpClient http, CancellationToken stop)

@@ -98,7 +98,7 @@ internal sealed class ShellCore
         };
         Clock = node?.Replicas.Clock ?? new ClusterClock(cluster.Self, transport);
         Gateway = new Gateway(cluster, transport, Status, options.RequestTimeout, log) { Clock = Clock };
-        Inquiries = new Inquiries(network.Calls, transport, log);
+        InsightCalls = new InsightCalls(network.Calls, transport, log);
         var sources = new WatchSources(cluster, transport, node?.Watches);
         Watches = new Watches(cluster, sources, options.MaxWatches, options.RequestTimeout, log);
         BackupSnapshots = new BackupSnapshotCoordinator(cluster, network.Calls, options.RequestTimeout);
@@ -116,7 +116,7 @@ internal sealed class ShellCore
     public Gateway Gateway { get; }
 
     /// <summary>Sends the server's queries to other processes, and answers theirs.</summary>
-    public Inquiries Inquiries { get; }
+    public InsightCalls InsightCalls { get; }
 
     /// <summary>Watches records.</summary>
     public IWatches Watches { get; }

@@ -186,7 +186,7 @@ public sealed class NodeHost : IAsyncDisposable
 
         var shell = _startup.Shell = await _storage.LoadAsync(
             genesis, _startup, _problems, new Obstacles(log), state => new NodeShell(_options, state, _loops, _loggers));
-        var served = _channels.Serve(_security.Guard(shell), _listeners.Redis);
+        var served = _channels.Serve(_security.CreateServices(shell), _listeners.Redis);
         shell.Start(_listeners.Reachable(Http), _listeners.Reachable(Rpc), _listeners.RedisAddresses);
         _startup.Activity = null;
         rpc.Serve(InviteeOf(directory), served);

@@ -33,7 +33,7 @@ internal sealed class ProcessSecurity : IDisposable
     public AuditLog? Audit { get; }
 
     /// <summary>Begins to enforce the cluster's permissions and revocations. Returns the services that the listeners may offer.</summary>
-    public Served Guard(IShell shell)
+    public Served CreateServices(IShell shell)
     {
         if (_options.Credentials is { } credentials)
         {
@@ -43,7 +43,7 @@ internal sealed class ProcessSecurity : IDisposable
         var authorizer = Audit is null ? null : new Authorizer(_options.Auth, shell.Access, Audit, shell.Gateway.Clock);
         authorizer?.Start();
         var users = new UserChanges(shell.Access, shell.Gateway.Clock);
-        var cluster = new ClusterServices(shell.Watches, shell.Changes, shell.BackupSnapshots, users, shell.Reports, shell.Inquiries);
+        var cluster = new ClusterServices(shell.Watches, shell.Changes, shell.BackupSnapshots, users, shell.Reports, shell.InsightCalls);
         var node = shell as NodeShell;
         return new Served(shell.Gateway, authorizer, cluster, _loggers)
         {

@@ -58,7 +58,7 @@ public sealed class RouterHost : IAsyncDisposable
             Memory = new(MemoryBudget.OfProcess.RequestBytes),
             Lab = options.Lab,
         };
-        var http = HttpServer.Build(httpOptions, security.Guard(shell), loggers);
+        var http = HttpServer.Build(httpOptions, security.CreateServices(shell), loggers);
         shell.Problems.Register(Obstacles.SourceOf("accepting new connections", () => http.Connections.Problem));
         try
         {

@@ -61,6 +61,10 @@ public sealed class LaunchedProcess : IDisposable
     {
         using var kill = Process.Start("/bin/sh", ["-c", $"kill -{signal} {Id}"]);
         kill.WaitForExit();
+        if (kill.ExitCode != 0)
+        {
+            throw new InvalidOperationException($"Process {Id} did not get the signal {signal}: it may have exited.");
+        }
     }
 
     /// <summary>Kills the process and its children, and waits until it is gone.</summary>

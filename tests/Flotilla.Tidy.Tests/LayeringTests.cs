@@ -79,7 +79,7 @@ public sealed partial class LayeringTests
         {
             // The root has what all parts share, so it is below them. Only the shells there put the parts together.
             var part = file.Path[Node.Length..].Split('/')[0];
-            if (part.Contains("Shell", StringComparison.Ordinal))
+            if (part is "NodeShell.cs" or "NodeShell.Peers.cs" or "RouterShell.cs" or "ShellCore.cs" or "IShell.cs")
             {
                 continue;
             }

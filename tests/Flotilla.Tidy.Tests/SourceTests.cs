@@ -19,7 +19,7 @@ public sealed partial class SourceTests
         ["Flotilla.Client.FlotillaClient"] = 818,
         ["Flotilla.Shards.State.StateMachine"] = 754,
         ["Flotilla.Storage.Wal"] = 702,
-        ["Flotilla.Node.Network.Broadcast"] = 646,
+        ["Flotilla.Node.Network.PubSubBroadcast"] = 646,
         ["Flotilla.Node.Replicas.Disk.WalWriter"] = 614,
         ["Flotilla.Node.Network.PeerSession"] = 593,
         ["Flotilla.Shards.Drivers.Epochs.EpochDriver"] = 563,

@@ -20,7 +20,7 @@ flotilla=("$here/../../flotilla")
 . ../../scripts/shared/launch-node.sh
 port=${PORT:-21100}
 http=$port rpc=$((port + 10)) plain=$((port + 20)) cluster=$((port + 30))
-work=${WORK:-$(mktemp -d -t flotilla-redis-XXXXXX)}
+work=$(realpath -m "${WORK:-$(mktemp -d -t flotilla-redis-XXXXXX)}")
 export PYTHONDONTWRITEBYTECODE=1 DOTNET_NOLOGO=1
 nodes=() clients=() steady=() hit=() roaming=()
 

@@ -3,7 +3,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>What <see cref="Broadcast"/> needs of a stream to another process. Thread-safe.</summary>
+/// <summary>What <see cref="PubSubBroadcast"/> needs of a stream to another process. Thread-safe.</summary>
 internal interface IPublicationStream
 {
     /// <summary>The process at the other end.</summary>

@@ -90,7 +90,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>
     /// Returns true if the process was not found at the last attempt. The caller must then probe it and report the result.
     /// </summary>
-    public bool BeginCall(IPeerEvents events)
+    public bool BeginProbe(IPeerEvents events)
     {
         lock (_gate)
         {

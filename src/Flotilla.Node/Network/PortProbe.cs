@@ -11,7 +11,7 @@ internal sealed class PortProbe(TransportContext context)
     /// <summary>Opens a connection to an address, and closes it again.</summary>
     public Task<Presence> ConnectAsync(string address) => context.Options.IsPartitioned()
         ? Task.FromResult(Presence.Absent)
-        : TcpProbe.CallAsync(address, context.Options.CallTimeout);
+        : TcpProbe.ProbeAsync(address, context.Options.ProbeTimeout);
 
     /// <summary>Reports whether a node's port accepts connections, for the replicas that wait for its answer.</summary>
     public async Task ProbeAsync(PeerLink link)
@@ -32,7 +32,7 @@ internal sealed class PortProbe(TransportContext context)
     {
         foreach (var link in context.Links.All.Where(static link => link.IsDialled))
         {
-            if (link.BeginCall(context.Events))
+            if (link.BeginProbe(context.Events))
             {
                 context.Own(ProbeAsync(link));
             }

@@ -26,11 +26,11 @@ internal static class TcpProbe
     /// </summary>
     /// <param name="address">Its RPC address.</param>
     /// <param name="timeout">How long its machine may be silent, from the first packet on.</param>
-    public static Task<Presence> CallAsync(string address, TimeSpan timeout) => !HostPort.TryParse(address, out var target, out _)
+    public static Task<Presence> ProbeAsync(string address, TimeSpan timeout) => !HostPort.TryParse(address, out var target, out _)
         ? Task.FromResult(Presence.Doubtful)
-        : CallAsync(target, timeout);
+        : ProbeAsync(target, timeout);
 
-    private static async Task<Presence> CallAsync(HostPort target, TimeSpan timeout)
+    private static async Task<Presence> ProbeAsync(HostPort target, TimeSpan timeout)
     {
         var attempts = new List<Task<Presence?>>();
         for (var left = Attempts; left > 0 && !attempts.Exists(static attempt => attempt.IsCompleted); left--)

@@ -38,7 +38,7 @@ internal sealed record TransportOptions
     public TimeSpan ResponseTimeout { get; init; } = TimeSpan.FromSeconds(2);
 
     /// <summary>A machine that does not answer a connect within this time counts as down. Default 600 ms.</summary>
-    public TimeSpan CallTimeout { get; init; } = TimeSpan.FromMilliseconds(new RaftOptions().ListenMs);
+    public TimeSpan ProbeTimeout { get; init; } = TimeSpan.FromMilliseconds(new RaftOptions().ListenMs);
 
     /// <summary>
     /// How long to wait for the answer to a forwarded request after another node has become leader. An old leader that is alive answers

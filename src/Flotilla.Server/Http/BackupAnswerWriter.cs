@@ -9,8 +9,8 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// Writes one response of <see cref="BackupRoute"/>, within the node's rate limit for backups. The shard's state is read on a dedicated
-/// thread.
+/// Writes one response of <see cref="ShardBackupRoute"/>, within the node's rate limit for backups. The shard's state is read on a
+/// dedicated thread.
 /// </summary>
 internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter output, IBackups backups, StateImage image) : IDisposable
 {

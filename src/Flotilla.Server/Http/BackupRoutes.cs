@@ -3,7 +3,8 @@ namespace Flotilla.Server.Http;
 /// <summary><c>/backup</c>: the method and the query select the data of one shard, a backup snapshot, or the record of a backup.</summary>
 internal sealed class BackupRoutes(RouteServices services)
 {
-    private readonly BackupRoute _shard = new(services.Gateway, services.Served.Backups, services.Options.Credentials, services.Logger);
+    private readonly ShardBackupRoute _shard =
+        new(services.Gateway, services.Served.Backups, services.Options.Credentials, services.Logger);
 
     /// <summary>Answers a request.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target) => exchange.Verb switch

@@ -142,7 +142,7 @@ internal sealed partial class HttpApplication(
             return false;
         }
 
-        var request = new BrowserRequest(exchange.Method, exchange.Route.Template is "/", headers.Host)
+        var request = new BrowserRequest(exchange.Method, exchange.Route.Template is RoutePaths.Page, headers.Host)
         {
             Site = site,
             Mode = headers["Sec-Fetch-Mode"],

@@ -23,12 +23,12 @@ internal sealed class PendingBootstrap(NodeOptions options, BootstrapDelay delay
         StatusProblem[] problems = [new(StatusProblem.Bad, Text) { Kind = StatusKinds.BootstrapPending, Node = options.NodeId.Value }];
         switch (exchange.Route.Template)
         {
-            case "/status":
+            case RoutePaths.Status:
                 var status = new StatusDocument(options.NodeId.Value, Router: false, NoClusterId, Nodes(), Shards(), 0, [Text]);
                 return exchange.Send(200, status with { Problems = problems }, DocumentsJson.Default.StatusDocument);
-            case "/config":
+            case RoutePaths.Config:
                 return exchange.Send(200, new ConfigDocument(Nodes(), Shards()), DocumentsJson.Default.ConfigDocument);
-            case "/raft/status":
+            case RoutePaths.RaftStatus:
                 var replicas = new RaftStatusDocument(options.NodeId.Value, [], [Text]) { Problems = problems };
                 return exchange.Send(200, replicas, DocumentsJson.Default.RaftStatusDocument);
             default:

@@ -80,3 +80,28 @@ internal sealed record Route(string Template, Verbs Verbs, RoutePermission Permi
     public string Allow { get; } = string.Join(
         ", ", Enum.GetValues<Verbs>().Where(v => v != Verbs.None && Verbs.HasFlag(v)).Select(v => v.ToString().ToUpperInvariant()));
 }
+
+/// <summary>The templates of the routes that are also answered before a node serves, or that have special rules for browsers.</summary>
+internal static class RoutePaths
+{
+    /// <summary>The console's page.</summary>
+    public const string Page = "/";
+
+    /// <summary>The liveness probe.</summary>
+    public const string Livez = "/livez";
+
+    /// <summary>The readiness probe.</summary>
+    public const string Readyz = "/readyz";
+
+    /// <summary>The metrics for Prometheus.</summary>
+    public const string Metrics = "/metrics";
+
+    /// <summary>The state of the cluster, and its problems.</summary>
+    public const string Status = "/status";
+
+    /// <summary>The nodes and shards.</summary>
+    public const string Config = "/config";
+
+    /// <summary>The replicas of one node.</summary>
+    public const string RaftStatus = "/raft/status";
+}

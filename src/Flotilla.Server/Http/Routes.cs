@@ -17,7 +17,7 @@ internal static class Routes
     [
         // Records
         new("/kv/{key}", Any, Records, static s => new RecordRoutes(s.Gateway, s.Options).Record),
-        new("/kv", Any, Records, static s => new RecordsRoute(s.Gateway, s.Options).Answer),
+        new("/kv", Any, Records, static s => new KvQueryRoute(s.Gateway, s.Options).Answer),
         new("/batch", Post, Records, static s => new BatchRoute(s.Gateway, s.Options).Answer),
         new("/elements", Get, Records, static s => new ElementsRoute(s.Gateway, s.Options).Answer),
         new("/redis", Post, Records, static s => new RedisRoute(s.Gateway, s.Options).Answer),
@@ -42,12 +42,15 @@ internal static class Routes
         new("/queues/prefixes", Get, Records, static s => new QueueRoutes(s, QueueOperation.FindPrefixes).Answer),
 
         // Monitoring
-        new("/livez", Read, Open, static _ => StatusRoutes.Alive) { IsProbe = true, IgnoresLimits = true },
-        new("/readyz", Read, Open, static s => new StatusRoutes(s).Ready) { IsProbe = true, IgnoresLimits = true },
-        new("/metrics", Read, User, static s => (exchange, _) => StatusRoutes.Scrape(exchange, s.Exporter)) { IgnoresLimits = true },
-        new("/status", Read, User, static s => new StatusRoutes(s).Status),
-        new("/config", Read, User, static s => new StatusRoutes(s).Config),
-        new("/raft/status", Read, User, static s => new StatusRoutes(s).Replicas),
+        new(RoutePaths.Livez, Read, Open, static _ => StatusRoutes.Alive) { IsProbe = true, IgnoresLimits = true },
+        new(RoutePaths.Readyz, Read, Open, static s => new StatusRoutes(s).Ready) { IsProbe = true, IgnoresLimits = true },
+        new(RoutePaths.Metrics, Read, User, static s => (exchange, _) => StatusRoutes.Scrape(exchange, s.Exporter))
+        {
+            IgnoresLimits = true,
+        },
+        new(RoutePaths.Status, Read, User, static s => new StatusRoutes(s).Status),
+        new(RoutePaths.Config, Read, User, static s => new StatusRoutes(s).Config),
+        new(RoutePaths.RaftStatus, Read, User, static s => new StatusRoutes(s).Replicas),
         new("/raft/ok-to-stop", Get, User, static s => new OkToStopRoute(s.Gateway, s.Options.Credentials).Answer),
         new("/quotas", Get, User, static s => new InsightRoutes(s.Served, s.Options).ListQuotas),
         new("/traffic", Get, Records, static s => new InsightRoutes(s.Served, s.Options).ShowTraffic),
@@ -55,7 +58,7 @@ internal static class Routes
         new("/openapi/v1.json", Read, Open, static _ => StatusRoutes.SendOpenApi),
 
         // The console
-        new("/", Read, Open, static s => new ConsoleRoutes(s).Answer),
+        new(RoutePaths.Page, Read, Open, static s => new ConsoleRoutes(s).Answer),
         new("/console/{part}", Read, User, static s => new ConsoleRoutes(s).Answer),
         new("/console/report", Read, User, static s => new ReportRoutes(s).Report),
         new("/console/scale", Post, Operate, static s => new ReportRoutes(s).Scale),

@@ -16,8 +16,9 @@ internal sealed class StatusRoutes(RouteServices services)
     /// <summary>The OpenAPI document.</summary>
     public static byte[] OpenApi { get; } = Asset("openapi.json");
 
-    private readonly NodeRelay _relay = new(services.Gateway, services.Options.Credentials);
     private volatile bool _wasReady;
+
+    private NodeRelay Relay => field ??= new(services.Gateway, services.Options.Credentials);
 
     private ClusterStatus Cluster => services.Gateway.Status;
 
@@ -41,7 +42,7 @@ internal sealed class StatusRoutes(RouteServices services)
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        if (_relay.Passes(exchange, query.Node, "/raft/status", out var relayed))
+        if (Relay.Passes(exchange, query.Node, RoutePaths.RaftStatus, out var relayed))
         {
             return relayed;
         }

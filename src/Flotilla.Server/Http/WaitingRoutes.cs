@@ -31,25 +31,25 @@ internal sealed class WaitingRoutes(
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
         var path = exchange.Route.Template;
-        if (path is "/livez")
+        if (path is RoutePaths.Livez)
         {
             return StatusRoutes.Alive(exchange, target);
         }
 
-        if (path is "/metrics" && exporter is not null)
+        if (path is RoutePaths.Metrics && exporter is not null)
         {
             return exchange.Security.IsTls || credentials is not { AlsoPlain: false }
                 ? StatusRoutes.Scrape(exchange, exporter)
                 : exchange.Fail(Problems.TlsRequired);
         }
 
-        if (path is not "/readyz" && PendingBootstrap() is { } pending)
+        if (path is not RoutePaths.Readyz && PendingBootstrap() is { } pending)
         {
             return pending.Answer(exchange);
         }
 
         return reason() is not { } why ? AnswerLaterAsync(exchange)
-            : path is "/readyz" ? StatusRoutes.NotReady(exchange, why)
+            : path is RoutePaths.Readyz ? StatusRoutes.NotReady(exchange, why)
             : exchange.Fail(Problems.NotJoined, NotJoined(why));
     }
 

@@ -26,14 +26,14 @@ internal sealed class ClusterInsight
     private readonly IGateway _gateway;
     private readonly Traffic _traffic;
     private readonly IBulkReads? _bulkReads;
-    private readonly IInquiries? _others;
+    private readonly IInsightCalls? _others;
 
     /// <summary>Begins to answer the queries of other processes.</summary>
     /// <param name="gateway">Knows the nodes and shards.</param>
     /// <param name="traffic">The traffic of this process.</param>
     /// <param name="bulkReads">Reads the replicas here; null for a router.</param>
     /// <param name="others">Calls the other processes; null until this one belongs to a cluster.</param>
-    public ClusterInsight(IGateway gateway, Traffic traffic, IBulkReads? bulkReads, IInquiries? others)
+    public ClusterInsight(IGateway gateway, Traffic traffic, IBulkReads? bulkReads, IInsightCalls? others)
     {
         _gateway = gateway;
         _traffic = traffic;

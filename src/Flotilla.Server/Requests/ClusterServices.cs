@@ -10,6 +10,7 @@ namespace Flotilla.Server.Requests;
 /// <param name="BackupSnapshots">Creates backup snapshots.</param>
 /// <param name="Users">Reads and changes users.</param>
 /// <param name="Reports">The reports of all processes, for the console.</param>
-/// <param name="Inquiries">Asks the other processes for their traffic, sizes and quotas.</param>
+/// <param name="InsightCalls">Asks the other processes for their traffic, sizes and quotas.</param>
 public sealed record ClusterServices(
-    IWatches Watches, IClusterChanges Changes, IBackupSnapshots BackupSnapshots, UserChanges Users, IReports Reports, IInquiries Inquiries);
+    IWatches Watches, IClusterChanges Changes, IBackupSnapshots BackupSnapshots, UserChanges Users, IReports Reports,
+    IInsightCalls InsightCalls);

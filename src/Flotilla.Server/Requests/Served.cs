@@ -31,7 +31,7 @@ public sealed class Served(
     public ClusterServices Cluster => _cluster ?? throw new InvalidOperationException("The process belongs to no cluster yet.");
 
     /// <summary>Brings published messages to other nodes; null if only this process's clients get them.</summary>
-    public IBroadcast? Broadcast { get; init; }
+    public IPubSubBroadcast? Broadcast { get; init; }
 
     /// <summary>Tells which shards answer, and what they hold; null if the process does not ask them.</summary>
     public IShardProbes? Probes { get; init; }
@@ -49,7 +49,7 @@ public sealed class Served(
     public IBulkReads? BulkReads { get; init; }
 
     /// <summary>Gathers traffic, sizes and the use of quotas from all processes.</summary>
-    internal ClusterInsight Insight => field ??= new ClusterInsight(Gateway, Traffic, BulkReads, _cluster?.Inquiries);
+    internal ClusterInsight Insight => field ??= new ClusterInsight(Gateway, Traffic, BulkReads, _cluster?.InsightCalls);
 
     /// <summary>The slow log, and the sample of requests.</summary>
     internal Traffic Traffic { get; } = new();

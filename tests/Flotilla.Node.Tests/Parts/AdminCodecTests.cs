@@ -49,7 +49,9 @@ public sealed class AdminCodecTests
     private static readonly (AdminRequest Request, AdminReply Reply, ChangeResult Wire)[] Replies =
     [
         (new RetireShard(), new AdminReply(ChangeCode.UnderWay, "leaving"), new() { Code = 1 }),
-        (new InspectMember(N4), new MemberReply(ChangeCode.UnderWay, null, Directory), new() { Code = 1, Incarnation = 77 }),
+        (new InspectMember(N4), new InspectionReply(IsMember: true, Directory), new() { Code = 1, Incarnation = 77 }),
+        (new InspectMember(N4), new InspectionReply(IsMember: false, default), new()),
+        (new AddMember(N4, null), new MemberReply(ChangeCode.UnderWay, null, Directory), new() { Code = 1, Incarnation = 77 }),
         (new TakeSnapshot(UpTo: null), new SnapshotReply(ChangeCode.Done, null, new LogIndex(9)), new() { Index = 9 }),
         (new SetRing(2, null), new AdminReply(ChangeCode.UnderWay), new() { Code = 1 }),
         (new SetRing(2, null), new RingAppliedReply(ChangeCode.UnderWay, null, new LogIndex(9)), new() { Code = 1, Index = 9 }),

@@ -25,7 +25,7 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(3);
         world[1].LinkTo(world[3]).IsSlow = true;
         var published = world[1].PublishAsync("a", "b");
-        world.Pass(OpenQuestions.ChecksOfBusy - 1);
+        world.Pass(PubSubQuestions.ChecksOfBusy - 1);
         Assert.False(published.IsCompleted);
         Assert.All(world.Nodes, static node => Assert.Equal("", node.Seen));
 
@@ -52,7 +52,7 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(3);
         world[3].IsFrozen = true;
         var first = world[1].PublishAsync("a");
-        world.Pass(OpenQuestions.ChecksOfSilent);
+        world.Pass(PubSubQuestions.ChecksOfSilent);
         Assert.True(world[1].HasAnswered("a"));
         Assert.Equal(2, Assert.Single(await first));
 
@@ -78,7 +78,7 @@ public sealed class BroadcastTests
         world[2].Subscribe("sport");
         world[2].IsFrozen = true;
         _ = world[1].PublishAsync("a");
-        world.Pass(OpenQuestions.ChecksOfSilent);
+        world.Pass(PubSubQuestions.ChecksOfSilent);
         Assert.Equal("1 1", string.Join(' ', await world[1].PublishAsync("b", "c")));
 
         world[2].IsFrozen = false;
@@ -98,7 +98,7 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(2);
         world[2].IsFrozen = true;
         _ = world[1].Broadcast.RequestAsync(new byte[1]).AsTask();
-        world.Pass(OpenQuestions.ChecksOfSilent);
+        world.Pass(PubSubQuestions.ChecksOfSilent);
         _ = world[1].PublishAsync("a");
         world[2].IsFrozen = false;
         world.Settle();
@@ -114,9 +114,9 @@ public sealed class BroadcastTests
         _ = world[1].PublishAsync("a");
         world[1].Links.ForEach(static link => link.Carry());
         world[1].IsFrozen = true;
-        world.Pass(Broadcast.ChecksOfSilentPublisher - 1);
+        world.Pass(PubSubBroadcast.ChecksOfSilentPublisher - 1);
         Assert.False(world[2].IsClosed);
-        Assert.InRange(world[2].Broadcast.Deliver(world.Now), 0, OpenQuestions.CheckMs);
+        Assert.InRange(world[2].Broadcast.Deliver(world.Now), 0, PubSubQuestions.CheckMs);
         world.Pass(2);
         Assert.True(world[2].IsClosed);
 
@@ -134,7 +134,7 @@ public sealed class BroadcastTests
         var link = world[1].LinkTo(world[2]);
         link.Carry();
         link.IsSlow = true;
-        world.Pass(2 * Broadcast.ChecksOfSilentPublisher);
+        world.Pass(2 * PubSubBroadcast.ChecksOfSilentPublisher);
         link.IsSlow = false;
         world.Settle();
         Assert.Equal((false, "a"), (world[2].IsClosed, world[2].Seen));
@@ -148,7 +148,7 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(3);
         world[3].IsFrozen = true;
         _ = world[1].PublishAsync("a");
-        world.Pass(OpenQuestions.ChecksOfSilent);
+        world.Pass(PubSubQuestions.ChecksOfSilent);
 
         _ = world[second].PublishAsync("b");
         world[2].LinkTo(world[3]).Carry();
@@ -331,7 +331,7 @@ public sealed class BroadcastTests
                         Connect(node, link.To);
                         break;
                     case < 5:
-                        world.Pass(random.Next(2 * OpenQuestions.ChecksOfBusy));
+                        world.Pass(random.Next(2 * PubSubQuestions.ChecksOfBusy));
                         break;
                     case < 12 when count == 0 || last.HasAnswered($"{count - 1:00}"):
                         _ = (last = node).PublishAsync($"{count++:00}");

@@ -66,7 +66,7 @@ internal sealed class BroadcastWorld
     {
         for (var i = 0; i < checks; i++)
         {
-            Now = Now.PlusMs(OpenQuestions.CheckMs);
+            Now = Now.PlusMs(PubSubQuestions.CheckMs);
             Settle();
         }
     }
@@ -84,7 +84,7 @@ internal sealed class BroadcastWorld
             {
                 Release = release,
             };
-            Broadcast = new Broadcast(() => Links);
+            Broadcast = new PubSubBroadcast(() => Links);
             if (serves)
             {
                 Broadcast.Serve(this, static _ => { });
@@ -93,7 +93,7 @@ internal sealed class BroadcastWorld
 
         public Hello Hello { get; }
 
-        public Broadcast Broadcast { get; }
+        public PubSubBroadcast Broadcast { get; }
 
         public List<Link> Links { get; } = [];
 

@@ -26,7 +26,7 @@ public sealed class TcpProbeTests
     private async Task<(Presence Presence, int TenthsOfSeconds)> CallAsync()
     {
         var began = _host.World.Now;
-        var presence = await TcpProbe.CallAsync($"{_host.Address}:1", TimeSpan.FromSeconds(0.6));
+        var presence = await TcpProbe.ProbeAsync($"{_host.Address}:1", TimeSpan.FromSeconds(0.6));
         return (presence, (int)Math.Round((_host.World.Now - began).TotalSeconds * 10));
     }
 }

@@ -9,7 +9,7 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Server.Tests.Fakes;
 
 /// <summary>The services of a process that reaches no other one. A test replaces those that it is about.</summary>
-internal sealed class FakeCluster : IWatches, IBackupSnapshots, IReports, IInquiries
+internal sealed class FakeCluster : IWatches, IBackupSnapshots, IReports, IInsightCalls
 {
     private const string Reason = "no shard answers";
 

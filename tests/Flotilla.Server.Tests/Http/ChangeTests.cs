@@ -169,6 +169,8 @@ public sealed class ChangeTests
     [InlineData("POST", "/raft/leave", "nodeid")]
     [InlineData("POST", "/raft/leave?nodeid=%zz", "percent-encoded")]
     [InlineData("POST", "/raft/leave?nodeid=n4&dryRun=true", "/raft/plan-leave")]
+    [InlineData("POST", "/raft/leave?nodeid=n4&addr=nowhere", "HOST:PORT")]
+    [InlineData("POST", "/raft/finish-upgrade?shard=x", "shard")]
     [InlineData("POST", "/raft/plan-leave", "nodeid")]
     [InlineData("POST", "/raft/maintenance?seconds=1", "nodeid")]
     [InlineData("POST", "/raft/maintenance?nodeid=n4", "seconds")]

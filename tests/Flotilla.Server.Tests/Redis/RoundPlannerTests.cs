@@ -121,7 +121,7 @@ public sealed class RoundPlannerTests
         var plan = _planner.Plan(commands);
         Assert.True(plan.FirstLacksMemory);
         Assert.Null(plan.Spanning);
-        Assert.Equal(DispatchKind.Alone, commands[0].Dispatch);
+        Assert.Equal(DispatchKind.OwnSubBatch, commands[0].Dispatch);
     }
 
     // A batch is shown as its commands in brackets, and a plain request as its kind.

@@ -38,7 +38,7 @@ internal static class AdminCodec
             ChangeKind.Inspect,
             static request => new() { NodeId = request.Node.Value },
             static wire => new(NodeOf(wire)),
-            ReadMember),
+            static (code, _, wire) => new InspectionReply(IsMember: code != ChangeCode.Done, new Incarnation(wire.Incarnation))),
         Row.Of<TransferLeadership>(
             ChangeKind.Transfer,
             static request => new() { NodeId = request.Target.Value ?? "" },
@@ -131,15 +131,18 @@ internal static class AdminCodec
         ChangeResult wire = reply switch
         {
             MemberReply member => new() { Incarnation = member.Directory.Value },
+            InspectionReply inspection => new() { Incarnation = inspection.Directory.Value },
             SnapshotReply snapshot => new() { Index = snapshot.UpTo.Value },
             RingAppliedReply ring => new() { Index = ring.LastApplied.Value },
             AccessReply access => new() { AccessVersion = access.Version },
             SurveyReply survey => new() { Index = survey.LastIndex.Value, Term = survey.LastTerm.Value },
             RemovalVerdictReply removal => new() { Index = removal.CommitIndex.Value, Term = removal.Term.Value },
-            _ => new(),
+            _ when reply.GetType() == typeof(AdminReply) => new(),
+            _ => throw new ArgumentException($"The codec can't write the fields of {reply.GetType().Name}.", nameof(reply)),
         };
         wire.Code = (uint)(reply switch
         {
+            InspectionReply { IsMember: true } => ChangeCode.UnderWay,
             SurveyReply survey => CodeOf(survey.State),
             RemovalVerdictReply removal => CodeOf(removal.Verdict),
             _ => reply.Code,

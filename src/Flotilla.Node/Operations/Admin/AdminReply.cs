@@ -20,7 +20,10 @@ internal record AdminReply(ChangeCode Code, string? Detail = null)
     public static AdminReply LoopTimedOut { get; } =
         new(ChangeCode.NotLeader, "the node that led is stopping or stalled") { MayHaveRun = true };
 
-    /// <summary>The request may have been executed, although <see cref="Code"/> is a failure.</summary>
+    /// <summary>
+    /// The request may have been executed, although <see cref="Code"/> is a failure: its reply was lost, or its event loop was too slow.
+    /// The operator sees this as <see cref="ShardProgress.IsInDoubt"/>.
+    /// </summary>
     public bool MayHaveRun { get; init; }
 
     /// <summary>The node that <see cref="AdminClient.CallLeaderAsync"/> has called.</summary>

@@ -34,7 +34,7 @@ internal abstract record AdminRequest : IPeerRequest<AdminReply>
     /// <summary>The pauses with which <see cref="AdminClient.FollowAsync"/> repeats the request.</summary>
     public virtual PollInterval PollInterval => new(FirstMs: 50, LongestMs: 500);
 
-    /// <summary>Executes the request at its receiver, on the thread pool.</summary>
+    /// <summary>Executes the request at its receiver. It is called off the event loop, so it may wait.</summary>
     public abstract Task<AdminReply> HandleAsync(AdminContext context);
 
     /// <summary>Whether the change may have begun after this reply, so that a later failure does not mean "nothing was changed".</summary>

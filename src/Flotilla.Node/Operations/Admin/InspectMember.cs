@@ -3,10 +3,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;
 
-/// <summary>
-/// The first step of <see cref="RemoveNode"/>, which changes nothing: asks a shard's leader for a member's data directory. The code of the
-/// <see cref="MemberReply"/> is the state of the node's removal: done if the node is not a member, and under way if it is.
-/// </summary>
+/// <summary>The first step of <see cref="RemoveNode"/>, which changes nothing: asks a leader whether a node is a member.</summary>
 internal sealed record InspectMember(NodeId Node) : AdminRequest
 {
     /// <inheritdoc/>
@@ -17,6 +14,11 @@ internal sealed record InspectMember(NodeId Node) : AdminRequest
     {
         var raft = replica.Raft;
         var isMember = raft.Configuration.Find(Node) is not null || raft.CommittedConfiguration.Configuration.Find(Node) is not null;
-        return new MemberReply(isMember ? ChangeCode.UnderWay : ChangeCode.Done, null, raft.IncarnationOf(Node));
+        return new InspectionReply(isMember, raft.IncarnationOf(Node));
     });
 }
+
+/// <summary>The reply to <see cref="InspectMember"/>.</summary>
+/// <param name="IsMember">The node is in the shard's newest or in its committed configuration.</param>
+/// <param name="Directory">The member's data directory; none if the leader does not know it.</param>
+internal sealed record InspectionReply(bool IsMember, Incarnation Directory) : AdminReply(ChangeCode.Done);

@@ -54,7 +54,8 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         NodeId[] nodes = [.. cluster.Nodes.Keys];
         var mayAnswer = await Task.WhenAll(nodes.Select(MayAnswerAsync));
         var running = nodes.Where((_, i) => mayAnswer[i]);
-        return new Survey(route, await calls.CallAllAsync(running, route.Shard, new SurveyReplica(), AdminClient.CallTimeout));
+        return new Survey(
+            route, cluster.Self, await calls.CallAllAsync(running, route.Shard, new SurveyReplica(), AdminClient.CallTimeout));
 
         async Task<bool> MayAnswerAsync(NodeId node) =>
             node == cluster.Self
@@ -142,7 +143,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
     /// <summary>What the nodes that run have answered to <see cref="SurveyReplica"/>.</summary>
     private sealed class Survey
     {
-        public Survey(ShardRoute route, CallResult<AdminReply>[] results)
+        public Survey(ShardRoute route, NodeId self, CallResult<AdminReply>[] results)
         {
             var replicas = results
                 .Where(static result => result.Reply is SurveyReply)
@@ -153,7 +154,8 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
             UnusableVoter = voters.Find(static one => one.Log.State == SurveyedState.Unusable);
             MajorityAnswers = voters.Count(static one => one.Log.State is not (SurveyedState.Starting or SurveyedState.Unusable))
                 >= Majority.Of(route.Voters.Count);
-            SilentMembers = [.. results.Where(IsSilent).Select(static result => result.Peer).Where(route.Members.Contains)];
+            SilentMembers =
+                [.. results.Where(result => IsSilent(result, self)).Select(static result => result.Peer).Where(route.Members.Contains)];
             Survivors =
             [
                 .. replicas
@@ -182,9 +184,14 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         /// <summary>Whether asking again would not help.</summary>
         public bool IsSettled => WithLeader is null ? SilentMembers is [] : MajorityAnswers;
 
-        // A node without a replica is not silent: it replies NotLeader, and has no log that could be lost.
-        private static bool IsSilent(CallResult<AdminReply> result) =>
-            result.Reply is null or { MayHaveRun: true } or SurveyReply { State: SurveyedState.Starting };
+        private static bool IsSilent(CallResult<AdminReply> result, NodeId self) => result.Reply switch
+        {
+            SurveyReply survey => survey.State == SurveyedState.Starting,
+            null or { MayHaveRun: true } => true,
+
+            // The node has no replica, so it has no log that could be lost. But a node never excludes itself for that reason.
+            _ => result.Peer == self,
+        };
     }
 }
 

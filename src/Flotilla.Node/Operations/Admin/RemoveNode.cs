@@ -69,8 +69,8 @@ internal sealed class RemoveNode(ClusterState cluster, AdminClient client, Shard
     {
         // The request names the data directory. If the node is added with a new directory meanwhile, that one stays.
         var node = request.Node;
-        var inspected = await client.BeginAsync(route, new InspectMember(node), deadline);
-        if (inspected is not MemberReply { Code: ChangeCode.UnderWay, Directory: var directory })
+        var inspected = await client.FollowAsync(route, new InspectMember(node), deadline);
+        if (inspected is not InspectionReply { IsMember: true, Directory: var directory })
         {
             return inspected with { Detail = inspected.Detail ?? $"{node} is not a member" };
         }

@@ -4,9 +4,13 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Admin;
 
-/// <summary>Asks a shard's leader to begin new versions of records, before a backup is restored (<see cref="Renewal"/>).</summary>
+/// <summary>
+/// Asks a shard's leader to make its numbering of record versions jump ahead, before a backup is restored. Clients may still hold versions
+/// from the lost cluster, and a compare-and-swap must not succeed because such a version is issued again (<see cref="Renewal"/>). Existing
+/// records are not rewritten.
+/// </summary>
 /// <param name="RenewalId">Lets the leader recognize a repeated request.</param>
-/// <param name="Above">The mode epoch that the new versions must exceed, or 0.</param>
+/// <param name="Above">The second number of each new version must exceed this: the highest one in the backup, or 0.</param>
 internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
 {
     /// <inheritdoc/>

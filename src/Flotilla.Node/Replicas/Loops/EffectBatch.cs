@@ -37,7 +37,8 @@ internal sealed class EffectBatch(LoopServices services)
             NodeMetrics.LeaseReads.Add(hosted.Replica.Raft.LeaseReads - leaseReads);
         }
 
-        var hasNewRole = hosted.LostItsMembership | CarryAll(hosted, output, clock.Now);
+        var hasNewRole = hosted.LostItsMembership;
+        hasNewRole |= CarryAll(hosted, output, clock.Now);
         var reconfigured = hosted.News.TakeReconfigured();
         hosted.Publish(clock.Now, hasNewRole || reconfigured || hosted.IsStatusBehind);
         if (hasNewRole)

@@ -32,11 +32,34 @@ internal sealed class AdminForm(RouteServices services, HttpExchange exchange, s
     /// <summary>Describes a choice of shards for the audit log.</summary>
     public static string Describe(ShardChoice shards) => shards.Only is { } shard ? $"shard {shard}" : "all shards";
 
-    /// <summary>Refuses the form. Always returns null, so that a parser can return the result.</summary>
+    /// <summary>Refuses the form, unless the reason is null. Always returns null, so that a parser can return the result.</summary>
     public AdminCommand? Refuse(string? reason)
     {
         Problem ??= reason;
         return null;
+    }
+
+    /// <summary>
+    /// Refuses an invalid value in a field that several routes have, even if this route does not use the field. Such a request was meant
+    /// for something else, and some changes can't be undone.
+    /// </summary>
+    public void ValidateSharedFields()
+    {
+        if (fields["nodeid"] is { } name)
+        {
+            Refuse(NodeRules.NameRefusal(name));
+        }
+
+        if (fields["addr"] is { } address)
+        {
+            Refuse(NodeRules.ReadAddress(address, "addr", out _));
+        }
+
+        var shards = Shards();
+        if (fields["revoke"] is not (null or "false") && (fields["revoke"] is not "true" || shards.Only is not null))
+        {
+            Refuse("\"revoke\" is true or false, and only for the removal from all shards.");
+        }
     }
 
     /// <summary>Parses <c>shard</c>, which is a number or <c>all</c>. Without it, the shards of this node are meant.</summary>

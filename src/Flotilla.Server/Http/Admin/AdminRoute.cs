@@ -39,8 +39,9 @@ internal static class AdminRoute
         }
 
         var form = new AdminForm(services, exchange, path, fields);
-        var command = await parse(form);
+        form.ValidateSharedFields();
         var timeout = form.Timeout();
+        var command = form.Problem is null ? await parse(form) : null;
         if (command is null || form.Problem is not null)
         {
             await exchange.Fail(Problems.BadRequest, form.Problem);

@@ -35,14 +35,7 @@ internal static class RemoveNodeRoute
     private static Removal Read(AdminForm form)
     {
         var shards = form.Shards();
-        var node = form.Node(shards);
-        var revokes = form["revoke"] is "true";
-        if (form["revoke"] is not (null or "true" or "false") || (revokes && shards.Only is not null))
-        {
-            form.Refuse("\"revoke\" is true or false, and only for the removal from all shards.");
-        }
-
-        return new Removal(node, shards, revokes);
+        return new Removal(form.Node(shards), shards, Revokes: form["revoke"] is "true");
     }
 
     private sealed record Removal(NodeId Node, ShardChoice Shards, bool Revokes)

@@ -34,7 +34,7 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>The TLS state of the connection.</summary>
     public ConnectionSecurity Security => security;
 
-    /// <summary>The version of RESP that the client speaks, 2 or 3.</summary>
+    /// <summary>The version of RESP that the client speaks, 2 or 3. Change it only through <c>RedisClient.UseProtocol</c>.</summary>
     public int Protocol { get; set; } = 2;
 
     /// <summary>Which replies the client has turned off with <c>CLIENT REPLY</c>.</summary>

@@ -194,7 +194,8 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         var (options, valueBytes) = (client.State.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
         var space = RequestMemory.Small + (client.Memory.TryReserve(valueBytes) ? valueBytes : 0);
         var answer = await client.Served.Gateway.ExecuteAsync(PopWith(space), options);
-        if (RetryPolicy.After(RetryPolicy.RefusalOf(answer.Result), new RefusedRequest(SentAs.Pop)) != NextStep.SendWithLargestReply)
+        var refusal = PipelineRetryPolicy.RefusalOf(answer.Result);
+        if (PipelineRetryPolicy.After(refusal, new RefusedRequest(SentAs.Pop)) != NextStep.SendWithLargestReply)
         {
             return answer;
         }

@@ -10,7 +10,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary>Sends the data commands of one <c>EXEC</c> as a batch, and sends it again if the <see cref="RetryPolicy"/> says so.</summary>
+/// <summary>Sends the data commands of one <c>EXEC</c> as a batch, with the retries of <see cref="PipelineRetryPolicy"/>.</summary>
 /// <param name="client">The client that sent <c>EXEC</c>.</param>
 /// <param name="slot">The slot of all keys; null if the keys are in several slots.</param>
 /// <param name="data">The transaction's data commands. There may be none if it watches keys.</param>
@@ -66,7 +66,7 @@ internal readonly struct ExecBatch(
         {
             CanListInScripts = slot is { } only && CapabilitiesOf(only).LogSupports(FormatLevel.ScriptGuards),
         };
-        return RetryPolicy.After(RetryPolicy.RefusalOf(answer.Result), in request);
+        return PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(answer.Result), in request);
     }
 
     private ShardCapabilities CapabilitiesOf(Slot of) => client.Server.Context.CapabilitiesOf(of);

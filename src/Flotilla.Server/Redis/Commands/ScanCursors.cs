@@ -28,7 +28,7 @@ internal sealed class ScanCursors
     /// <param name="key">The key.</param>
     /// <param name="before">The cursor of the current page; 0 for the first page.</param>
     /// <param name="others">Tells the other nodes; null if there are none.</param>
-    public long Add(ReadOnlyMemory<byte> key, long before, IBroadcast? others)
+    public long Add(ReadOnlyMemory<byte> key, long before, IPubSubBroadcast? others)
     {
         var cursor = Math.Max(1, (long)Machine.Current.UniqueNumber() & Highest);
         var note = new byte[HeadBytes + key.Length];

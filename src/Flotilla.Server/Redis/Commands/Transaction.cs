@@ -398,7 +398,7 @@ internal sealed class Transaction
         }
 
         var error = RedisErrors.OfRedisBatch(client.State, in answer, isTransaction: true);
-        client.Trace.Limit = RetryPolicy.RefusalOf(answer.Result).IsDueToLimit() ? error : null;
+        client.Trace.Limit = PipelineRetryPolicy.RefusalOf(answer.Result).IsDueToLimit() ? error : null;
         client.Reply.WriteError(hasWatched && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
     }
 }

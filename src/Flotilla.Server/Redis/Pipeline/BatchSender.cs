@@ -33,11 +33,14 @@ internal static class BatchSender
     public static async ValueTask<Answer> SendWithLargestReplyAsync(ClientState client, Command batch)
     {
         var began = Machine.Current.GetTimestamp();
-        var request = new RefusedRequest(SentAs.WithLargestReply) { IsWrite = batch.Kind == CommandKind.RedisBatch };
+        var request = new RefusedRequest(SentAs.WithLargestReply);
         while (true)
         {
             var answer = await client.Served.Gateway.ExecuteAsync(batch, OptionsFor(client, in batch));
-            if (RetryPolicy.After(RetryPolicy.RefusalOf(answer.Result), in request) != NextStep.SendAgain)
+
+            // Only a batch in the log can be left out. The empty result of a plain put would look the same, although the put has run.
+            if (batch.Kind != CommandKind.RedisBatch
+                || PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(answer.Result), in request) != NextStep.SendAgain)
             {
                 return answer;
             }

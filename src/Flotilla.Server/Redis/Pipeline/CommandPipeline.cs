@@ -16,7 +16,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// In each round, the <see cref="RoundPlanner"/> chooses the requests, the gateway sends them, and <see cref="RoundAnswers"/> gives the
 /// commands their replies. The connection adds the commands, and writes the replies. Not thread-safe.
 /// </summary>
-/// <remarks><see cref="RetryPolicy"/> says what happens when a shard's leader changes, or a shard refuses a request.</remarks>
+/// <remarks><see cref="PipelineRetryPolicy"/> says what happens when a shard's leader changes, or a shard refuses a request.</remarks>
 internal sealed class CommandPipeline
 {
     /// <summary>The number of commands that can always be queued. A connection that sends many writes may queue more.</summary>
@@ -233,7 +233,7 @@ internal sealed class CommandPipeline
         {
             Remaining[0].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
         }
-        else if (command.Dispatch == DispatchKind.Long)
+        else if (command.Dispatch == DispatchKind.LargestReply)
         {
             var plan = _planner.Plan(Remaining[..1]);
             var answer = await BatchSender.SendWithLargestReplyAsync(_client, plan.Requests[0]);
@@ -248,7 +248,7 @@ internal sealed class CommandPipeline
             var ran = await PlainRequests.RunAsync(_client, _lookups, command);
             Remaining[0] = ran;
             var request = new RefusedRequest(SentAs.Plain) { IsWrite = isWrite };
-            if (RetryPolicy.After(RetryPolicy.RefusalOf(ran.Code), in request) == NextStep.SplitByKey)
+            if (PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(ran.Code), in request) == NextStep.SplitByKey)
             {
                 Split(AnsweredCount);
             }

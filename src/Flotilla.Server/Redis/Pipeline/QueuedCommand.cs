@@ -14,12 +14,12 @@ internal enum DispatchKind : byte
     SubBatch,
 
     /// <summary>In a sub-batch of its own, because the command may be refused.</summary>
-    Alone,
+    OwnSubBatch,
 
     /// <summary>
     /// In a round of its own, with memory for the largest reply, and with the text of the script, if any.
     /// </summary>
-    Long,
+    LargestReply,
 
     /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
     Plain,
@@ -88,7 +88,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     /// </summary>
     public readonly bool RunsByItself => Dispatch switch
     {
-        DispatchKind.Long => true,
+        DispatchKind.LargestReply => true,
         DispatchKind.Plain => Keys > 1 || Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" },
         _ => false,
     };
@@ -109,12 +109,12 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     /// <summary>An argument. The name is argument 0.</summary>
     public readonly ReadOnlyMemory<byte> this[int at] => command[at == 0 || SplitAt == 0 ? at : SplitAt + at - 1];
 
-    /// <summary>The arguments to send. For <see cref="DispatchKind.Long"/>, they include the text of the script.</summary>
+    /// <summary>The arguments to send. For <see cref="DispatchKind.LargestReply"/>, they include the text of the script.</summary>
     public readonly ReadOnlyMemory<byte>[] Arguments()
     {
         var arguments = new ReadOnlyMemory<byte>[Count];
         CopyTo(arguments);
-        return Dispatch == DispatchKind.Long ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
+        return Dispatch == DispatchKind.LargestReply ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
     }
 
     /// <summary>Fills a span of <see cref="Count"/> elements with the arguments.</summary>
@@ -126,12 +126,12 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
         }
     }
 
-    /// <summary>Prepares the command for its next attempt, as the <see cref="RetryPolicy"/> has decided.</summary>
+    /// <summary>Prepares the command for its next attempt, as the <see cref="PipelineRetryPolicy"/> has decided.</summary>
     public void Retry(NextStep step) => _dispatch = step switch
     {
         NextStep.SendAgain => _dispatch,
-        NextStep.SendAlone => DispatchKind.Alone,
-        NextStep.SendWithLargestReply => DispatchKind.Long,
+        NextStep.SendAlone => DispatchKind.OwnSubBatch,
+        NextStep.SendWithLargestReply => DispatchKind.LargestReply,
         NextStep.SendPlain => DispatchKind.Plain,
         _ => throw new ArgumentOutOfRangeException(nameof(step), step, "This step does not resend a single command."),
     };

@@ -1,13 +1,13 @@
 namespace Flotilla.Server.Redis.Pipeline;
 
-/// <summary>What the <see cref="RetryPolicy"/> needs to know about a command or a transaction whose request was refused.</summary>
+/// <summary>What the <see cref="PipelineRetryPolicy"/> needs to know about a command or a transaction whose request was refused.</summary>
 /// <param name="SentAs">The kind of request that was refused.</param>
 internal readonly record struct RefusedRequest(SentAs SentAs)
 {
-    /// <summary>True if the command writes. For <see cref="SentAs.WithLargestReply"/>: true if the batch goes through the log.</summary>
+    /// <summary>True if the command writes.</summary>
     public bool IsWrite { get; init; }
 
-    /// <summary>True if no command of the pipeline is before this one, so that the whole round's memory was available to it.</summary>
+    /// <summary>True if no other command of the round precedes this one, so that only a larger limit for its reply can help.</summary>
     public bool IsFirstInRound { get; init; }
 
     /// <summary>True if the command can also be sent as one of the <see cref="PlainRequests"/>.</summary>
@@ -20,7 +20,7 @@ internal readonly record struct RefusedRequest(SentAs SentAs)
     public bool NeedsLessThanSubBatch { get; init; }
 
     /// <summary>True if only the leader can tell whether the command needs more space, as for a script or an increment.</summary>
-    public bool MayNeedNoSpace { get; init; }
+    public bool MayFitWithoutGrowing { get; init; }
 
     /// <summary>True if the transaction has one slot, and the shard's format level lets scripts list a large database.</summary>
     public bool CanListInScripts { get; init; }

@@ -9,7 +9,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
 /// Distributes the answers to the requests of a round. Each command gets its reply or its error, or stays unanswered for a later round.
-/// The <see cref="RetryPolicy"/> decides between the last two, for example after a leader change.
+/// The <see cref="PipelineRetryPolicy"/> decides between the last two, for example after a leader change.
 /// </summary>
 internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, PipelineMemory memory, KeyLookups lookups)
 {
@@ -25,7 +25,8 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
     {
         if (plan.FirstLacksMemory)
         {
-            commands[0].Retry(RetryPolicy.After(RefusalKind.NotRun, new RefusedRequest(SentAs.Spanning)));
+            // The round had no memory for this multi-slot command. As a plain request it gets its own round, and waits for memory.
+            commands[0].Retry(PipelineRetryPolicy.After(RefusalKind.NotRun, new RefusedRequest(SentAs.Spanning)));
         }
 
         var requests = CollectionsMarshal.AsSpan(plan.Requests);
@@ -74,16 +75,16 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
     private void RetryOrFail(ref QueuedCommand command, in SubBatch subBatch, in Answer answer, bool isFirst)
     {
         var code = answer.Result.Code;
-        var refusal = code == ResultCode.Ok ? RefusalKind.NotRun : RetryPolicy.RefusalOf(answer.Result);
+        var refusal = code == ResultCode.Ok ? RefusalKind.NotRun : PipelineRetryPolicy.RefusalOf(answer.Result);
         var request = new RefusedRequest(subBatch.Count > 1 ? SentAs.SharedSubBatch : SentAs.OwnSubBatch)
         {
             IsWrite = command.Data.IsWrite,
             IsFirstInRound = isFirst,
             HasPlainForm = PlainRequests.CanExpress(client, command.Data),
             NeedsLessThanSubBatch = (command.Data.Flags & Demands) != (subBatch.Flags & Demands),
-            MayNeedNoSpace = refusal == RefusalKind.NoSpace && subBatch.Count > 1 && MayNeedNoSpace(in command),
+            MayFitWithoutGrowing = refusal == RefusalKind.NoSpace && subBatch.Count > 1 && MayFitWithoutGrowing(in command),
         };
-        switch (RetryPolicy.After(refusal, in request))
+        switch (PipelineRetryPolicy.After(refusal, in request))
         {
             case NextStep.Report:
                 var error = !command.Data.IsWrite && code.MayHaveWritten()
@@ -101,6 +102,6 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         }
     }
 
-    private static bool MayNeedNoSpace(in QueuedCommand command) =>
+    private static bool MayFitWithoutGrowing(in QueuedCommand command) =>
         command.Data.Flags.HasFlag(DataFlags.Grows) && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true);
 }

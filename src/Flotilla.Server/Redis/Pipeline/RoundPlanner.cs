@@ -55,7 +55,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
     {
         if (command.Spans)
         {
-            return DispatchKind.Alone;
+            return DispatchKind.OwnSubBatch;
         }
 
         var isKeyOfSplitRead = command is { SplitAt: > 0, Data.Joining: Joining.Values };
@@ -64,7 +64,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
             return DispatchKind.Plain;
         }
 
-        return client.HasUsualSizes(in command) && client.HasPermissions(in command) ? DispatchKind.SubBatch : DispatchKind.Alone;
+        return client.HasUsualSizes(in command) && client.HasPermissions(in command) ? DispatchKind.SubBatch : DispatchKind.OwnSubBatch;
     }
 
     /// <summary>Plans the next round. The result is valid until the next call.</summary>
@@ -176,7 +176,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         subBatch.ArgumentCount += command.Count;
         subBatch.Flags |= command.Data.Flags;
         subBatch.HasScripts |= command.Data.IsScript;
-        subBatch.ReplyBytes = command.Dispatch == DispatchKind.Long
+        subBatch.ReplyBytes = command.Dispatch == DispatchKind.LargestReply
             ? RedisBatch.MaxReplyBytes
             : Math.Min(subBatch.ReplyBytes + replyBytes, RedisBatch.MaxReplyBytes);
         _plan.Assignments.Add(new Assignment(index, request));

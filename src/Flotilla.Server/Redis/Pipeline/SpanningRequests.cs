@@ -54,7 +54,7 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
         }
 
         var request = new RefusedRequest(SentAs.Spanning) { IsWrite = true, HasPlainForm = command.Data.Joining != Joining.None };
-        var step = RetryPolicy.After(RetryPolicy.RefusalOf(code), in request);
+        var step = PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(code), in request);
         if (step == NextStep.Report)
         {
             command.Fail(code, RedisErrors.OfRedisBatch(client, in answer));
@@ -92,7 +92,7 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
 
     private void RefuseReads(Span<QueuedCommand> commands, ScanAnswer page)
     {
-        var step = StepOfReads(RetryPolicy.RefusalOf(page.Code));
+        var step = StepOfReads(PipelineRetryPolicy.RefusalOf(page.Code));
         foreach (var index in plan.Reads)
         {
             if (step == NextStep.Report)
@@ -109,6 +109,6 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
     private NextStep StepOfReads(RefusalKind refusal)
     {
         var request = new RefusedRequest(plan.Reads.Count > 1 ? SentAs.SharedSpanningRead : SentAs.Spanning) { HasPlainForm = true };
-        return RetryPolicy.After(refusal, in request);
+        return PipelineRetryPolicy.After(refusal, in request);
     }
 }

@@ -81,7 +81,7 @@ internal static class PubSubCommand
     }
 
     /// <summary>How many times a message on a channel would be delivered at all nodes that answer.</summary>
-    public static async Task<int> CountReachedAsync(Subscribers? own, IBroadcast? others, ReadOnlyMemory<byte> channel) =>
+    public static async Task<int> CountReachedAsync(Subscribers? own, IPubSubBroadcast? others, ReadOnlyMemory<byte> channel) =>
         NumbersIn(await RequestAsync(own, others, Topic.Reached, [channel])).Sum();
 
     /// <summary>Whether all nodes with Redis clients that answer have this setting for keyspace notifications.</summary>
@@ -139,7 +139,7 @@ internal static class PubSubCommand
 
     /// <summary>The responses of this node and the others. Returns on the thread pool, because processing them may be expensive.</summary>
     private static async Task<List<ReadOnlyMemory<byte>>> RequestAsync(
-        Subscribers? own, IBroadcast? others, Topic topic, ReadOnlyMemory<byte>[] names)
+        Subscribers? own, IPubSubBroadcast? others, Topic topic, ReadOnlyMemory<byte>[] names)
     {
         await Task.Yield();
         var question = new ArrayBufferWriter<byte>();

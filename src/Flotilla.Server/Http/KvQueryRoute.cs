@@ -3,7 +3,7 @@ using Flotilla.Node;
 namespace Flotilla.Server.Http;
 
 /// <summary><c>/kv</c> without a key in the path. The query selects one record by <c>keyBase64</c>, several keys, or a listing.</summary>
-internal sealed class RecordsRoute(IGateway gateway, HttpServerOptions options)
+internal sealed class KvQueryRoute(IGateway gateway, HttpServerOptions options)
 {
     private readonly RecordRoutes _records = new(gateway, options);
     private readonly TogetherRoute _together = new(gateway, options);

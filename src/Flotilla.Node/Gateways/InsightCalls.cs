@@ -8,8 +8,10 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Lets the server call other processes with requests that it encodes itself, such as those for the slow log.</summary>
-internal sealed class Inquiries(PeerCalls calls, PeerTransport transport, ILogger log) : IInquiries
+/// <summary>
+/// Carries the server's queries for the slow log, hot keys, sizes and quotas over <see cref="PeerCalls"/>. The server encodes them itself.
+/// </summary>
+internal sealed class InsightCalls(PeerCalls calls, PeerTransport transport, ILogger log) : IInsightCalls
 {
     private volatile Func<ReadOnlyMemory<byte>, Task<byte[]>>? _answer;
 

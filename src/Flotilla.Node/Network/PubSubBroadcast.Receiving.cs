@@ -8,7 +8,7 @@ namespace Flotilla.Node.Network;
 
 /// <content>Publications from other nodes wait in one queue for a dedicated task, because the threads that receive them also receive Raft
 /// messages. A message that does not fit into the queue is reported as missing.</content>
-internal sealed partial class Broadcast
+internal sealed partial class PubSubBroadcast
 {
     /// <summary>The most bytes of messages that wait for <see cref="Deliver"/>.</summary>
     private const long MaxWaitingBytes = 32 << 20;
@@ -103,7 +103,7 @@ internal sealed partial class Broadcast
             Pass(next, subscribers);
         }
 
-        var isDue = now.MsSince(_checkedAt) >= OpenQuestions.CheckMs;
+        var isDue = now.MsSince(_checkedAt) >= PubSubQuestions.CheckMs;
         var holds = false;
         foreach (var (stream, incoming) in _incoming)
         {
@@ -128,7 +128,7 @@ internal sealed partial class Broadcast
 
             // The task stays awake for a while, so that not every question has to wake it.
             _rests = now.MsSince(_requestedAt) > RestMs && !_questions.Any && !holds;
-            pauseMs = count == AtOnce ? 0 : _rests ? RestMs : OpenQuestions.CheckMs - now.MsSince(_checkedAt);
+            pauseMs = count == AtOnce ? 0 : _rests ? RestMs : PubSubQuestions.CheckMs - now.MsSince(_checkedAt);
         }
 
         _done.ForEach(Finish);
@@ -258,7 +258,7 @@ internal sealed partial class Broadcast
                 var answer = question.IsEmpty ? incoming.Hold(number) : subscribers?.Answer(question) ?? default;
                 lock (_sending)
                 {
-                    OpenQuestions.Enqueue(from, PublicationKind.Answer, number, answer);
+                    PubSubQuestions.Enqueue(from, PublicationKind.Answer, number, answer);
                 }
 
                 break;

@@ -22,7 +22,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// same reason, the connection may change an error's code to one that makes no library resend the pipeline (<c>CommandArrival</c>).
 /// </para>
 /// </remarks>
-internal static class RetryPolicy
+internal static class PipelineRetryPolicy
 {
     /// <summary>The next step after a refusal. The first row that matches applies.</summary>
     public static NextStep After(RefusalKind refusal, in RefusedRequest request) => (request.SentAs, refusal) switch
@@ -30,7 +30,7 @@ internal static class RetryPolicy
         (_, RefusalKind.None) => NextStep.Report,
 
         // Reads are safe to repeat. When each read is sent separately, it fails only if one of its own shards fails.
-        (SentAs.SharedSpanningRead, _) => NextStep.SendPlain,
+        (SentAs.SharedSpanningRead, _) when !request.IsWrite => NextStep.SendPlain,
 
         // A leader change. The gateway has already retried until the timeout.
         (_, RefusalKind.NoLeader or RefusalKind.OutcomeUnknown) => NextStep.Report,
@@ -39,7 +39,7 @@ internal static class RetryPolicy
         (SentAs.SharedSubBatch, RefusalKind.TooManyRecords) => NextStep.HalveSubBatch,
         (SentAs.SharedSubBatch, RefusalKind.Invalid or RefusalKind.ListsTooMuch) => NextStep.SendAlone,
         (SentAs.SharedSubBatch, RefusalKind.Forbidden or RefusalKind.OverQuota) => NextStep.SendAlone,
-        (SentAs.SharedSubBatch, RefusalKind.NoSpace) when request.MayNeedNoSpace => NextStep.SendAlone,
+        (SentAs.SharedSubBatch, RefusalKind.NoSpace) when request.MayFitWithoutGrowing => NextStep.SendAlone,
         (SentAs.SharedSubBatch, RefusalKind.NoSpace or RefusalKind.Busy or RefusalKind.ReplicaUnavailable)
             when request.NeedsLessThanSubBatch => NextStep.SendAgain,
 
@@ -48,7 +48,7 @@ internal static class RetryPolicy
         (SentAs.SharedSubBatch or SentAs.OwnSubBatch, RefusalKind.NotRun) => NextStep.SendAgain,
         (SentAs.Transaction or SentAs.Pop, RefusalKind.NotRun) => NextStep.SendWithLargestReply,
         (SentAs.Spanning, RefusalKind.NotRun) => NextStep.SendPlain,
-        (SentAs.WithLargestReply, RefusalKind.NotRun) when request.IsWrite => NextStep.SendAgain,
+        (SentAs.WithLargestReply, RefusalKind.NotRun) => NextStep.SendAgain,
 
         // The shard's mode or format level allows only simpler requests.
         (SentAs.SharedSubBatch or SentAs.OwnSubBatch or SentAs.Spanning, RefusalKind.Unsupported)
@@ -84,7 +84,7 @@ internal static class RetryPolicy
         ResultCode.BadRequest or ResultCode.TooLarge => RefusalKind.Invalid,
         ResultCode.Forbidden => RefusalKind.Forbidden,
         ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode => RefusalKind.Unsupported,
-        ResultCode.Overloaded => RefusalKind.NoSpace,
+        ResultCode.Overloaded => RefusalKind.NoSpace, // A shard with a log refuses with this code when memory or disk is short.
         ResultCode.ReplicaUnavailable => RefusalKind.ReplicaUnavailable,
         _ => RefusalKind.Other,
     };

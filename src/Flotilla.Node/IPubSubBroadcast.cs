@@ -1,7 +1,7 @@
 namespace Flotilla.Node;
 
 /// <summary>Brings messages of clients to the subscribers at all connected nodes. Stores nothing. Thread-safe.</summary>
-public interface IBroadcast
+public interface IPubSubBroadcast
 {
     /// <summary>
     /// Sends messages to the subscribers here, and to all connected nodes for theirs. Waits for no node, so a message that is published
@@ -27,7 +27,7 @@ public interface IBroadcast
     void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear);
 }
 
-/// <summary>Gets the messages of <see cref="IBroadcast"/>. Several threads may call it at once; it must not block.</summary>
+/// <summary>Gets the messages of <see cref="IPubSubBroadcast"/>. Several threads may call it at once; it must not block.</summary>
 public interface ISubscribers
 {
     /// <summary>The completed <c>release</c> task for a message that may be delivered at once.</summary>
@@ -47,7 +47,7 @@ public interface ISubscribers
     /// </summary>
     void CloseMissed();
 
-    /// <summary>Answers a question of <see cref="IBroadcast.RequestAsync"/> from another node.</summary>
+    /// <summary>Answers a question of <see cref="IPubSubBroadcast.RequestAsync"/> from another node.</summary>
     ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question);
 
     /// <summary>Messages of another node may be missing here. When this returns, the subscribers concerned get no further one.</summary>

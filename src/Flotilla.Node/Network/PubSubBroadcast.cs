@@ -20,12 +20,12 @@ namespace Flotilla.Node.Network;
 /// <para>4. <b>A node that is not asked gets only a message's channel name</b>, and disconnects that channel's subscribers.</para>
 /// <para>Versions before 1.8.0 answer no questions. They get the messages at once, and their subscribers are not counted.</para>
 /// </remarks>
-internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
+internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposable
 {
     private readonly Func<IEnumerable<IPublicationStream?>> _streams;
     private readonly PeriodicCheck _delivery;
     private readonly Lock _sending = new();
-    private readonly OpenQuestions _questions = new();
+    private readonly PubSubQuestions _questions = new();
     private readonly TaskCompletionSource _allMet = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Task _start = Task.CompletedTask; // Completes when the other nodes are connected, or the wait for them has timed out.
     private volatile ISubscribers? _subscribers;
@@ -37,7 +37,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     private bool _hasEnded;
 
     /// <summary>Creates the broadcast over a node's open streams. A stream must leave that list before <see cref="Part"/>.</summary>
-    public Broadcast(Func<IEnumerable<IPublicationStream?>> streams)
+    public PubSubBroadcast(Func<IEnumerable<IPublicationStream?>> streams)
     {
         _streams = streams;
         _delivery = new PeriodicCheck("the delivery of published messages", () => Deliver(NodeClock.Now));
@@ -63,7 +63,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             _publishers.Expect(nodes, NodeClock.Now);
             if (_publishers.ExpectsAny)
             {
-                _start = Waits.Any(_allMet.Task, timeout ?? Machine.Current.Delay(TimeSpan.FromMilliseconds(OpenQuestions.SilenceMs)));
+                _start = Waits.Any(_allMet.Task, timeout ?? Machine.Current.Delay(TimeSpan.FromMilliseconds(PubSubQuestions.SilenceMs)));
             }
         }
     }

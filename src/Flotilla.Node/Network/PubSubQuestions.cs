@@ -5,9 +5,9 @@ namespace Flotilla.Node.Network;
 
 /// <summary>
 /// The questions of this node that wait for answers of other nodes. Decides when to stop waiting for a node; the order of messages does
-/// not depend on that moment (<see cref="Broadcast"/>). Not thread-safe.
+/// not depend on that moment (<see cref="PubSubBroadcast"/>). Not thread-safe.
 /// </summary>
-internal sealed class OpenQuestions
+internal sealed class PubSubQuestions
 {
     /// <summary>
     /// The interval of <see cref="Check"/>. Timeouts count checks, so that a pause of this process is not blamed on a peer.

@@ -1,10 +1,11 @@
 using Flotilla.Server.Redis.Pipeline;
 using Flotilla.Shards.Requests;
+using static Flotilla.Server.Redis.Pipeline.PipelineRetryPolicy;
 
 namespace Flotilla.Server.Tests.Redis;
 
 /// <summary>The table from the refusal of a request to the next step.</summary>
-public sealed class RetryPolicyTests
+public sealed class PipelineRetryPolicyTests
 {
     private static readonly Dictionary<string, Reason> Reasons = new(StringComparer.Ordinal)
     {
@@ -20,13 +21,13 @@ public sealed class RetryPolicyTests
     {
         foreach (var code in Enum.GetValues<ResultCode>().Where(static code => code.MayHaveWritten()))
         {
-            Assert.All(AllWrites(), write => Assert.Equal(NextStep.Report, RetryPolicy.After(RetryPolicy.RefusalOf(code), in write)));
+            Assert.All(AllWrites(), write => Assert.Equal(NextStep.Report, After(RefusalOf(code), in write)));
         }
     }
 
     [Theory, InlineData(ResultCode.NoQuorum), InlineData(ResultCode.NotLeader), InlineData(ResultCode.SlotMoving)]
     public void A_write_for_which_the_gateway_found_no_leader_fails(ResultCode code) =>
-        Assert.All(AllWrites(), write => Assert.Equal(NextStep.Report, RetryPolicy.After(RetryPolicy.RefusalOf(code), in write)));
+        Assert.All(AllWrites(), write => Assert.Equal(NextStep.Report, After(RefusalOf(code), in write)));
 
     [Theory]
     [InlineData(nameof(SentAs.SharedSubBatch), "too many records", nameof(NextStep.HalveSubBatch))]
@@ -43,27 +44,27 @@ public sealed class RetryPolicyTests
     public void The_reason_of_a_refusal_decides_the_next_step_of_a_write(string sentAs, string reason, string step)
     {
         var write = new RefusedRequest(Enum.Parse<SentAs>(sentAs)) { IsWrite = true };
-        Assert.Equal(step, RetryPolicy.After(RetryPolicy.RefusalOf(CommandResult.Of(Reasons[reason])), in write).ToString());
+        Assert.Equal(step, After(RefusalOf(CommandResult.Of(Reasons[reason])), in write).ToString());
     }
 
     [Fact]
     public void A_size_limit_splits_a_read_of_several_slots_but_not_a_write()
     {
         var read = new RefusedRequest(SentAs.Spanning) { HasPlainForm = true };
-        Assert.Equal(NextStep.SendPlain, RetryPolicy.After(RefusalKind.Invalid, in read));
-        Assert.Equal(NextStep.SplitByKey, RetryPolicy.After(RefusalKind.Invalid, new RefusedRequest(SentAs.Plain)));
-        Assert.Equal(NextStep.Report, RetryPolicy.After(RefusalKind.Invalid, read with { IsWrite = true }));
+        Assert.Equal(NextStep.SendPlain, After(RefusalKind.Invalid, in read));
+        Assert.Equal(NextStep.SplitByKey, After(RefusalKind.Invalid, new RefusedRequest(SentAs.Plain)));
+        Assert.Equal(NextStep.Report, After(RefusalKind.Invalid, read with { IsWrite = true }));
     }
 
     // Each kind of request that can hold a write, with every property that could allow a retry.
     private static IEnumerable<RefusedRequest> AllWrites() =>
-        Enum.GetValues<SentAs>().Except([SentAs.SharedSpanningRead]).Select(static sentAs => new RefusedRequest(sentAs)
+        Enum.GetValues<SentAs>().Select(static sentAs => new RefusedRequest(sentAs)
         {
             IsWrite = true,
             IsFirstInRound = true,
             HasPlainForm = true,
             NeedsLessThanSubBatch = true,
-            MayNeedNoSpace = true,
+            MayFitWithoutGrowing = true,
             CanListInScripts = true,
         });
 }

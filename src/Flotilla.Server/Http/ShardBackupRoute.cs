@@ -12,7 +12,7 @@ namespace Flotilla.Server.Http;
 /// <summary>
 /// <c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup. POST returns some of its values (docs/internals/backups.md).
 /// </summary>
-internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
+internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
     /// <summary>Limits concurrent backups, because each keeps old records on disk and takes CPU time from clients.</summary>
     private const int MaxAtOnce = 2;

@@ -4,8 +4,11 @@ using Flotilla.Shards.Apply;
 namespace Flotilla.Shards;
 
 /// <summary>
-/// Bounds the <see cref="Work"/> of all replicas in one pass of a loop, however many of them have entries to apply. Those that are behind
-/// take turns. The others have a budget of their own, so a backlog elsewhere does not delay them. Only for the loop's thread.
+/// Shares the time for applying log entries fairly among the replicas of one event loop. It bounds their total <see cref="Work"/> in each
+/// pass of the loop, however many of them have entries to apply. Only for the loop's thread.
+/// <para>Replicas with a backlog share one budget and are served round-robin: each has a ticket number, <see cref="Replica.Turn"/>, and the
+/// lowest goes first. Replicas without a backlog have the number 0. They share a second budget, so that a backlog elsewhere does not delay
+/// them.</para>
 /// </summary>
 /// <param name="workPerPass">The budget of each of the two groups. The flush that exceeds it is the last one that applies.</param>
 public sealed class ApplyTurns(long workPerPass = 64 << 10)
@@ -39,8 +42,25 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
     /// <summary>Accounts for a replica's flush. If it has had its turn and is still behind, it goes to the end of the queue.</summary>
     internal void Applied(Replica replica, long work)
     {
-        (replica.Turn == 0 ? ref _workOfOthers : ref _workBehind) += work;
-        replica.Turn = !replica.IsBehind ? 0 : replica.Turn == 0 || work > 0 ? ++_lastTurn : replica.Turn;
+        var wasQueued = replica.Turn != 0;
+        if (wasQueued)
+        {
+            _workBehind += work;
+        }
+        else
+        {
+            _workOfOthers += work;
+        }
+
+        if (!replica.IsBehind)
+        {
+            replica.Turn = 0;
+        }
+        else if (!wasQueued || work > 0)
+        {
+            _lastTurn++;
+            replica.Turn = _lastTurn;
+        }
     }
 
     // A method of its own, so that other passes allocate no closure.

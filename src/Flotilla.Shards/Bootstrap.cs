@@ -2,7 +2,7 @@ using Flotilla.Raft;
 
 namespace Flotilla.Shards;
 
-/// <summary>A first node, as it took part in the bootstrap of its cluster.</summary>
+/// <summary>One of the nodes that created a cluster, as it was at that time.</summary>
 /// <param name="Node">The node's name.</param>
 /// <param name="Incarnation">The node's data directory. None once the cluster knows that this directory has started.</param>
 /// <param name="Zone">The node's zone at that time; null for none.</param>

@@ -176,12 +176,12 @@ public sealed class Replica
     public Renewal Renewal => Machine.Renewal;
 
     /// <summary>
-    /// A recovery began that is not applied here yet. Until then neither watches nor stale reads see the records, because the last
-    /// entries before it are doubtful (<see cref="Renewal"/>, 7).
+    /// Whether a forced recovery has begun that is not applied here yet. Until it is, neither watches nor stale reads see the records,
+    /// because the last entries before the recovery may never have been committed (rule 7 of <see cref="Renewal"/>).
     /// </summary>
     public bool AwaitsRecovery => _context.AwaitsRecovery;
 
-    /// <summary>The shard's parts and decisions, as applied here. Only for the replica's thread.</summary>
+    /// <summary>The prepared writes and commit decisions of transactions, as applied here. Only for the replica's thread.</summary>
     public TransactionTable Transactions => Machine.Transactions;
 
     /// <summary>

@@ -5,10 +5,12 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards;
 
-/// <summary>A shard as genesis defines it.</summary>
+/// <summary>
+/// The initial state of a shard, from which each of its replicas starts before the first log entry (see <see cref="Genesis"/>).
+/// </summary>
 /// <param name="Shard">Its number.</param>
 /// <param name="Group">Its Raft group.</param>
-/// <param name="Voters">The first voters. The first of them leads the shard while leaders are spread.</param>
+/// <param name="Voters">The first voters. The first of them is the preferred leader when leaders are balanced over the nodes.</param>
 /// <param name="Slots">The first slots, in order, with slot epoch 1.</param>
 public sealed record ShardGenesis(ShardId Shard, GroupId Group, IReadOnlyList<NodeId> Voters, IReadOnlyList<Slot> Slots)
 {

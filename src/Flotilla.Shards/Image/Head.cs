@@ -11,7 +11,12 @@ using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Shards.Image;
 
-/// <summary>All of a replica's state that is neither a record nor an index. Immutable.</summary>
+/// <summary>
+/// The metadata that a checkpoint saves beside the records on disk: all of a replica's state that is neither a record nor an index, such as
+/// its sessions, idempotency keys and slot ownership. A replica restarts from its head without reading any records. Immutable.
+/// <para>A head is encoded as a sequence of byte strings, called <em>parts</em>. The first parts are the blocks of an <em>image</em>, which
+/// is the snapshot format, without the records.</para>
+/// </summary>
 /// <remarks><code>
 /// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
 /// staged = 1:u8  source:varint  begin:varint  records:varint  digest:u128 for each slot      (one for each undecided incoming move)

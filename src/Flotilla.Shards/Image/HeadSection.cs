@@ -1,8 +1,11 @@
 namespace Flotilla.Shards.Image;
 
-/// <summary>Parts of a <see cref="Head"/> that later heads probably have too, so that they are written only once.</summary>
-/// <param name="Id">Sections with equal ids have equal parts.</param>
-/// <param name="Parts">The parts, which are encoded lazily. Each is valid until the next one is enumerated.</param>
+/// <summary>
+/// A piece of a checkpoint's metadata (<see cref="Head"/>) that later checkpoints probably contain unchanged, such as a page of idempotency
+/// keys. Its ID lets these checkpoints reuse the stored bytes instead of writing them again.
+/// </summary>
+/// <param name="Id">Sections with equal IDs have equal content.</param>
+/// <param name="Parts">The content, as byte strings that are encoded lazily. Each is valid until the next one is enumerated.</param>
 public sealed record HeadSection(SectionId Id, IEnumerable<ReadOnlyMemory<byte>> Parts);
 
 /// <summary>Identifies the content of a <see cref="HeadSection"/> within one process.</summary>

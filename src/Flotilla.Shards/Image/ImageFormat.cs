@@ -4,7 +4,8 @@ using Flotilla.Shards.State;
 namespace Flotilla.Shards.Image;
 
 /// <summary>
-/// The format of images (docs/internals/storage.md has an overview). Images are on disk and on the wire, so it is explicit and append-only.
+/// The format of <em>images</em>: serialized snapshots of a shard's whole state, which backups and lagging followers receive.
+/// docs/internals/storage.md has an overview. Images are on disk and on the wire, so the format is explicit and append-only.
 /// </summary>
 /// <remarks>
 /// Numbers and versions are encoded as in log entries (<see cref="CommandCodec"/>): <c>varint</c> is unsigned LEB128 in
@@ -40,10 +41,7 @@ namespace Flotilla.Shards.Image;
 /// </remarks>
 internal static class ImageFormat
 {
-    /// <summary>
-    /// The newest format. All formats from 1 on are read. Format 1 has idempotency keys in clear text, format 2 nothing of
-    /// moves, format 3 nothing of modes, format 4 nothing of register epochs, format 5 no voters that were skipped at the end of one.
-    /// </summary>
+    /// <summary>The newest format. All formats from 1 on can be read; the remarks of the class list their differences.</summary>
     public const byte Version = StateImage.Format;
 
     /// <summary>The format of images without a checksum: backups, and snapshots below the format level that brings it.</summary>
@@ -85,7 +83,7 @@ internal enum BlockKind : byte
     /// </summary>
     Ownership = 9,
 
-    /// <summary>The parts and decisions of transactions, in any number of blocks after the ownership. Since format level 8.</summary>
+    /// <summary>Prepared writes and commit decisions, in any number of blocks after the ownership. Since format level 8.</summary>
     Transactions = 10,
 
     /// <summary>

@@ -18,16 +18,16 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Image;
 
 /// <summary>
-/// Builds a state machine from the blocks of an image, in order. It checks everything that the blocks allow. So damage
-/// that no checksum found fails here, and does not become a state that differs from the other replicas'. Indexes by
-/// expiry time are built anew. Not thread-safe.
+/// Builds a state machine from an <em>image</em>, a serialized snapshot of a shard (<see cref="ImageFormat"/>). The caller passes the
+/// image's blocks in order. The reader validates everything that it can, so that damage which no checksum has found fails here, and does
+/// not become a state that differs from the other replicas'. The expiry index is built anew. Not thread-safe.
 /// </summary>
 /// <remarks>Memory is not allocated for lengths and counts in advance. It grows with the bytes that arrive.</remarks>
 public sealed class ImageReader
 {
     private readonly SessionTable _sessions = new();
     private readonly RecordLoader _records;
-    private readonly bool _passes;
+    private readonly bool _passes; // whether records and idempotency keys go to handlers instead of being kept
     private SlotEpochs _slots = SlotEpochs.Empty;
     private readonly ArrayBufferWriter<byte> _value = new(); // of the current large record
     private readonly ArrayBufferWriter<byte> _ownershipBytes = new();
@@ -123,7 +123,7 @@ public sealed class ImageReader
             throw new InvalidOperationException(_isBroken ? "An earlier block was malformed." : "The image was complete already.");
         }
 
-        _isBroken = true;
+        _isBroken = true; // Stays set if the block throws.
         try
         {
             var reader = new EncodedReader<MalformedImageException>(block);

@@ -10,8 +10,9 @@ namespace Flotilla.Shards.Image;
 public delegate ulong RecordFingerprint(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs);
 
 /// <summary>
-/// Encodes an image, one block per call, so that the caller can do other work in between. Equal states give equal blocks.
-/// A block takes well under a millisecond. Any thread may call it, but only one at a time, since the image is immutable.
+/// Serializes a snapshot of a shard's state (an <em>image</em>, see <see cref="ImageFormat"/>), one block per call, so that the caller can
+/// do other work in between. Equal states give equal blocks. A block takes well under a millisecond. The image is immutable, so any thread
+/// may use the writer, but only one at a time.
 /// </summary>
 public sealed class ImageWriter
 {
@@ -33,11 +34,11 @@ public sealed class ImageWriter
     private readonly RecordBlocks _records;
     private readonly long _recordCount;
     private readonly long _keyCount;
-    private int _next; // in Order
+    private int _kindIndex; // in Order
     private ReadOnlyMemory<byte> _ownership; // the bytes that are not written yet
     private ReadOnlyMemory<byte> _transactions; // likewise
     private ReadOnlyMemory<byte> _guards; // likewise
-    private long _number;
+    private long _blockNumber;
 
     /// <summary>Creates a writer at the first block.</summary>
     public ImageWriter(StateImage image)
@@ -78,10 +79,11 @@ public sealed class ImageWriter
     {
         ArgumentNullException.ThrowIfNull(to);
         var block = to.GetMemory(MaxBlockBytes)[..MaxBlockBytes];
-        var at = Encoded.WriteVarint(block.Span, 0, (ulong)_number);
-        for (; _next < Order.Length; _next++)
+        var at = Encoded.WriteVarint(block.Span, 0, (ulong)_blockNumber);
+        for (; _kindIndex < Order.Length; _kindIndex++)
         {
-            var end = Order[_next] switch
+            // Each writer returns the end position of its block, or 0 if it has no further block.
+            var end = Order[_kindIndex] switch
             {
                 BlockKind.Header => WriteHeader(block.Span, at),
                 BlockKind.Slots => WriteSlots(block.Span, at),
@@ -96,12 +98,12 @@ public sealed class ImageWriter
             };
             if (end > 0)
             {
-                if (Order[_next] is BlockKind.Header or BlockKind.Slots or BlockKind.End)
+                if (Order[_kindIndex] is BlockKind.Header or BlockKind.Slots or BlockKind.End)
                 {
-                    _next++; // There is only one block of these kinds.
+                    _kindIndex++; // There is only one block of these kinds.
                 }
 
-                _number++;
+                _blockNumber++;
                 to.Advance(end);
                 return true;
             }
@@ -158,7 +160,7 @@ public sealed class ImageWriter
             return 0;
         }
 
-        to[at++] = (byte)Order[_next];
+        to[at++] = (byte)Order[_kindIndex];
         var chunk = rest.Span[..Math.Min(rest.Length, to.Length - at)];
         chunk.CopyTo(to[at..]);
         rest = rest[chunk.Length..];

@@ -8,7 +8,11 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Image;
 
-/// <summary>Encodes idempotency keys, as many as fit into each block, in the order of the table.</summary>
+/// <summary>
+/// Writes a shard's idempotency keys into the blocks of a snapshot (<see cref="ImageFormat"/>), as many as fit into each block, in the
+/// order of the table. A key's <em>name</em> is its 128-bit hash, and its <em>lane</em> is the queue for keys of its lifetime. A
+/// <em>run</em> is a range of keys in one page of the table.
+/// </summary>
 /// <remarks><code>
 /// key = lane:varint (not below the one before)  due:varint (ms)  slot:varint  name:16 × u8  digest:8 × u8
 ///       code:u8 (0x80 set: with a number; 0x40: of an atomic batch)  version  [number:zigzag varint]  [batch:bytes]
@@ -29,7 +33,7 @@ internal sealed class KeyBlocks(KeyImage image, long shiftMs = 0)
     private const int MaxItemBytes = 3 + 3 + NameBytes + sizeof(ulong) + 1 + (6 * Encoded.MaxVarintBytes);
 
     private int _run;
-    private int _done; // in the run
+    private int _writtenOfRun;
 
     /// <summary>
     /// Writes the kind and content of the next block after <paramref name="at"/>. Returns the end position, or 0 if there is no block.
@@ -46,7 +50,7 @@ internal sealed class KeyBlocks(KeyImage image, long shiftMs = 0)
         while (_run < runs.Length && at + MaxItemBytes <= to.Length)
         {
             var run = runs[_run];
-            var key = run.Page[run.From + _done];
+            var key = run.Page[run.From + _writtenOfRun];
             if (key.Batch is not null && at + MaxItemBytes + Encoded.BytesSize(key.Batch.Length) > to.Length)
             {
                 break;
@@ -60,13 +64,20 @@ internal sealed class KeyBlocks(KeyImage image, long shiftMs = 0)
             at += NameBytes + sizeof(ulong);
             to[at++] = (byte)((byte)key.Code | (key.Number is null ? 0 : WithNumber) | (key.Batch is null ? 0 : OfBatch));
             at = VersionEncoding.Write(to, at, key.Version);
-            at = key.Number is { } number ? Encoded.WriteVarint(to, at, Encoded.ZigZag(number))
-                : key.Batch is { } batch ? Encoded.WriteBytes(to, at, batch)
-                : at;
-            if (++_done == run.To - run.From)
+            if (key.Number is { } number)
+            {
+                at = Encoded.WriteVarint(to, at, Encoded.ZigZag(number));
+            }
+            else if (key.Batch is { } batch)
+            {
+                at = Encoded.WriteBytes(to, at, batch);
+            }
+
+            _writtenOfRun++;
+            if (_writtenOfRun == run.To - run.From)
             {
                 _run++;
-                _done = 0;
+                _writtenOfRun = 0;
             }
         }
 

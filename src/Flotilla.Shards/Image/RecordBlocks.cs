@@ -7,7 +7,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Image;
 
 /// <summary>
-/// Encodes the records of a view, as many as fit into each block, in key order. Between two blocks it only keeps the next key.
+/// Writes a shard's records into the blocks of a snapshot (<see cref="ImageFormat"/>), in key order, as many as fit into each block. A
+/// record that is larger than a block is split into fragments. <c>shiftMs</c> is added to all expiry times.
 /// </summary>
 /// <remarks><code>
 /// record      = key:bytes  version  expiry:varint (ms; 0 = never)  value:bytes
@@ -16,9 +17,9 @@ namespace Flotilla.Shards.Image;
 /// </code></remarks>
 internal sealed class RecordBlocks(IRecordView view, long shiftMs)
 {
-    private byte[] _from = [];
+    private byte[] _from = []; // the key at which the next block begins
     private bool _isDone;
-    private ReadOnlyMemory<byte> _rest; // of the current large record
+    private ReadOnlyMemory<byte> _rest; // the bytes of the current large value that are not written yet
 
     /// <inheritdoc cref="ImageWriter.RecordBlockBytes"/>
     public int EnoughBytes { get; set; } = ImageWriter.MaxBlockBytes;
@@ -51,9 +52,14 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         view.Visit(_from, ref writer);
         _isDone = writer.NoSpaceFor is null;
         _from = writer.NoSpaceFor ?? [];
-        return writer.At > at + 1 ? writer.At
-            : _isDone ? 0
-            : WriteLarge(block.Span, at);
+        var hasWrittenRecords = writer.At > at + 1;
+        if (hasWrittenRecords)
+        {
+            return writer.At;
+        }
+
+        // Either no record is left, or the next record does not even fit into an empty block.
+        return _isDone ? 0 : WriteLarge(block.Span, at);
     }
 
     private long Shifted(long expiresAtMs) => ShardTime.Shift(expiresAtMs, shiftMs);

@@ -15,14 +15,15 @@ namespace Flotilla.Shards.Image;
 public delegate void ImageRecordHandler(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs);
 
 /// <summary>
-/// Adds records in key order to a store, and computes what follows from them, so that images need not contain it: the indexes, and the
-/// digests of staged slots. With <paramref name="passes"/> it keeps nothing, and only passes each record to <paramref name="handler"/>.
+/// Loads the records of a snapshot into a store, in key order. It also rebuilds the data that a snapshot omits because it follows from the
+/// records: the expiry index, the counts, and the index and checksums of the records that unfinished slot moves have brought.
+/// <para>If <paramref name="passes"/> is set, the loader stores nothing, and only passes each record to <paramref name="handler"/>.</para>
 /// </summary>
 internal sealed class RecordLoader(IRecordStore store, bool passes = false, ImageRecordHandler? handler = null)
 {
     private IncomingMove[] _moves = [];
-    private byte[] _last = new byte[64];
-    private int _lastBytes; // 0 before the first key, since no key is empty
+    private byte[] _lastKey = new byte[64];
+    private int _lastKeyBytes; // 0 before the first key, since no key is empty
 
     /// <summary>The number of records.</summary>
     public long Count { get; private set; }
@@ -51,7 +52,7 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
     }
 
     /// <summary>Whether this key may come next.</summary>
-    public bool IsNext(ReadOnlySpan<byte> key) => key.SequenceCompareTo(_last.AsSpan(0, _lastBytes)) > 0;
+    public bool IsNext(ReadOnlySpan<byte> key) => key.SequenceCompareTo(_lastKey.AsSpan(0, _lastKeyBytes)) > 0;
 
     /// <summary>Adds a record. Its key must be higher than the last one.</summary>
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
@@ -65,13 +66,13 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
             Keep(key, value, version, expiresAtMs);
         }
 
-        if (_last.Length < key.Length)
+        if (_lastKey.Length < key.Length)
         {
-            _last = new byte[key.Length * 2];
+            _lastKey = new byte[key.Length * 2];
         }
 
-        key.CopyTo(_last);
-        _lastBytes = key.Length;
+        key.CopyTo(_lastKey);
+        _lastKeyBytes = key.Length;
         Count++;
     }
 

@@ -9,12 +9,16 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Image;
 
-/// <summary>Encodes sessions, in the order of their keys. A session with many results continues in the next block.</summary>
+/// <summary>
+/// Writes a shard's client sessions, with their stored results, into the blocks of a snapshot (<see cref="ImageFormat"/>). Sessions are
+/// written in the order of their keys, and a session with many results continues in the next block. <see cref="SessionKey"/> and
+/// <see cref="Session"/> explain the fields.
+/// </summary>
 /// <remarks><code>
 /// session = lineage:varint (0: an own one)  origin:varint (a group; 0 for an own one)   (both since format 3)
 ///           index:varint  offset:varint  idle:varint (ms)  window:varint  maxSessions:varint  maxResults:varint
 ///           lastUsed:varint (ms)  mark:varint  count:varint   count × result, in the order of their sequences
-/// result  = sequence:varint (less the one before; the first: less the mark)  slot:varint  code:u8  version  value:bytes
+/// result  = sequence:varint (the difference to the previous sequence, or to the mark)  slot:varint  code:u8  version  value:bytes
 /// </code>
 /// Since format level 8, a value that is longer than <see cref="RecordedResult.MaxValueBytes"/> may continue in the next blocks.
 /// </remarks>
@@ -24,7 +28,7 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
 
     private int _session;
     private int _result = -1; // -1 if the session's head comes next
-    private ReadOnlyMemory<byte> _rest; // of the last result's value
+    private ReadOnlyMemory<byte> _rest; // the bytes of the last result's value that are not written yet
 
     /// <summary>
     /// Writes the kind and content of the next block after <paramref name="at"/>. Returns the end position, or 0 if there is no block.
@@ -42,7 +46,8 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
         {
             var session = sessions[_session];
             at = _result < 0 ? WriteHead(to, at, session) : WriteResult(to, at, session, _result);
-            if (++_result == session.Count)
+            _result++;
+            if (_result == session.Count)
             {
                 _session++;
                 _result = -1;
@@ -96,7 +101,7 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
     private int _resultsLeft;
     private ulong _lastSequence;
     private SessionKey _last;
-    private Memory<byte> _rest; // of the last result's value
+    private Memory<byte> _rest; // the part of the last result's value that is still to be filled
 
     /// <summary>Whether no session is partly read.</summary>
     public bool IsComplete => _open is null;
@@ -147,13 +152,13 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
 
     private void ReadResult(ref EncodedReader<MalformedImageException> reader, Session session)
     {
-        var ahead = reader.Varint((ulong)session.Terms.Window);
-        reader.Require(ahead > 0 || session.Count == 0, "two results have one sequence");
-        var aboveMark = _lastSequence - session.Mark + ahead;
+        var sequenceDelta = reader.Varint((ulong)session.Terms.Window);
+        reader.Require(sequenceDelta > 0 || session.Count == 0, "two results have one sequence");
+        var aboveMark = _lastSequence - session.Mark + sequenceDelta;
         reader.Require(
-            aboveMark < (ulong)session.Terms.Window && ahead <= ulong.MaxValue - _lastSequence,
+            aboveMark < (ulong)session.Terms.Window && sequenceDelta <= ulong.MaxValue - _lastSequence,
             "a result is outside its session's window");
-        _lastSequence += ahead;
+        _lastSequence += sequenceDelta;
         var slot = new Slot((ushort)reader.Varint(Slot.Count - 1));
         var code = (ResultCode)reader.Byte();
         var version = reader.Version();

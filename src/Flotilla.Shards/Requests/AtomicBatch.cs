@@ -59,7 +59,12 @@ public static class AtomicBatch
         while (reader.Remaining > 0)
         {
             var kind = reader.Byte();
-            (version, kind) = kind == OtherVersion ? (reader.Version(), reader.Byte()) : (version, kind);
+            if (kind == OtherVersion)
+            {
+                version = reader.Version();
+                kind = reader.Byte();
+            }
+
             results.Add(kind switch
             {
                 Written => new CommandResult(ResultCode.Ok, version, default),
@@ -97,8 +102,9 @@ public static class AtomicBatch
     {
         if (!result.Version.IsNone && result.Version != version)
         {
+            version = result.Version;
             to.Byte(OtherVersion);
-            to.Version(version = result.Version);
+            to.Version(version);
         }
 
         if (IntegerText.TryParse(result.Value.Span, out var number))
@@ -106,9 +112,13 @@ public static class AtomicBatch
             to.Byte(Number);
             to.Varint(Encoded.ZigZag(number));
         }
+        else if (result.Code == ResultCode.NotFound)
+        {
+            to.Byte(NotFound);
+        }
         else
         {
-            to.Byte(result.Code == ResultCode.NotFound ? NotFound : result.Version.IsNone ? Done : Written);
+            to.Byte(result.Version.IsNone ? Done : Written);
         }
     }
 

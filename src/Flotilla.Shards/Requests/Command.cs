@@ -117,10 +117,15 @@ public readonly record struct Command(
     /// <summary>Whether the command names a key. Settlements, and the opening and the closing of a session, do not.</summary>
     public bool NamesKey => Kind is not (CommandKind.OpenSession or CommandKind.CloseSession or CommandKind.Settle);
 
-    /// <summary>Whether the register modes support the command: a put or a delete that does not depend on the record.</summary>
+    /// <summary>
+    /// Whether the leaderless modes (quorum and async) support the command: a put or a delete that does not depend on the record.
+    /// </summary>
     public bool FitsRegisters => Kind is CommandKind.Put or CommandKind.Delete && !KeepsExpiry;
 
-    /// <summary>See <see cref="ParsedCommand.Level"/>. Replicas of all releases refuse a malformed command, so its kind decides.</summary>
+    /// <summary>
+    /// The lowest format level at which a log may contain the command (<see cref="ParsedCommand.Level"/>). For a malformed command, only
+    /// its kind counts, because replicas of all releases refuse it.
+    /// </summary>
     public int Level
     {
         get

@@ -14,10 +14,15 @@ public readonly record struct CommandResult(ResultCode Code, Data.Version Versio
     /// <summary>Details beyond the result code; null for a success, and if the code needs no further explanation.</summary>
     public Reason? Reason => Code == ResultCode.Ok ? null : ReasonCodec.Decode(in this);
 
-    /// <summary>The reason in the result of a Redis batch. Only there does a success without a value mean that nothing has run.</summary>
+    /// <summary>
+    /// Like <see cref="Reason"/>, for the result of a Redis batch. For a batch, a success without a value means that no command has run.
+    /// </summary>
     public Reason? ReasonOfBatch => ReasonCodec.DecodeOfBatch(in this);
 
-    /// <summary>In the answer to a <see cref="WriteIdentity.NameWanted"/>: the name that was drawn; null for a refusal.</summary>
+    /// <summary>
+    /// In the answer to a <see cref="WriteIdentity.NameWanted"/>: the identity that the shard has assigned to a write in a leaderless mode,
+    /// under which the write can be retried. Null for a refusal.
+    /// </summary>
     public RegisterName? DrawnName => Code == ResultCode.Ok ? ReasonCodec.DecodeName(in this) : null;
 
     /// <summary>A result that is only a code.</summary>

@@ -4,7 +4,7 @@ using Flotilla.Shards.Requests.Results;
 
 namespace Flotilla.Shards.Requests;
 
-/// <summary>Which commands are valid in any state. Invalid commands never go into a log.</summary>
+/// <summary>Validates a command without looking at the shard's state. Invalid commands never go into a log.</summary>
 internal static class CommandRules
 {
     /// <summary>The longest key, whatever a node's settings are. Part of the format.</summary>
@@ -17,16 +17,7 @@ internal static class CommandRules
             command.WriteIdentity is WriteIdentity.Opening { Terms.IsValid: true } ? null : "A session must be opened under valid terms.",
         CommandKind.CloseSession => command.WriteIdentity is WriteIdentity.Closing ? null : "The session to close must be named.",
         CommandKind.Settle => command.WriteIdentity is null ? null : "A settlement has no name.",
-        (>= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check) or CommandKind.Transact =>
-            command.Key.IsEmpty ? "A key must not be empty."
-            : Data.HiddenRange.Contains(command.Key.Span) ? HiddenKeys.Refusal
-            : command.TtlMs < 0 ? "A time to live must not be negative."
-            : command.KeepsExpiry && !CanKeepExpiry(command.Kind) ? "Only a put or an increment can keep an expiry."
-            : command.Kind == CommandKind.LearnKeys && RestoredKeys.Refusal(in command) is { } refusal ? refusal
-            : command.WriteIdentity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null }
-                && !command.FitsRegisters
-                ? "Only a put or a delete can be a named write of a register."
-            : command.WriteIdentity is null ? null : Refusal(command.WriteIdentity),
+        (>= CommandKind.Put and <= CommandKind.Expire and not CommandKind.Check) or CommandKind.Transact => RefusalOfWrite(in command),
         _ => $"There is no command kind {(byte)command.Kind}.",
     };
 
@@ -34,6 +25,24 @@ internal static class CommandRules
     public static bool CanKeepExpiry(CommandKind kind) =>
         kind is CommandKind.Put or CommandKind.CompareAndSwap or CommandKind.PutIfAbsent or CommandKind.Increment;
 
+    private static string? RefusalOfWrite(in Command command) => command switch
+    {
+        { Key.IsEmpty: true } => "A key must not be empty.",
+        _ when Data.HiddenRange.Contains(command.Key.Span) => HiddenKeys.Refusal,
+        { TtlMs: < 0 } => "A time to live must not be negative.",
+        { KeepsExpiry: true } when !CanKeepExpiry(command.Kind) => "Only a put or an increment can keep an expiry.",
+        { Kind: CommandKind.LearnKeys } when RestoredKeys.Refusal(in command) is { } refusal => refusal,
+        { FitsRegisters: false } when IsNamedLeaderlessWrite(command.WriteIdentity) =>
+            "Only a put or a delete can be a named write of a register.",
+        { WriteIdentity: { } identity } => Refusal(identity),
+        _ => null,
+    };
+
+    // In the leaderless modes, a write can get its version in advance. That version is its name, by which retries are recognized.
+    private static bool IsNamedLeaderlessWrite(WriteIdentity? identity) =>
+        identity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null };
+
+    // The arms that return null are the valid identities. The arms after them give the reason for each invalid kind.
     private static string? Refusal(WriteIdentity once) => once switch
     {
         WriteIdentity.InSession { } s when s.Sequence >= s.Mark => null,

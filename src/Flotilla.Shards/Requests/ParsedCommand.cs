@@ -25,16 +25,20 @@ public readonly record struct ParsedCommand
 #pragma warning restore RS0030
     public ref readonly Command Command => ref _command;
 
-    /// <summary>The commands of a Redis batch, also if it is the share of a <see cref="Step"/>; otherwise null.</summary>
+    /// <summary>
+    /// The commands of a Redis batch, whether it stands alone or is carried by a transaction's <see cref="Step"/>; otherwise null.
+    /// </summary>
     public DecodedBatch? Redis { get; private init; }
 
-    /// <summary>The commands of an atomic batch, also if it is the share of a <see cref="Step"/>; otherwise null.</summary>
+    /// <summary>
+    /// The commands of an atomic batch, whether it stands alone or is carried by a transaction's <see cref="Step"/>; otherwise null.
+    /// </summary>
     public List<Command>? Atomic { get; private init; }
 
-    /// <summary>The step of a <see cref="CommandKind.Transact"/>; otherwise null.</summary>
+    /// <summary>The two-phase commit request in a <see cref="CommandKind.Transact"/>; otherwise null.</summary>
     public TransactionStep? Step { get; private init; }
 
-    /// <summary>The settlement of a <see cref="CommandKind.Settle"/>; otherwise null.</summary>
+    /// <summary>The clean-up message of a two-phase commit in a <see cref="CommandKind.Settle"/>; otherwise null.</summary>
     public Settlement? Settlement { get; private init; }
 
     /// <summary>What the command does.</summary>

@@ -5,7 +5,11 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests;
 
-/// <summary>Why a command did not simply succeed, for cases in which its <see cref="ResultCode"/> is not specific enough.</summary>
+/// <summary>
+/// Why a command did not simply succeed, for cases in which its <see cref="ResultCode"/> is not specific enough.
+/// <para>Several reasons concern the <em>register modes</em>, quorum and async, in which writes bypass the log. A period in such a mode is
+/// a <em>register epoch</em>. A <em>stretch</em> is a period in which a slot stays on one shard and its writes go through the log.</para>
+/// </summary>
 public abstract record Reason
 {
     private Reason()
@@ -28,7 +32,7 @@ public abstract record Reason
     public sealed record Moving(SlotEpoch Epoch, ShardId Shard, GroupId Group) : Reason;
 
     /// <summary>The attempt of a transaction, or a read, must begin again, and has changed nothing. Clients never see this.</summary>
-    /// <param name="Floor">The shard's floor for attempts; 0 if it does not matter.</param>
+    /// <param name="Floor">The lowest attempt number that the shard still accepts; 0 if it does not matter.</param>
     public sealed record Conflict(ulong Floor = 0) : Reason;
 
     /// <summary>The shard was too busy to run the request. A retry may succeed.</summary>

@@ -1,8 +1,10 @@
 namespace Flotilla.Shards.Requests;
 
 /// <summary>
-/// How a command or a read ended. Append-only, because the values are on the wire. Every code except
-/// <see cref="Indeterminate"/> is definite for the attempt that it answers.
+/// How a command or a read ended. Append-only, because the values are on the wire. Every code except <see cref="Indeterminate"/> is
+/// definite for the attempt that it answers.
+/// <para>The <em>register modes</em> are the leaderless modes quorum and async. A <em>register epoch</em> is a period in such a
+/// mode.</para>
 /// </summary>
 public enum ResultCode : byte
 {

@@ -34,7 +34,7 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     /// <summary>Also asks for <see cref="ScanPage.Moment"/>.</summary>
     public bool TellsMoment { get; init; }
 
-    /// <summary>A range without keys.</summary>
+    /// <summary>A request that matches no key, because its range begins after all keys with its prefix.</summary>
     public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
 
     /// <summary>False if the scan certainly neither reads nor counts any record of this slot.</summary>

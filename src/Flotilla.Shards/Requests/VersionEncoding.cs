@@ -3,7 +3,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests;
 
-/// <summary>Adds <c>version</c> to the elements of <see cref="Encoded"/>: four varints.</summary>
+/// <summary>Writes and reads a record version as four varints. The descriptions of formats call this element <c>version</c>.</summary>
 internal static class VersionEncoding
 {
     public static int SizeOf(Version v) =>

@@ -4,8 +4,11 @@ using Flotilla.Raft;
 namespace Flotilla.Shards.Requests;
 
 /// <summary>
-/// Makes a command take effect once although it may be proposed repeatedly; also the arguments of the commands that open
-/// and close sessions. It is separate from <see cref="Command"/>, so that a plain command needs only a null reference.
+/// Identifies a write across its retries, so that it takes effect only once. It also carries the arguments of the commands that open and
+/// close sessions. It is separate from <see cref="Command"/>, so that a plain command needs only a null reference.
+/// <para>In the modes that use the log, a write is identified by a session and a sequence number, or by an idempotency key. In the
+/// leaderless <em>register modes</em> (quorum and async), it is identified by its <em>name</em>: a version that a replica assigns
+/// (<em>draws</em>) in advance. A name is valid for one <em>register epoch</em>, an uninterrupted period in such a mode.</para>
 /// </summary>
 public abstract record WriteIdentity
 {

@@ -6,9 +6,13 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// Collects the records that this shard's log wrote after a given entry. Their mode epochs may differ, since a renewal may be among these
-/// entries. Other records cannot be mistaken for them: records from register epochs have clock-based counters far above all log indexes,
-/// and records from other shards have earlier slot epochs.
+/// Finds the records that need new versions after a forced recovery. The last entries in the surviving replica's log are <em>doubtful</em>:
+/// they may never have been committed, so the lost replicas may have given the same versions to other writes (see <see cref="Renewal"/>).
+/// One instance visits a limited number of records.
+/// <para>A record was written by a doubtful entry if its version has the slot's current epoch, and a counter that is a log index above
+/// <c>after</c> and up to <c>last</c>. No other record matches: writes of the leaderless modes have clock-based counters far above all log
+/// indexes, and records from other shards have earlier slot epochs. The mode epoch is not compared, because a doubtful entry may have
+/// raised it.</para>
 /// </summary>
 internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots) : IRecordVisitor
 {
@@ -18,6 +22,7 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
     private int _visited;
     private long _doubtfulBytes;
 
+    /// <summary>The keys of the doubtful records that this pass has found.</summary>
     public List<byte[]> Keys { get; } = [];
 
     /// <summary>The key at which this pass stopped, so that a large cache does not block the event loop; null if it did not stop.</summary>
@@ -25,7 +30,8 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
 
     public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        if (++_visited > RecordsPerPass || _doubtfulBytes >= BytesPerPass)
+        _visited++;
+        if (_visited > RecordsPerPass || _doubtfulBytes >= BytesPerPass)
         {
             Next = key.ToArray();
             return false;

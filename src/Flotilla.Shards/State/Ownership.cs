@@ -9,8 +9,11 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// The decisions in a shard's log about the shard itself: its slots with their epochs, its moves and its state. Part of the state machine,
-/// so only that thread may use it. Only <see cref="ShardLogEntry"/>s change it.
+/// The replicated metadata of a shard: which slots it owns, which slots are moving to or from other shards, and its state, mode, quotas and
+/// users. It is part of the state machine, so only that thread may use it. Only <see cref="ShardLogEntry"/>s change it.
+/// <para>A slot's <em>epoch</em> rises by one with each new owner. A move is <em>settled</em> once both shards know its outcome and have
+/// dropped it. A <em>lineage</em> is a number for slots that arrived together with the same copies of client sessions, which deduplicate
+/// the retries of writes to these slots.</para>
 /// </summary>
 public sealed class Ownership
 {
@@ -20,7 +23,7 @@ public sealed class Ownership
     /// </summary>
     public const int MaxMoves = 1024;
 
-    private const int MostAccessChanges = 16;
+    private const int MaxAccessChanges = 16;
 
     private readonly Dictionary<ushort, Departure> _departures = [];
     private readonly Dictionary<ushort, int> _lineages = []; // of owned slots that arrived with sessions
@@ -100,6 +103,7 @@ public sealed class Ownership
 
     internal SortedList<MoveId, IncomingMove> IncomingById { get; } = [];
 
+    /// <summary>For the group of each source shard, the log index up to which its moves have ended (<see cref="FloorOf"/>).</summary>
     internal SortedDictionary<ulong, LogIndex> Floors { get; } = [];
 
     internal PurgeWalk Purge { get; } = new();
@@ -174,6 +178,9 @@ public sealed class Ownership
         return true;
     }
 
+    /// <summary>
+    /// Takes over the slots of a move with their next epochs, and gives each set of <paramref name="lineages"/> a new number.
+    /// </summary>
     internal void Take(SlotEpochs slots, IReadOnlyList<SlotSet> lineages)
     {
         Slots = Slots.With(slots.Next());
@@ -232,7 +239,7 @@ public sealed class Ownership
         }
 
         Access = next;
-        NoteAccess(version, change.Span);
+        RememberAccessChange(version, change.Span);
         Changed();
         return true;
     }
@@ -243,15 +250,15 @@ public sealed class Ownership
         Access = AccessPages.Empty.With(AccessPages.Read(version, document) ?? []);
         if (Access[0]?.Version == version)
         {
-            NoteAccess(version, document.Span); // A document of one page was written as a whole.
+            RememberAccessChange(version, document.Span); // A document of one page was written as a whole.
         }
 
         return version > 0 && AccessVersion == version;
     }
 
-    private void NoteAccess(ulong version, ReadOnlySpan<byte> change)
+    private void RememberAccessChange(ulong version, ReadOnlySpan<byte> change)
     {
-        if (_accessChanges.Count == MostAccessChanges)
+        if (_accessChanges.Count == MaxAccessChanges)
         {
             _accessChanges.Dequeue();
         }

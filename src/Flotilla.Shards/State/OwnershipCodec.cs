@@ -8,8 +8,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// Encodes a shard's <see cref="Ownership"/> for images (docs/internals/storage.md), without slot epochs, which have their own
-/// block. Equal states give equal bytes.
+/// Encodes a shard's metadata (<see cref="Ownership"/>) for a snapshot: its slot moves, mode, users and quotas (docs/internals/storage.md).
+/// The owned slots and their epochs are left out, because the snapshot has a block of its own for them. Equal states give equal bytes.
 /// </summary>
 /// <remarks><code>
 /// ownership = state:u8  100:u8  group:varint  lastLineage:varint

@@ -4,8 +4,11 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// Starts a new range of versions and watch cursors for a shard, so that it never issues one that a client may still hold from
-/// lost data. <c>flotilla restore</c> requests a renewal for each shard, and a recovery includes one.
+/// Starts a new range of record versions and watch cursors for a shard that has lost data, so that it never issues a version or cursor that
+/// a client may still hold from the lost data. <c>flotilla restore</c> requests a renewal for each shard. A <em>recovery</em>, which forces
+/// a shard that has lost its quorum to continue from a surviving replica, includes one.
+/// <para>A renewal raises the <em>mode epoch</em>, the second number of each version, and embeds a <see cref="Mark"/> in the last
+/// number.</para>
 /// </summary>
 /// <remarks>
 /// <para>A version is <c>slotEpoch.modeEpoch.counter.sub</c>. In one history the log never gives a version of a key twice: each slot
@@ -53,6 +56,9 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <summary>The highest mode epoch that a renewal can be asked to exceed.</summary>
     public const uint MaxAbove = LastByClock;
 
+    /// <summary>
+    /// A watch position is a time of <see cref="MsBits"/> bits, followed by this many bits for the log entries after that time.
+    /// </summary>
     private const int EntriesPerMsBits = 20;
     private const int MsBits = 43;
     private const ulong LongestLog = 1UL << 40;

@@ -14,6 +14,8 @@ namespace Flotilla.Shards.State;
 /// quotas, or an eviction. A closed union. When a step is applied, the current state decides whether it has an effect. A step that is
 /// repeated, late or from a replaced leader has none. So any step may be proposed at any time; docs/internals/sharding.md lists the usual
 /// order for a move.
+/// <para>In a move, the <em>source</em> shard gives slots to the <em>target</em> shard. The target <em>stages</em> the data, which means
+/// that it stores the data without serving it yet. A slot's <em>epoch</em> rises by one with each new owner.</para>
 /// </summary>
 public abstract record ShardLogEntry
 {
@@ -93,8 +95,8 @@ public abstract record ShardLogEntry
     public sealed record Abort(MoveId Id) : ShardLogEntry;
 
     /// <summary>
-    /// Target: all moves of this source up to the floor are over there. The target drops their outcomes and never
-    /// receives any of them again.
+    /// Target: all moves that this source began at or before the log index <c>Floor</c> are over at the source. The target drops their
+    /// outcomes and never receives any of them again.
     /// </summary>
     public sealed record Settle(GroupId Source, LogIndex Floor) : ShardLogEntry;
 

@@ -4,7 +4,9 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State;
 
-/// <summary>Computes <see cref="StateMachine.StateDigest"/>.</summary>
+/// <summary>
+/// Hashes the whole replicated state of a shard (<see cref="StateMachine.StateDigest"/>), so that replicas can be compared.
+/// </summary>
 internal static class StateHash
 {
     public static ulong Of(StateMachine machine, IRecordView records)

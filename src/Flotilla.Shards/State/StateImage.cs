@@ -8,9 +8,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// The whole state of a state machine after one entry. It is taken without a pause: it only needs references to changed
-/// records, sessions and pages of idempotency keys, which later entries leave as they are. Any thread may read it. It keeps its contents in
-/// memory, so drop it once it is written.
+/// A consistent in-memory snapshot of a shard's state machine after one log entry. Taking it needs no pause, because it only holds
+/// references to records, sessions and pages of idempotency keys that later entries do not modify. Any thread may read it. It keeps all
+/// these objects alive, so drop it once it is written.
 /// </summary>
 public sealed class StateImage
 {
@@ -61,7 +61,7 @@ public sealed class StateImage
     /// <summary>The group's configuration, from the caller. Not interpreted here.</summary>
     public ReadOnlyMemory<byte> Configuration { get; }
 
-    /// <summary>The log's decisions about register epochs and members, encoded.</summary>
+    /// <summary>The state of the leaderless modes, and the position of the last membership change, encoded.</summary>
     internal byte[] Epochs { get; }
 
     /// <summary>The last renewal of versions.</summary>
@@ -70,10 +70,10 @@ public sealed class StateImage
     /// <summary>The running checksum of the applied entries; 0 for none.</summary>
     internal ulong Checksum { get; init; }
 
-    /// <summary>The parts and decisions of transactions.</summary>
+    /// <summary>The prepared writes and commit decisions of transactions.</summary>
     internal TransactionImage Transactions { get; init; } = TransactionImage.Empty;
 
-    /// <summary>The marks and holds of slots, encoded.</summary>
+    /// <summary>The state that protects running scripts from conflicting writes (<c>ScriptGuards</c>), encoded.</summary>
     internal ReadOnlyMemory<byte> Guards { get; init; }
 
     /// <summary>The changes that the disk lacks; null if all records are in memory.</summary>

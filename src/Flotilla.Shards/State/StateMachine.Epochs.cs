@@ -14,39 +14,33 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State;
 
 /// <content>
-/// <para>Register epochs (docs/internals/registers.md): which log entries have an effect while an epoch runs, and how its end
-/// changes the records.</para>
+/// <para>What the log does in the leaderless modes, quorum and async (docs/internals/registers.md). A <em>register epoch</em> is a period
+/// in which writes bypass the log: each voter stores them in its <em>overlay</em>, a table on top of the unchanging records. An Open entry
+/// starts the epoch, and Merge entries end it by copying the overlays into the records. The <em>mode epoch</em> and the <em>slot epoch</em>
+/// are something else: counters in each version. The mode epoch rises when a register epoch begins or ends, and the slot
+/// epoch rises when the slot moves to another shard. The invariants:</para>
 /// <list type="number">
-/// <item>While an epoch runs (<see cref="EpochState.IsRunning"/>), only its merge changes records, and log time is paused.
-/// Commands return the stored result of an earlier execution, or <see cref="ResultCode.InOtherMode"/> (<see cref="WhileEpochRuns"/>),
-/// and change no session. Steps of moves and switches of the mode have no effect. Nothing expires.</item>
-/// <item>So the state below the overlays is the same at every replica, however much of the epoch it has applied, and
-/// acknowledged writes of the old mode remain (hazard 52).</item>
-/// <item>The end of an epoch ends all sessions. So a state within the epoch decides the outcome of an earlier attempt
-/// in a session for good. Either its result is stored, or it was not executed and never will be: until the end no
-/// command is executed, and afterwards its session is unknown.</item>
-/// <item>One step applies at any time: <see cref="ShardLogEntry.SetAccess"/>, since users and permissions must also change while an epoch
-/// runs for weeks. It is outside the state that epochs need to be constant. It changes only the document and its version, and it reads only
-/// them and whether the shard is retired. Nothing else reads them: neither commands, moves, registers nor a merge. It never advances log
-/// time. So it has the same effect anywhere between its neighbours in the log, and 1 to 3 hold for all other state. Images and digests
-/// contain the document as of their last entry, within an epoch too.</item>
-/// <item>Settlements also apply at any time. No epoch opens while the shard has parts, so they change only decisions and the floor.</item>
+/// <item>While a register epoch runs, only its merge changes records. Log time is paused, so nothing expires. Slot moves, mode switches
+/// and commands in the log have no effect (<see cref="WhileEpochRuns"/>). So all replicas have the same records below their overlays,
+/// however far each has applied the log, and acknowledged writes of the old mode remain (hazard 52).</item>
+/// <item>The end of a register epoch ends all client sessions. So if a session's write has no stored result during the epoch, the write
+/// will never be executed: no command runs until the epoch ends, and afterwards the session is unknown.</item>
+/// <item>Users and permissions can change at any time (<see cref="ShardLogEntry.SetAccess"/>), since an epoch may run for weeks. This is
+/// safe because that step does not advance log time, and no command, move or merge reads the users.</item>
+/// <item>The clean-up steps of transactions also apply at any time. They change no record, because no epoch opens while the shard
+/// has prepared writes.</item>
 /// </list>
 /// </content>
 public sealed partial class StateMachine
 {
-    /// <summary>
-    /// The log's decisions about register epochs. Only for the state machine's thread. <see cref="EpochLog.Forget"/>
-    /// may be called after an end.
-    /// </summary>
+    /// <summary>The state of register epochs according to the log. Only for the state machine's thread.</summary>
     public EpochLog Epochs { get; }
 
     /// <summary>How the last applied entry changed epochs. None unless it was an <see cref="EpochStep"/> that had an effect.</summary>
     public EpochChange LastEpochChange { get; private set; }
 
     /// <summary>
-    /// The index of the last applied configuration entry, with which an Open is proposed. 0 before the first, and if an
-    /// image of format 4 or earlier did not contain it.
+    /// The index of the last applied configuration entry, which an Open must name; 0 for none, or if an old image lacked it.
     /// </summary>
     public LogIndex ConfigurationIndex { get; private set; }
 
@@ -54,7 +48,7 @@ public sealed partial class StateMachine
     public bool IsConfigurationJoint { get; private set; }
 
     /// <summary>
-    /// False while an entry is paused, and from a merge until its end is forgotten, since an image would lack the tombstones (hazard 51).
+    /// False in the middle of an entry or of a merge, when a snapshot would lack the tombstones of the merge (hazard 51).
     /// </summary>
     public bool MayTakeImage => !Epochs.IsMerging && !IsPaused;
 
@@ -75,20 +69,9 @@ public sealed partial class StateMachine
     };
 
     /// <summary>
-    /// The answer to a command while an epoch runs: the stored result if the command was executed before, otherwise
-    /// that it has no effect. Changes nothing.
+    /// Answers a command while a register epoch runs, and changes nothing. A retry of an executed write gets its stored result. Most other
+    /// commands get <see cref="ResultCode.InOtherMode"/>, which promises that the write was never executed.
     /// </summary>
-    /// <remarks>
-    /// <see cref="ResultCode.InOtherMode"/> is definite: the write was not executed. So there are other answers when
-    /// this replica cannot know that:
-    /// <list type="bullet">
-    /// <item>The session was opened after this epoch's Open, so this replica's state is too old. A session of another
-    /// shard may have arrived with slots since. The answer is <see cref="ResultCode.NotLeader"/>.</item>
-    /// <item>The slot is not here. Its stored results moved with it, so the answer points to the new owner.</item>
-    /// <item>The session is over, perhaps because an earlier epoch ended. Its results are gone:
-    /// <see cref="ResultCode.SessionExpired"/>.</item>
-    /// </list>
-    /// </remarks>
     public CommandResult WhileEpochRuns(in Command command)
     {
         var slot = Slot.Of(command.Key.Span);
@@ -97,16 +80,20 @@ public sealed partial class StateMachine
             case WriteIdentity.InSession once
                 when MoveRules.SessionKeyOf(once, slot) is { } key && Sessions.TryRecall(key, once, slot, LogTimeMs, out var answer):
                 return answer;
+            // The stored results have moved away with the slot, so the answer points to the new owner.
             case WriteIdentity.InSession or WriteIdentity.ByKey when SlotRefusal(slot, stale: false) is { } away:
                 return away;
+            // The session is newer than this epoch's Open, or comes from another shard. This replica's state may be too old to know it.
             case WriteIdentity.InSession once
                 when once.Session.Index.Value > Epochs.State.Origin.Value || (once.Origin != default && once.Origin != Ownership.Group):
                 return CommandResult.Of(ResultCode.NotLeader);
+            // The session has ended and its results are gone, so nobody knows whether an earlier attempt was executed.
             case WriteIdentity.InSession { IsRetry: true } once
                 when MoveRules.SessionKeyOf(once, slot) is not { } known || !Sessions.IsOpen(known, LogTimeMs):
                 return CommandResult.Of(ResultCode.SessionExpired);
             case WriteIdentity.ByKey once when IdempotencyKeys.TryRecall(once, in command, slot, LogTimeMs, out var answer):
                 return answer;
+            // The key names a stretch (see below). If that stretch is not over here, this replica may be behind.
             case WriteIdentity.ByKey once when LogKeys.TryRead(once.Key.Span, out _):
                 return RefusalOfEarlierStretch(in command) ?? CommandResult.Of(ResultCode.NotLeader);
             default:
@@ -115,12 +102,11 @@ public sealed partial class StateMachine
     }
 
     /// <summary>
-    /// Refuses a write under a key of a stretch of the log that is over (<see cref="LogKeys"/>). The refusal holds for
-    /// all attempts. Null for other writes, and if the result is stored. Changes nothing.
+    /// Refuses a write whose idempotency key is valid only in a <em>stretch</em> that is over. A stretch is a period in which a slot keeps
+    /// its shard and its mode (<see cref="LogKeys"/>). Null for other writes, and if the write's result is stored. Changes nothing.
     /// </summary>
     /// <remarks>
-    /// Any replica may refuse, however old its state. It has applied everything up to the end of the stretch, and later
-    /// no log executes such a write.
+    /// The refusal holds for all attempts, even if this replica lags: it has applied the whole stretch, and no log runs the write later.
     /// </remarks>
     public CommandResult? RefusalOfEarlierStretch(in Command command)
     {
@@ -137,15 +123,16 @@ public sealed partial class StateMachine
             return null;
         }
 
-        // After the key's end time, its result may have been deleted.
+        // After the idempotency key has expired, its result may have been deleted, so the refusal must not claim that the write never ran.
         return once.UntilMs != 0 && once.WallTimeAt(LogTimeMs, Ownership.Time) is var wallMs && once.UntilMs <= wallMs
             ? CommandResult.Of(new Reason.KeyEnded(wallMs))
             : CommandResult.Of(new Reason.StretchEnded(Epochs.State.IsRunning ? Version.None : StretchOf(slot)));
     }
 
     /// <summary>
-    /// Whether a write of a register epoch took effect, once the end of that epoch is applied here. True if this write or
-    /// a newer one of the epoch did. False if it did not and never will. Null if later writes or deletes hide the answer.
+    /// Whether the leaderless write with the version <paramref name="attempt"/> took effect, once its register epoch has ended here. True
+    /// if this write or a newer write of the same epoch did. False if it did not and never will. Null if later writes or deletes hide the
+    /// answer.
     /// </summary>
     internal bool? WasDone(Version attempt, ReadOnlySpan<byte> key)
     {
@@ -167,6 +154,7 @@ public sealed partial class StateMachine
             return Ownership.EpochOf(slot) == attempt.SlotEpoch && Removals.NoneFrom(attempt.ModeEpoch, slot) ? false : null;
         }
 
+        // An older record proves failure, and a record from the same register epoch proves success. A later record proves nothing.
         return record.Version.CompareTo(attempt) < 0 ? false
             : record.Version.SlotEpoch == attempt.SlotEpoch && record.Version.ModeEpoch == attempt.ModeEpoch ? true
             : null;
@@ -175,7 +163,7 @@ public sealed partial class StateMachine
     /// <summary>Whether a version is of the register epoch that ended last.</summary>
     internal bool IsOfLastEpoch(Version version) => LastEnd?.IsOf(version) == true;
 
-    /// <summary>The slot epoch and mode epoch that writes to a slot get now; see <see cref="LogKeys"/>.</summary>
+    /// <summary>The slot's current stretch: the slot epoch and the mode epoch that writes to the slot get now.</summary>
     public Version StretchOf(Slot slot) => new(Ownership.EpochOf(slot), Epochs.State.ModeEpoch, 0, 0);
 
     /// <summary>A version with the epoch of a key's slot, for a transaction whose keys have several slots.</summary>
@@ -196,6 +184,7 @@ public sealed partial class StateMachine
                 yield return pause;
             }
 
+            // The items were merged above, with pauses for the disk. Apply does only the rest of the step.
             entry.Step = merge with { Items = [] };
         }
 

@@ -7,7 +7,10 @@ using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Shards.State;
 
-/// <content>New versions after a restore or a recovery: see <see cref="Renewal"/>.</content>
+/// <content>
+/// A restore, or a forced recovery from the loss of a quorum, reuses log indexes. A <see cref="Renewal"/> then starts a new range of record
+/// versions, so that the shard never repeats a version that a client may hold from the lost data.
+/// </content>
 public sealed partial class StateMachine
 {
     /// <summary>The last renewal of versions here, or none.</summary>
@@ -20,7 +23,7 @@ public sealed partial class StateMachine
     /// <summary>False while the write's record must be read from the disk to tell whether a recovery has renamed its version.</summary>
     internal bool KnowsVersionOf(in Command command) => Renewal.IsNone || _store.Fetch(command.Key.Span);
 
-    // A configuration that begins a recovery. No other entry of this log has such a term (Raft.Recovery.cs).
+    // Renews the versions if this configuration entry begins a recovery, which its special term shows (Raft.Recovery.cs).
     private IEnumerable<Pause> RenewAfterRecovery(Entry entry, Configuration configuration)
     {
         if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } requestedMs)
@@ -36,13 +39,13 @@ public sealed partial class StateMachine
         }
     }
 
-    // See item 7 in the remarks of Renewal.
+    // Gives new versions to the records written after the last entry known to be committed (item 7 in the remarks of Renewal).
     private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
     {
         for (byte[]? from = confirmed < LastApplied ? [] : null; from is not null;)
         {
             var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);
-            from = _store.VisitKnown([], from, ref doubtful);
+            from = _store.VisitKnown([], from, ref doubtful); // the first key that must come from the disk, or null
             foreach (var key in doubtful.Keys)
             {
                 _ = _store.TryGet(key, out var record);

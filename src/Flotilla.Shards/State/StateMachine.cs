@@ -85,7 +85,7 @@ public sealed partial class StateMachine
     /// <summary>The shard's slots, moves and state.</summary>
     public Ownership Ownership { get; }
 
-    /// <summary>The shard's parts and decisions.</summary>
+    /// <summary>The shard's prepared writes and commit decisions of transactions.</summary>
     public TransactionTable Transactions { get; } = new();
 
     /// <summary>The last entry applied.</summary>
@@ -104,9 +104,7 @@ public sealed partial class StateMachine
     /// The log time at which the next record expires, or <see cref="long.MaxValue"/>. Not above <see cref="LogTimeMs"/>
     /// while expired records are still to be removed. Nothing expires while a register epoch runs, because log time is paused.
     /// </summary>
-    /// <remarks>
-    /// Sessions and idempotency keys do not count: see <see cref="NextTimeMs"/>.
-    /// </remarks>
+    /// <remarks>Sessions and idempotency keys do not count: see <see cref="NextTimeMs"/>.</remarks>
     public long NextExpiryMs => Epochs.State.IsRunning ? long.MaxValue : Expiry.NextMs;
 
     /// <summary>How many records have an expiry.</summary>
@@ -129,9 +127,7 @@ public sealed partial class StateMachine
         set => Lifetimes.Level = value;
     }
 
-    /// <summary>
-    /// The records, including expired ones that are not removed yet. Gets and scans hide these.
-    /// </summary>
+    /// <summary>The records, including expired ones that are not removed yet. Gets and scans hide the expired records.</summary>
     public IRecordView Records => _store;
 
     /// <summary>The records, to change them and to fetch them from the disk.</summary>
@@ -379,7 +375,7 @@ public sealed partial class StateMachine
     /// <param name="records">A view of all records, if some are on disk.</param>
     public ulong StateDigest(IRecordView? records = null) => StateHash.Of(this, records ?? _store);
 
-    // See ScanPage.Absences. The page has its records in the order of the keys.
+    // Hashes a mark for each requested key that is missing (ScanPage.Absences). The page has its records in the order of the keys.
     private ulong AbsencesOf(IReadOnlyList<ReadOnlyMemory<byte>> keys, ScanPage page)
     {
         var (hash, next) = (new StableHash(0), 0);

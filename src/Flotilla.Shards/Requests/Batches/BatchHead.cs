@@ -20,7 +20,7 @@ public enum BatchForm : byte
     Aborted = 3,
 }
 
-/// <summary>The settings that apply to all commands of a <see cref="RedisBatch"/>.</summary>
+/// <summary>The header of a <see cref="RedisBatch"/>: the settings that apply to all its commands.</summary>
 /// <param name="Form">How the commands run.</param>
 /// <param name="Prefix">The key prefix of their <see cref="RedisDatabase"/>; empty for the sharded database.</param>
 /// <param name="ReplyBytes">The maximum total size of the replies, for which the sender has memory.</param>
@@ -35,7 +35,8 @@ public readonly record struct BatchHead(
     public ReadOnlyMemory<byte> Permissions { get; init; }
 
     /// <summary>
-    /// The guard that the leader adds after running the scripts, since <see cref="FormatLevel.ScriptGuards"/>; otherwise null.
+    /// The state of the slot on which the leader has run the batch's scripts. Replicas apply the batch only in that state. Null until the
+    /// leader adds it, and below <see cref="FormatLevel.ScriptGuards"/>.
     /// </summary>
     public ScriptGuard? Guard { get; init; }
 }

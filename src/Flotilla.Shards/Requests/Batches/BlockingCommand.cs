@@ -5,7 +5,11 @@ using Flotilla.Redis.Streams;
 
 namespace Flotilla.Shards.Requests.Batches;
 
-/// <summary>What a command such as <c>BLPOP</c> waits for. The command itself never waits: without elements it answers null.</summary>
+/// <summary>
+/// Describes what a blocking Redis command such as <c>BLPOP</c> waits for: which keys, for how long, and for how many elements. The state
+/// machine never blocks. It runs the command at once and replies with null if there is no element. The waiting happens outside it, in a
+/// queue at the leader (<see cref="WaitMessage"/>).
+/// </summary>
 public sealed record BlockingCommand
 {
     private BlockingCommand(RecordType type, KeyPositions keys, long timeoutMs, long demand) =>
@@ -38,20 +42,23 @@ public sealed record BlockingCommand
             return null;
         }
 
-        var (type, keys) = (command.Group == "list" ? RecordType.List : RecordType.SortedSet, command.KeysAmong(arguments));
+        var type = command.Group == "list" ? RecordType.List : RecordType.SortedSet;
+        var keys = command.KeysAmong(arguments);
         return command.Name switch
         {
             "xread" or "xreadgroup" => new ReadOptions(arguments) is { Error: null, BlockMs: { } ms } read
                 ? new(RecordType.Stream, keys, ms, read.GroupAt == 0 ? 0 : read.Count) { GroupAt = read.GroupAt }
                 : null,
+            // These commands wait only for their source, which is the first key.
             "blmove" or "brpoplpush" => new(type, new(1, 1), MsOf(arguments[^1]), 1),
+            // The timeout comes first. The last argument is a number only if there is a COUNT option.
             "blmpop" or "bzmpop" =>
                 new(type, keys, MsOf(arguments[1]), IntegerText.TryParse(arguments[^1].Span, out var count) ? count : 1),
             _ => new(type, keys, MsOf(arguments[^1]), 1),
         };
     }
 
-    /// <summary>Whether a reply says that there was no element.</summary>
+    /// <summary>Whether a reply says that there was no element: it is a RESP3 null, or a RESP2 null array.</summary>
     public static bool IsNothing(ReadOnlyMemory<byte> reply) => reply.Span is [(byte)'_', ..] or [(byte)'*', (byte)'-', ..];
 
     private static bool FindsNothing(DataCommand command, ReadOnlyMemory<byte>[] arguments, long nowMs)

@@ -5,8 +5,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests.Batches;
 
-/// <summary>A decoded Redis batch. Its keys and arguments are slices of the encoded bytes.</summary>
-/// <param name="Head">The head.</param>
+/// <summary>
+/// A decoded <see cref="RedisBatch"/>: Redis commands that a shard runs together. Its keys and arguments are slices of the encoded bytes.
+/// </summary>
+/// <param name="Head">The settings that apply to all commands.</param>
 /// <param name="Watched">The keys of the watched records, with their versions.</param>
 /// <param name="Commands">The commands with their arguments, in order.</param>
 public sealed record DecodedBatch(
@@ -24,11 +26,14 @@ public sealed record DecodedBatch(
     public bool IsLarge { get; init; }
 
     /// <summary>
-    /// Whether the batch gets its records as it runs, and pauses while its changes are written. Earlier levels have no such batches.
+    /// Whether the batch may pause to load records from the disk while it runs, and while its changes are written. Other batches load all
+    /// their records before they begin.
     /// </summary>
     public bool FetchesAsItRuns => IsLarge || Head.Guard is not null;
 
-    /// <summary>The commands, with the calls of each script's trace in its place.</summary>
+    /// <summary>
+    /// The commands, with each script that the leader has run replaced by the commands that it called (<see cref="ScriptTrace"/>).
+    /// </summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Expanded =>
         Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands;
 

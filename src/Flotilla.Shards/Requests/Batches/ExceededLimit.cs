@@ -2,7 +2,10 @@ using System.Text;
 
 namespace Flotilla.Shards.Requests.Batches;
 
-/// <summary>The limits that refuse a whole Redis transaction. Results are stored, so these texts are part of the format.</summary>
+/// <summary>
+/// The messages for a Redis transaction that fails as a whole because it exceeds a limit. "It" in each message is the transaction. Replicas
+/// store the results for retries, so these texts are part of the replicated format and must not change.
+/// </summary>
 internal static class ExceededLimit
 {
     public const string CopiesTooMuch = "it has over 1000 commands, and they would copy more than 1 GiB";

@@ -1,8 +1,9 @@
 namespace Flotilla.Shards.Requests.Batches;
 
 /// <summary>
-/// The limits of a batch for one slot since <see cref="Primitives.FormatLevel.LargeBatches"/>. Those of <see cref="RedisBatch"/> hold
-/// below that level, for the share of a transaction over several slots, and for each command that is no script.
+/// The higher limits for a batch of Redis commands that stays within one slot, since <see cref="Primitives.FormatLevel.LargeBatches"/>. The
+/// lower limits of <see cref="RedisBatch"/> still apply below that level, to the commands that a multi-slot transaction sends to one shard,
+/// and to each single command that is not a script.
 /// </summary>
 public static class LargeBatch
 {

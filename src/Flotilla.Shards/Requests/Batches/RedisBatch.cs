@@ -7,7 +7,9 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Requests.Batches;
 
 /// <summary>
-/// Redis commands for one slot that travel together, and that a replica runs in their order (docs/internals/redis.md).
+/// Redis commands for one slot that travel together, and that a replica runs in their order (docs/internals/redis.md). A batch is either a
+/// transaction, or a <em>sub-batch</em>: a piece of a pipeline, whose commands take effect separately. Its <em>head</em>
+/// (<see cref="BatchHead"/>) says which. Batches of old format levels have no head.
 /// </summary>
 /// <remarks>
 /// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. A result may have fewer
@@ -115,7 +117,8 @@ public static class RedisBatch
     public static bool TryTakeReply(ref ReadOnlyMemory<byte> replies, out ReadOnlyMemory<byte> reply, out int found)
     {
         var reader = new EncodedReader<MalformedPayloadException>(replies);
-        (reply, found) = replies.IsEmpty ? default : (reader.Bytes(), reader.Int32(0, int.MaxValue));
+        reply = replies.IsEmpty ? default : reader.Bytes();
+        found = replies.IsEmpty ? 0 : reader.Int32(0, int.MaxValue);
         replies = replies[reader.At..];
         return !reply.IsEmpty;
     }
@@ -123,7 +126,9 @@ public static class RedisBatch
     /// <summary>How many client requests a result answers: more than one only for a sub-batch.</summary>
     public static int CountOf(in Command command, in CommandResult result)
     {
-        var (count, replies) = (0, result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.SubBatch ? result.Value : default);
+        var isAnsweredSubBatch = result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.SubBatch;
+        var replies = isAnsweredSubBatch ? result.Value : default;
+        var count = 0;
         while (!replies.IsEmpty && TryTakeReply(ref replies, out _, out _))
         {
             count++;

@@ -10,7 +10,7 @@ namespace Flotilla.Shards.Requests.Batches;
 internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
-    private const int FormAt = 2;
+    private const int FormAt = 2; // A head begins with two zero bytes, which no batch without a head does.
     private const int Resp2Flag = 1;
     private const int ScriptsFlag = 2;
     private const int GuardFlag = 4;
@@ -33,10 +33,7 @@ internal static class RedisBatchCodec
         BatchHead head,
         IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched)
     {
-        var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
-            : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1
-                + (head.HasScripts ? Encoded.BytesSize(head.Permissions.Length) : 0)
-                + (head.Guard is null ? 0 : (2 * sizeof(ulong)) + Encoded.VarintSize((ulong)head.Guard.DueMs)));
+        var size = Encoded.VarintSize((uint)watched.Count) + SizeOf(in head);
         foreach (var (key, version) in watched)
         {
             size = checked(size + Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version));
@@ -51,7 +48,8 @@ internal static class RedisBatchCodec
         if (head.Form != BatchForm.Earlier)
         {
             bytes[FormAt] = (byte)head.Form;
-            at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
+            at = Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span);
+            at = Encoded.WriteVarint(bytes, at, (uint)head.ReplyBytes);
             var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag);
             bytes[at++] = (byte)flags;
             at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Permissions.Span) : at;
@@ -108,6 +106,20 @@ internal static class RedisBatchCodec
             IsLarge = commands.Count > RedisBatch.MaxTransactionCommands || allArguments > RedisBatch.MaxArguments
                 || batch.Length > RedisBatch.MaxBytes,
         };
+    }
+
+    private static int SizeOf(in BatchHead head)
+    {
+        if (head.Form == BatchForm.Earlier)
+        {
+            return 0;
+        }
+
+        var throughFormBytes = FormAt + 1;
+        var settingsBytes = Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + sizeof(byte);
+        var permissionsBytes = head.HasScripts ? Encoded.BytesSize(head.Permissions.Length) : 0;
+        var guardBytes = head.Guard is null ? 0 : (2 * sizeof(ulong)) + Encoded.VarintSize((ulong)head.Guard.DueMs);
+        return throughFormBytes + settingsBytes + permissionsBytes + guardBytes;
     }
 
     private static int Write(Span<byte> to, int at, ScriptGuard guard)

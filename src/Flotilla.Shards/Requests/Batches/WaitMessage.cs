@@ -18,7 +18,11 @@ public enum WaitStep : byte
     Leave = 3,
 }
 
-/// <summary>The value of a <see cref="CommandKind.RedisWait"/>, and of its result: <c>step:u8 place:varint batch</c>.</summary>
+/// <summary>
+/// A message about a client that is blocked in a command such as <c>BLPOP</c>. The shard's leader keeps such <em>waiters</em> in a queue,
+/// and tells each when it may pop. The message is the value of a <see cref="CommandKind.RedisWait"/> and of its result, encoded as
+/// <c>step:u8 place:varint batch</c>.
+/// </summary>
 /// <param name="Step">The kind of message.</param>
 /// <param name="Place">The waiter's position in the queue, which is served in order; 0 until a leader has assigned one.</param>
 /// <param name="Batch">A sub-batch with the blocking command. A response has it only if the leader has replaced a <c>$</c> with an

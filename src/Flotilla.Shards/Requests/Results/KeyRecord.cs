@@ -20,8 +20,10 @@ internal readonly record struct KeyRecord(UInt128 Name, ulong Digest, Slot Slot,
 
     /// <summary>Whether the fields are ones that an executed write could have stored.</summary>
     public bool IsValid =>
-        RecordedResult.MayBeKept(Code, 0) && Batch is not { Length: > AtomicBatch.MaxResultBytesWithVersions }
-        && (Number is null || (Code == ResultCode.Ok && Batch is null)) && Batch is not { Length: 0 } && DueMs > 0;
+        RecordedResult.MayBeKept(Code, 0)
+        && DueMs > 0
+        && Batch is null or { Length: > 0 and <= AtomicBatch.MaxResultBytesWithVersions }
+        && (Number is null || (Code == ResultCode.Ok && Batch is null));
 
     /// <summary>Adds the record to a hash.</summary>
     public void AddTo(ref StableHash hash)

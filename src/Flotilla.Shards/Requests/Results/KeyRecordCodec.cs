@@ -3,16 +3,19 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Requests.Results;
 
-/// <summary>An idempotency key with its result as bytes: an item of a move's chunk, and of a restore's command.</summary>
+/// <summary>Encodes an idempotency key with its stored result, so that a slot move or a restore can transfer it to another shard.</summary>
 internal static class KeyRecordCodec
 {
     /// <summary>The first byte of an encoded idempotency key.</summary>
     public const byte ItemKind = 4;
 
-    /// <summary>The exclusive upper bound of lane numbers, which start at 1. Lanes group keys by their lifetime.</summary>
+    /// <summary>
+    /// The exclusive upper bound of lane numbers, which start at 1. A lane is a queue for keys of similar lifetimes, and there are eight
+    /// lanes for each power of two that a lifetime in milliseconds can have (<c>KeyLane</c>).
+    /// </summary>
     public const int LaneEnd = (63 - 2) * 8;
 
-    // what follows an idempotency key
+    // The byte after the version says what else the result has: nothing (0), a number, or the results of a batch.
     private const byte WithNumber = 1;
     private const byte OfBatch = 2;
 

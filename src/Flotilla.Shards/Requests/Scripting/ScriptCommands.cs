@@ -20,6 +20,7 @@ internal static class ScriptCommands
         Keyless("time", 1, static call => call.Reply.Array(2)), // ScriptHost appends the two numbers.
     ]);
 
+    // Commands that get the error "not allowed from script" instead of "unknown command".
     private static readonly string[] Forbidden =
     [
         "auth", "client", "cluster", "command", "config", "discard", "exec", "flushall", "hello", "info", "multi", "psubscribe", "pubsub",
@@ -27,7 +28,7 @@ internal static class ScriptCommands
         "unwatch", "wait", "watch",
     ];
 
-    // Scripts of Redis 7.2 can call these.
+    // Commands that scripts can call in Redis 7.2, but not here.
     private static readonly string[] Missing =
     [
         "cluster", "command", "dump", "flushall", "geoadd", "geodist", "geohash", "geopos", "georadius", "georadius_ro",
@@ -63,9 +64,13 @@ internal static class ScriptCommands
         {
             call.Reply.Status("PONG"u8);
         }
-        else if (call.Count == 2 || call.FailForCount())
+        else if (call.Count == 2)
         {
             call.Reply.Bytes(call[1].Span);
+        }
+        else
+        {
+            _ = call.FailForCount();
         }
     }
 
@@ -77,9 +82,21 @@ internal static class ScriptCommands
         for (var at = 2; isValid && at < call.Count; at += 2)
         {
             var option = at + 1 < call.Count ? call.Option(at) : "";
-            (pattern, type) = (option == "MATCH" ? call[at + 1] : pattern, option == "TYPE" ? call.Option(at + 1) : type);
-            isValid = option == "COUNT" ? call.TryInteger(call[at + 1], out _)
-                : option is "MATCH" or "TYPE" || call.Fail(DataErrors.Syntax);
+            switch (option)
+            {
+                case "MATCH":
+                    pattern = call[at + 1];
+                    break;
+                case "TYPE":
+                    type = call.Option(at + 1);
+                    break;
+                case "COUNT":
+                    isValid = call.TryInteger(call[at + 1], out _);
+                    break;
+                default:
+                    isValid = call.Fail(DataErrors.Syntax);
+                    break;
+            }
         }
 
         if (isValid && DatabaseCommands.TryMatch(call, pattern, out var keys))

@@ -47,16 +47,23 @@ public static class ScriptPermissions
 
     private static bool Allow(ReadOnlyMemory<byte> permissions, Use wanted, ReadOnlySpan<byte> name)
     {
-        var reader = new EncodedReader<MalformedPayloadException>(permissions);
-        for (var left = permissions.IsEmpty ? 0 : reader.Int32(0, permissions.Length); left > 0; left--)
+        if (permissions.IsEmpty)
         {
-            var use = (Use)reader.Int32(0, (int)Use.Publish);
-            if (name.StartsWith(reader.Bytes().Span) && (use == wanted || (use, wanted) is (Use.Write, Use.Read)))
+            return true;
+        }
+
+        var reader = new EncodedReader<MalformedPayloadException>(permissions);
+        for (var left = reader.Int32(0, permissions.Length); left > 0; left--)
+        {
+            var granted = (Use)reader.Int32(0, (int)Use.Publish);
+            var prefix = reader.Bytes();
+            var coversUse = granted == wanted || (granted == Use.Write && wanted == Use.Read);
+            if (coversUse && name.StartsWith(prefix.Span))
             {
                 return true;
             }
         }
 
-        return permissions.IsEmpty;
+        return false;
     }
 }

@@ -5,7 +5,10 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Shards.Requests.Scripting;
 
-/// <summary>The log's representation of a script that the leader has run. Replicas replay its commands, and run no Lua.</summary>
+/// <summary>
+/// The log's representation of a Lua script that the leader has run: the Redis commands that the script called, and its reply. Replicas
+/// replay these commands and run no Lua, as in the effects replication of Redis.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The trace contains the commands that changed records, each with the state of the random number generator that it saw. Its batch
@@ -22,7 +25,7 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// </list>
 /// <code>
 /// trace = nowMs:i64   isStopped:u8   digest:u64   reply:bytes (ScriptReply)   call …
-/// call  = (2 × picks + isResp2):varint   arguments:varint   arguments × bytes
+/// call  = (2 × picks + isResp2):varint   arguments:varint   arguments × bytes        picks: see ScriptCall.Picks
 /// </code>
 /// </remarks>
 /// <param name="NowMs">The time that the script saw.</param>

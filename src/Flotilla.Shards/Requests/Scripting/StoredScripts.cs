@@ -37,22 +37,30 @@ public static class StoredScripts
     /// <summary>What a successful request has read; empty for a missing field.</summary>
     public static List<ReadOnlyMemory<byte>> FieldsOf(in Command request, in CommandResult result)
     {
+        // A Read is a sub-batch with one reply. A Write is a transaction, whose last reply has the fields.
         var (fields, replies) = (new List<ReadOnlyMemory<byte>>(), result.Value);
         if (RedisBatch.FormOf(in request) != BatchForm.SubBatch || !RedisBatch.TryTakeReply(ref replies, out var rest, out _))
         {
             rest = RedisBatch.RepliesOf(in result)[^1];
         }
 
-        while (!(rest = rest[(rest.Span.IndexOf((byte)'\n') + 1)..]).IsEmpty)
+        // The reply is an array of bulk strings and nulls. The first line, which is the array's header, is skipped.
+        const int LineEndBytes = 2;
+        rest = AfterLine(rest);
+        while (!rest.IsEmpty)
         {
-            var end = rest.Span.IndexOf((byte)'\r');
-            var (start, length) = rest.Span[0] == '$' ? (end + 2, int.Parse(rest.Span[1..end])) : (0, 0);
+            var isBulkString = rest.Span[0] == '$';
+            var lineEnd = rest.Span.IndexOf((byte)'\r');
+            var start = isBulkString ? lineEnd + LineEndBytes : 0;
+            var length = isBulkString ? int.Parse(rest.Span[1..lineEnd]) : 0;
             fields.Add(rest.Slice(start, length));
-            rest = rest[(start + length)..];
+            rest = AfterLine(rest[(start + length)..]);
         }
 
         return fields;
     }
+
+    private static ReadOnlyMemory<byte> AfterLine(ReadOnlyMemory<byte> bytes) => bytes[(bytes.Span.IndexOf((byte)'\n') + 1)..];
 
     private static Command Batch(BatchForm form, params ReadOnlyMemory<byte>[][] commands) =>
         RedisBatch.Of(commands, [], new BatchHead(form, default));

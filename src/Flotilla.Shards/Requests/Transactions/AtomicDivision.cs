@@ -1,8 +1,10 @@
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// Splits an atomic batch by shard. Only the anchor returns the batch's result, even a failure, because the retry of a committed batch may
-/// well fail its conditions in a Prepare.
+/// Splits an atomic batch whose keys are in several shards, for a two-phase commit. Each shard gets a <em>share</em>: the commands for its
+/// keys. Share 0 goes to the <em>anchor</em>, the shard that runs last and stores the commit decision.
+/// <para>Only the anchor returns the batch's result, even a failure. The retry of a committed batch may well fail its conditions in a
+/// Prepare, but it must still get the original result, which the anchor has stored.</para>
 /// </summary>
 internal sealed class AtomicDivision(List<Command> commands, Func<ReadOnlyMemory<byte>, int> shareOf) : Division
 {
@@ -13,6 +15,8 @@ internal sealed class AtomicDivision(List<Command> commands, Func<ReadOnlyMemory
 
     public override Command Share(int number) => Command.Atomic([.. commands.Where((_, i) => _shares[i] == number)]);
 
+    // Copies the results of a share to the positions that its commands have in the whole batch. If the share has failed, the command at
+    // fault gets the failure, and the other commands of the share get Ok.
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
         var (results, failedAt, next) = (AtomicBatch.ResultsOf(in result), AtomicBatch.FailedAt(in result), 0);

@@ -5,8 +5,9 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// A short MSET, whose effect and reply depend on no record. If several MSETs of the same keys take effect at the same moment, only the
-/// last one has to run. The others become its <see cref="TransactionStep.Overwritten"/> values.
+/// A short MSET. It is a blind write: neither its effect nor its reply depends on any record. So a gateway can coalesce queued MSETs of the
+/// same keys into one transaction, in which only the last MSET runs. The values of the earlier MSETs are passed along for watchers
+/// (<see cref="TransactionStep.Overwritten"/>).
 /// </summary>
 /// <param name="Request">The client's request.</param>
 /// <param name="Keys">The keys, which are distinct.</param>
@@ -29,6 +30,7 @@ public sealed record BlindWrite(Command Request, IReadOnlyList<ReadOnlyMemory<by
             return null;
         }
 
+        // The arguments are: MSET key value key value ...
         var keys = arguments.Where(static (_, at) => at % 2 == 1).ToArray();
         var values = arguments.Where(static (_, at) => at > 0 && at % 2 == 0).ToArray();
         var isValid = keys.Length == values.Length && values.All(static value => RecordTypes.Of(value.Span) == RecordType.String);

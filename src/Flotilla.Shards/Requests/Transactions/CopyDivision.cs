@@ -8,8 +8,11 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// Splits a <c>RENAME</c>, <c>RENAMENX</c> or <c>COPY</c> of a string. The Prepare reads the source, and the anchor writes the value that
-/// was read. So even a source that changes constantly needs no second attempt.
+/// Splits a <c>RENAME</c>, <c>RENAMENX</c> or <c>COPY</c> of a string for a two-phase commit, because the source key and the target key may
+/// be in different shards. The commands for one shard are called its <em>share</em>.
+/// <para>The source's shard prepares first: it locks the source key and returns the value. The target's shard (share 0, the
+/// <em>anchor</em>) then writes that value and decides the commit. So even a source that changes constantly needs no second attempt. If
+/// both keys are in one shard, that shard simply runs the client's command.</para>
 /// </summary>
 internal sealed class CopyDivision : Division
 {
@@ -17,26 +20,30 @@ internal sealed class CopyDivision : Division
     private readonly string _name;
     private readonly ReadOnlyMemory<byte> _source;
     private readonly ReadOnlyMemory<byte> _target;
-    private readonly bool? _replaces; // null if an option is wrong
-    private readonly bool _hasPart;
-    private Command _decided;
+    private readonly bool? _replaces; // whether an existing target is overwritten; null if an option of COPY is invalid
+    private readonly bool _spansTwoShards;
+    private Command _anchorShare;
 
     public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf)
     {
         var (command, arguments) = batch.Commands[0];
-        _replaces = command.Name == "copy" ? Replaces(arguments.AsSpan(3)) : command.Name == "rename";
+        _replaces = command.Name == "copy" ? ParseReplaceOption(arguments.AsSpan(3)) : command.Name == "rename";
 
         // A shard produces the error message for an invalid option, and does not need the source for that.
-        (_head, _name, _source, _target) = (batch.Head, command.Name, arguments[_replaces is null ? 2 : 1], arguments[2]);
-        _hasPart = shareOf(_target) != shareOf(_source);
-        _decided = RedisBatch.Of([[arguments[0], _source, .. arguments[2..]]], [], _head);
+        // In that case the target also stands in for the source, so that only one shard takes part.
+        _target = arguments[2];
+        _source = _replaces is null ? _target : arguments[1];
+        _head = batch.Head;
+        _name = command.Name;
+        _spansTwoShards = shareOf(_target) != shareOf(_source);
+        _anchorShare = RedisBatch.Of([[arguments[0], _source, .. arguments[2..]]], [], _head);
     }
 
     public static bool Fits(DecodedBatch batch) =>
         batch is { Watched: [], Commands: [{ Command.Name: "rename" or "renamenx" or "copy" }] };
 
     public override Command Share(int number) => number == 0
-        ? _decided
+        ? _anchorShare
         : RedisBatch.Of(
             [OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(_name == "copy" ? "TYPE" : "DEL")], [], _head);
 
@@ -49,18 +56,27 @@ internal sealed class CopyDivision : Division
             return result;
         }
 
-        if (value.Span[0] != '$')
+        if (value.Span[0] == '-')
         {
-            return Reply(value.Span[0] == '-' ? $"-{DataErrors.CollectionLeavesSlot}" : _name == "copy" ? ":0" : "-ERR no such key");
+            // GET has failed, so the source is not a string.
+            return Reply($"-{DataErrors.CollectionLeavesSlot}");
         }
 
-        var text = RedisDivision.BodyOf(value)[..^2];
+        if (value.Span[0] != '$')
+        {
+            // The source does not exist.
+            return Reply(_name == "copy" ? ":0" : "-ERR no such key");
+        }
+
+        var text = RedisDivision.BodyOf(value)[..^2]; // without the final CRLF
         var writes = WritesOf(text, RedisDivision.NumberIn(expiry.Span), RedisDivision.NumberIn(lifetime.Span));
-        _decided = RedisBatch.Of(writes, _replaces == true ? [] : [(_target, Version.None)], _head);
+        // If the target must not be overwritten, the share watches it with the version of a missing key. Join turns a mismatch into the
+        // reply 0.
+        _anchorShare = RedisBatch.Of(writes, _replaces == true ? [] : [(_target, Version.None)], _head);
         return null;
     }
 
-    public override CommandResult Join(in CommandResult decided) => (_hasPart, decided.Code) switch
+    public override CommandResult Join(in CommandResult decided) => (_spansTwoShards, decided.Code) switch
     {
         (true, ResultCode.Ok) when _name != "rename" => Reply(":1"),
         (true, ResultCode.Ok) => FirstReplyOf(in decided),
@@ -101,7 +117,8 @@ internal sealed class CopyDivision : Division
 
     private static byte[] Number(long number) => Word(number.ToString(CultureInfo.InvariantCulture));
 
-    private static bool? Replaces(ReadOnlySpan<ReadOnlyMemory<byte>> options)
+    // Whether the options of COPY include REPLACE. Null if there is any option other than REPLACE and DB 0.
+    private static bool? ParseReplaceOption(ReadOnlySpan<ReadOnlyMemory<byte>> options)
     {
         var replaces = false;
         for (var at = 0; at < options.Length; at++)
@@ -110,7 +127,11 @@ internal sealed class CopyDivision : Division
             {
                 replaces = true;
             }
-            else if (!Ascii.EqualsIgnoreCase(options[at].Span, "db") || ++at == options.Length || options[at].Span is not [(byte)'0'])
+            else if (Ascii.EqualsIgnoreCase(options[at].Span, "db") && at + 1 < options.Length && options[at + 1].Span is [(byte)'0'])
+            {
+                at++; // Skips the number of the database.
+            }
+            else
             {
                 return null;
             }

@@ -4,8 +4,10 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// A request with keys of several slots, divided into a share for each shard. Share 0 is the anchor's. Each attempt divides anew, since
-/// slots move.
+/// Splits a request with keys of several slots for a two-phase commit, and builds the client's result from the results of the shards
+/// (docs/internals/transactions.md). The commands for one shard are called its <em>share</em>.
+/// <para>Share 0 belongs to the <em>anchor</em>: the shard that runs its share last and stores the commit decision. All other shares are
+/// prepared before that. Each attempt of a transaction needs a new division, because slots may have moved to other shards.</para>
 /// </summary>
 public abstract class Division
 {
@@ -28,10 +30,16 @@ public abstract class Division
     /// <param name="request">A request for which <see cref="IsNeededFor"/> is true.</param>
     /// <param name="shareOf">Returns the share number for a key. It numbers the shards from 0, in the order in which it first sees
     /// them.</param>
-    public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf) =>
-        request.Kind == CommandKind.Atomic ? new AtomicDivision(AtomicBatch.CommandsOf(in request), shareOf)
-        : RedisBatch.Decode(in request) is var batch && CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf)
-        : new RedisDivision(batch, request.Key, shareOf);
+    public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf)
+    {
+        if (request.Kind == CommandKind.Atomic)
+        {
+            return new AtomicDivision(AtomicBatch.CommandsOf(in request), shareOf);
+        }
+
+        var batch = RedisBatch.Decode(in request);
+        return CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf) : new RedisDivision(batch, request.Key, shareOf);
+    }
 
     /// <summary>The commands for one shard. Request the anchor's share only after the other shares are prepared.</summary>
     public abstract Command Share(int number);
@@ -53,6 +61,16 @@ public abstract class Division
     private protected static bool HaveSeveralSlots(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
         Slot? first = null;
-        return keys.Select(static key => Slot.Of(key.Span)).Any(slot => slot != (first ??= slot));
+        foreach (var key in keys)
+        {
+            var slot = Slot.Of(key.Span);
+            first ??= slot;
+            if (slot != first)
+            {
+                return true;
+            }
+        }
+
+        return false;
     }
 }

@@ -6,34 +6,43 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// Splits a Redis transaction by shard. Each command goes to the shard of its keys, or is split as its <see cref="Joining"/> allows. Only
-/// the transaction's own gateway can retry it, so the replies of the prepared shares are kept in this object.
+/// Splits a Redis transaction whose keys are in several shards for a two-phase commit, and merges the shards' replies into the reply that a
+/// single Redis server would give.
+/// <para>The commands for one shard are called its <em>share</em>, and shares are numbered. Share 0 belongs to the <em>anchor</em>, the
+/// shard that runs last and stores the commit decision. Most commands go whole into one share. A command such as <c>MGET</c>, <c>MSET</c>
+/// or <c>DEL</c> is split by key, and its <see cref="Joining"/> says how the partial replies are merged.</para>
+/// <para>The replies of the prepared shares are kept only in this object. That is enough, because only the gateway that started a Redis
+/// transaction can retry it.</para>
 /// </summary>
 internal sealed class RedisDivision : Division
 {
     private static readonly ReadOnlyMemory<byte> Exists = "EXISTS"u8.ToArray();
 
     private readonly DecodedBatch _batch;
-    private readonly ReadOnlyMemory<byte> _anchor;
+    private readonly ReadOnlyMemory<byte> _anchorKey;
     private readonly Func<ReadOnlyMemory<byte>, int> _shareOf;
     private readonly Dictionary<int, List<ReadOnlyMemory<byte>[]>> _commands = []; // by share
     private readonly Dictionary<int, Queue<ReadOnlyMemory<byte>>> _replies = []; // by share
-    private readonly List<int[]> _places = []; // for each command, the share of each key
+    private readonly List<int[]> _keySharesByCommand = []; // for each command, the share of each key
     private int _replyBytes;
 
-    public RedisDivision(DecodedBatch batch, ReadOnlyMemory<byte> anchor, Func<ReadOnlyMemory<byte>, int> shareOf)
+    public RedisDivision(DecodedBatch batch, ReadOnlyMemory<byte> anchorKey, Func<ReadOnlyMemory<byte>, int> shareOf)
     {
-        (_batch, _anchor, _shareOf) = (batch, anchor, shareOf);
-        _ = CommandsOf(shareOf(anchor));
+        _batch = batch;
+        _anchorKey = anchorKey;
+        _shareOf = shareOf;
+
+        // Shards are numbered in the order in which shareOf first sees them, so this call makes the anchor's share number 0.
+        _commands[shareOf(anchorKey)] = [];
         foreach (var (command, given) in batch.Commands)
         {
-            var arguments = command.Joining == Joining.Ok ? FaultOf(given) ?? given : given;
-            int[] places = [.. command.KeysOf(arguments).Select(shareOf).DefaultIfEmpty(0)];
-            _places.Add(places);
-            foreach (var share in places.Distinct())
+            // Joining.Ok marks an MSET. A command without keys goes to share 0.
+            var arguments = command.Joining == Joining.Ok ? ReduceInvalidMset(given) ?? given : given;
+            int[] keyShares = [.. command.KeysOf(arguments).Select(shareOf).DefaultIfEmpty(0)];
+            _keySharesByCommand.Add(keyShares);
+            foreach (var share in keyShares.Distinct())
             {
-                CommandsOf(share).Add(
-                    IsSplit(places) ? [.. arguments.Where((_, at) => at == 0 || places[(at - 1) / command.KeyStep] == share)] : arguments);
+                CommandsOf(share).Add(IsSplit(keyShares) ? ArgumentsFor(share, arguments, keyShares, command.KeyStep) : arguments);
             }
         }
 
@@ -44,7 +53,10 @@ internal sealed class RedisDivision : Division
         }
     }
 
-    /// <summary>Whether a batch may have keys of several slots: it names them all, and no data go from one slot to another.</summary>
+    /// <summary>
+    /// Whether a batch may have keys of several slots. It must name all its keys in advance, and each command must either stay within one
+    /// slot or be one that can be split by key. A single <c>RENAME</c> or <c>COPY</c> is allowed too (<see cref="CopyDivision"/>).
+    /// </summary>
     public static bool Allows(DecodedBatch batch) =>
         batch.Head is { Form: BatchForm.Transaction, Prefix.IsEmpty: true, HasScripts: false } && !batch.ReadsByPattern
         && (CopyDivision.Fits(batch)
@@ -54,18 +66,30 @@ internal sealed class RedisDivision : Division
     public override Command Share(int number)
     {
         var share = RedisBatch.Of(_commands[number], [.. _batch.Watched.Where(watched => _shareOf(watched.Key) == number)], _batch.Head);
-        return number == 0 ? share with { Key = _anchor } : share;
+        return number == 0 ? share with { Key = _anchorKey } : share;
     }
 
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
         _replies[number] = new(RedisBatch.RepliesOf(in result));
         _replyBytes += result.Value.Length;
-        var space = _batch.Head.ReplyBytes;
-        return result.Code != ResultCode.Ok || result.ReasonOfBatch is Reason.NotRun ? result
-            : _replyBytes > RedisBatch.MaxResultBytes ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch)
-            : _replyBytes > space && space < RedisBatch.MaxReplyBytes ? CommandResult.Of(new Reason.NotRun(NotRunCause.NoSpaceForReply))
-            : null;
+        if (result.Code != ResultCode.Ok || result.ReasonOfBatch is Reason.NotRun)
+        {
+            return result;
+        }
+
+        if (_replyBytes > RedisBatch.MaxResultBytes)
+        {
+            return ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch);
+        }
+
+        var allowedBytes = _batch.Head.ReplyBytes;
+        if (_replyBytes > allowedBytes && allowedBytes < RedisBatch.MaxReplyBytes)
+        {
+            return CommandResult.Of(new Reason.NotRun(NotRunCause.NoSpaceForReply));
+        }
+
+        return null;
     }
 
     public override CommandResult Join(in CommandResult decided)
@@ -77,9 +101,10 @@ internal sealed class RedisDivision : Division
 
         _replies[0] = new(RedisBatch.RepliesOf(in decided));
         var joined = new EncodedWriter(_replyBytes + decided.Value.Length);
-        foreach (var (i, places) in _places.Index())
+        foreach (var (i, keyShares) in _keySharesByCommand.Index())
         {
-            joined.Bytes((IsSplit(places) ? Join(_batch.Commands[i].Command.Joining, places) : _replies[places[0]].Dequeue()).Span);
+            var reply = IsSplit(keyShares) ? MergeReplies(_batch.Commands[i].Command.Joining, keyShares) : _replies[keyShares[0]].Dequeue();
+            joined.Bytes(reply.Span);
         }
 
         return decided with { Value = joined.Written };
@@ -92,20 +117,51 @@ internal sealed class RedisDivision : Division
     /// <summary>The bytes after the first line of a reply.</summary>
     internal static ReadOnlyMemory<byte> BodyOf(ReadOnlyMemory<byte> reply) => reply[(reply.Span.IndexOf((byte)'\n') + 1)..];
 
-    private static bool IsSplit(int[] places) => places.ContainsAnyExcept(places[0]);
+    private static bool IsSplit(int[] keyShares) => keyShares.ContainsAnyExcept(keyShares[0]);
 
-    // An invalid MSET writes no key. Returns an MSET of a single key that fails with the same error; null if the MSET is valid.
-    private static ReadOnlyMemory<byte>[]? FaultOf(ReadOnlyMemory<byte>[] arguments) =>
-        arguments.Length % 2 == 0 ? [.. arguments[..3], arguments[1]]
-        : arguments[1..].Chunk(2).FirstOrDefault(static pair => RecordTypes.Of(pair[1].Span) != RecordType.String) is { } marked
-            ? [arguments[0], .. marked]
-            : null;
+    // The command's name, and the arguments that belong to the keys of one share. Each key has keyStep arguments, including itself.
+    private static ReadOnlyMemory<byte>[] ArgumentsFor(int share, ReadOnlyMemory<byte>[] arguments, int[] keyShares, int keyStep) =>
+        [.. arguments.Where((_, at) => at == 0 || keyShares[(at - 1) / keyStep] == share)];
 
-    private List<ReadOnlyMemory<byte>[]> CommandsOf(int share) => _commands.TryGetValue(share, out var some) ? some : _commands[share] = [];
-
-    private ReadOnlyMemory<byte> Join(Joining joining, int[] places)
+    // An invalid MSET must write no key, so it must not be split: the shards with valid arguments would write their keys.
+    // Returns an MSET of a single key that fails with the same error; null if the MSET is valid.
+    private static ReadOnlyMemory<byte>[]? ReduceInvalidMset(ReadOnlyMemory<byte>[] arguments)
     {
-        var replies = places.Distinct().ToDictionary(static share => share, share => _replies[share].Dequeue());
+        var lacksLastValue = arguments.Length % 2 == 0;
+        if (lacksLastValue)
+        {
+            return [.. arguments[..3], arguments[1]]; // MSET key value key
+        }
+
+        // A string value must not look like a record of another type.
+        var invalidPair = arguments[1..].Chunk(2).FirstOrDefault(static pair => RecordTypes.Of(pair[1].Span) != RecordType.String);
+        return invalidPair is null ? null : [arguments[0], .. invalidPair];
+    }
+
+    // Skips the first element of an MGET reply, which is either a bulk string or a null of one line.
+    private static ReadOnlyMemory<byte> SkipValue(ReadOnlyMemory<byte> values)
+    {
+        const int LineEndBytes = 2;
+        var isBulkString = values.Span[0] == '$';
+        var bodyBytes = isBulkString ? (int)NumberIn(values.Span) + LineEndBytes : 0;
+        return BodyOf(values)[bodyBytes..];
+    }
+
+    private List<ReadOnlyMemory<byte>[]> CommandsOf(int share)
+    {
+        if (!_commands.TryGetValue(share, out var commands))
+        {
+            commands = [];
+            _commands[share] = commands;
+        }
+
+        return commands;
+    }
+
+    // Takes the next reply of each share of a split command, and merges these replies. If a reply is an error, that error is returned.
+    private ReadOnlyMemory<byte> MergeReplies(Joining joining, int[] keyShares)
+    {
+        var replies = keyShares.Distinct().ToDictionary(static share => share, share => _replies[share].Dequeue());
         var joined = new ReplyWriter();
         joined.Begin(int.MaxValue);
         if (replies.Values.FirstOrDefault(static reply => reply.Span[0] == '-') is { IsEmpty: false } error)
@@ -119,13 +175,14 @@ internal sealed class RedisDivision : Division
                 joined.Number(replies.Values.Sum(static reply => NumberIn(reply.Span)));
                 break;
             case Joining.Values:
-                joined.Array(places.Length);
-                var values = replies.ToDictionary(static one => one.Key, static one => BodyOf(one.Value));
-                foreach (var share in places)
+                joined.Array(keyShares.Length);
+                var unreadByShare = replies.ToDictionary(static one => one.Key, static one => BodyOf(one.Value));
+                foreach (var share in keyShares)
                 {
-                    var left = values[share];
-                    values[share] = BodyOf(left)[(left.Span[0] == '$' ? (int)NumberIn(left.Span) + 2 : 0)..];
-                    joined.Whole(left.Span[..^values[share].Length]);
+                    var unread = unreadByShare[share];
+                    var afterValue = SkipValue(unread);
+                    joined.Whole(unread.Span[..^afterValue.Length]);
+                    unreadByShare[share] = afterValue;
                 }
 
                 break;

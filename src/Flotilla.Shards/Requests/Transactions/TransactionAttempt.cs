@@ -7,13 +7,20 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// <summary>A shard that takes part in a transaction. Two groups may have had the same shard number, so the group is included.</summary>
 public readonly record struct Party(ShardId Shard, GroupId Group);
 
-/// <summary>Names a part by its shard, and the entry that has prepared it.</summary>
+/// <summary>
+/// Identifies the prepared writes of one shard (its <em>part</em>): by the shard, and the log index of the Prepare entry.
+/// </summary>
 public readonly record struct PartName(Party Party, LogIndex Index);
 
-/// <summary>One attempt of a gateway to run a transaction (docs/internals/transactions.md).</summary>
+/// <summary>
+/// One run of the two-phase commit for a transaction (docs/internals/transactions.md). After a conflict or a timeout, the gateway that
+/// drives the transaction starts a new attempt.
+/// </summary>
 /// <param name="Id">The unique ID of the attempt.</param>
-/// <param name="Anchor">The only shard that can decide the attempt.</param>
-/// <param name="Number">The attempt can be decided only while the anchor's floor is not above this number.</param>
+/// <param name="Anchor">The shard that decides whether the attempt commits, and stores that decision.</param>
+/// <param name="Number">
+/// Protects against late messages. When the anchor deletes a decision, it stops accepting attempts with that number or a lower one.
+/// </param>
 /// <param name="AgeMs">How long the transaction had been running before this attempt.</param>
 /// <param name="TimeoutMs">After this time, the shards end the attempt without its gateway.</param>
 public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, long AgeMs, int TimeoutMs)
@@ -24,7 +31,7 @@ public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, 
     /// <summary>The longest timeout of an attempt.</summary>
     public const int MaxTimeoutMs = 8000;
 
-    private const int SimilarMs = 250;
+    private const int SimilarAgeMs = 250;
 
     /// <summary>
     /// The version that identifies this attempt in its commit result, since a stored result may come from another attempt.
@@ -39,10 +46,11 @@ public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, 
     /// other with their newest attempts. If only the start time counted, a gateway with a slow clock would always win. So the start time
     /// decides between similar ages. Ordered attempts come before all others.
     /// </summary>
-    internal (bool, long, long, UInt128) Rank => (BornMs > 0, -AgeMs / SimilarMs, BornMs, Id);
+    internal (bool IsUnordered, long NegatedAge, long BornMs, UInt128 Id) Rank => (BornMs > 0, -AgeMs / SimilarAgeMs, BornMs, Id);
 
     /// <summary>
-    /// Returns this attempt as an ordered one, which locks its shards by shard number. No out-of-order step waits for it.
+    /// Returns this attempt as an <em>ordered</em> one, which locks its shards one at a time, by shard number. To prevent deadlocks, steps
+    /// that lock out of this order never wait for an ordered attempt.
     /// </summary>
     public TransactionAttempt AsInOrder() => this with { BornMs = 0 };
 }

@@ -6,7 +6,8 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// Adds to the elements of <see cref="Encoded"/>:
+/// Writes and reads the fields that the messages and the stored state of transactions have in common. The basic elements, such as
+/// <c>varint</c> and <c>bytes</c>, are described in <see cref="Encoded"/>.
 /// <code>
 /// list of X = count:varint  count × X
 /// party     = shard:varint  group:varint
@@ -32,7 +33,8 @@ internal static class TransactionEncoding
     public static TItem[] List<T, TItem>(this ref EncodedReader<T> reader, ItemReader<T, TItem> read)
         where T : IMalformed
     {
-        var items = reader.Int32(0, reader.Remaining) is > 0 and var count ? new TItem[count] : [];
+        var count = reader.Int32(0, reader.Remaining);
+        var items = count > 0 ? new TItem[count] : [];
         for (var i = 0; i < items.Length; i++)
         {
             items[i] = read(ref reader);

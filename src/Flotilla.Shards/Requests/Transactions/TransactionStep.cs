@@ -4,10 +4,13 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests.Transactions;
 
-/// <summary>What a shard does with its share of a transaction. The values are on disk, so they are explicit and append-only.</summary>
+/// <summary>
+/// What a shard does with its share of a transaction (see <see cref="TransactionStep"/>). The values are on disk, so they are explicit and
+/// append-only.
+/// </summary>
 public enum StepKind : byte
 {
-    /// <summary>Runs the share, and keeps its changes as a <c>Part</c>, even if a condition fails.</summary>
+    /// <summary>Runs the share, locks its keys, and stores its changes unapplied as a <c>Part</c>, even if a condition fails.</summary>
     Prepare = 1,
 
     /// <summary>A Prepare for checks that are never committed. The part only blocks writers while its keys are read.</summary>
@@ -23,7 +26,13 @@ public enum StepKind : byte
     Reserve = 5,
 }
 
-/// <summary>The value of a <see cref="CommandKind.Transact"/>.</summary>
+/// <summary>
+/// A gateway's request to one shard in the two-phase commit of a transaction (docs/internals/transactions.md). It is the value of a
+/// <see cref="CommandKind.Transact"/> command.
+/// <para>A shard's <em>share</em> is the transaction's commands for the keys of that shard. The <em>anchor</em> is the shard that decides
+/// whether the transaction commits. Each other shard first prepares its share, and the locked keys and unapplied writes that result are
+/// called a <em>part</em>.</para>
+/// </summary>
 /// <remarks>
 /// <code>
 /// step = kind:u8  attempt  group:varint  shareKind:u8  share:bytes  isOneOfSeveral:u8  digest:u128  parts  list of (0 | 1 result)
@@ -36,7 +45,10 @@ public enum StepKind : byte
 /// <param name="Share">An atomic batch or a Redis transaction, for any keys of that shard.</param>
 public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, GroupId Group, Command Share)
 {
-    /// <summary>The attempt may hold parts at higher-numbered shards, so this step must not wait for an older attempt.</summary>
+    /// <summary>
+    /// Whether the attempt may already hold locks at higher-numbered shards. If so, this step must not wait for an older attempt, because
+    /// that could deadlock.
+    /// </summary>
     public bool IsOneOfSeveral { get; init; }
 
     /// <summary>The <see cref="Command.Digest"/> of the client's whole request, if that has an idempotency key.</summary>
@@ -96,8 +108,11 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
     public static TransactionStep Of(in Command command)
     {
         var reader = new EncodedReader<MalformedPayloadException>(command.Value);
-        var (kind, attempt, group) = ((StepKind)reader.Int32(1, (int)StepKind.Reserve), reader.Attempt(), reader.Group());
-        var step = new TransactionStep(kind, attempt, group, command with { Kind = (CommandKind)reader.Byte(), Value = reader.Bytes() })
+        var kind = (StepKind)reader.Int32(1, (int)StepKind.Reserve);
+        var attempt = reader.Attempt();
+        var group = reader.Group();
+        var share = command with { Kind = (CommandKind)reader.Byte(), Value = reader.Bytes() };
+        var step = new TransactionStep(kind, attempt, group, share)
         {
             IsOneOfSeveral = reader.Int32(0, 1) == 1,
             Digest = reader.Id(),

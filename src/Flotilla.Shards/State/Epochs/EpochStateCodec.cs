@@ -6,7 +6,9 @@ using Flotilla.Registers.Epochs;
 namespace Flotilla.Shards.State.Epochs;
 
 /// <summary>
-/// Encodes the log's decisions about register epochs and members, for images (docs/internals/storage.md). Equal states give equal bytes.
+/// Encodes two things for a shard's snapshot (docs/internals/storage.md): the index of the last membership change, and the state of the
+/// <em>register epoch</em>. A register epoch is a period in a leaderless mode (quorum or async), which log entries start and end. Equal
+/// states give equal bytes.
 /// </summary>
 /// <remarks><code>
 /// epochs  = configuration:varint (an index)  isJoint:u8 (0, 1)  modeEpoch:varint  epoch:varint

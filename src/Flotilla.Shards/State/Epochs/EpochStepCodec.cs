@@ -10,9 +10,11 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.State.Epochs;
 
 /// <summary>
-/// The payload of an entry with one <see cref="EpochStep"/>. It is on disk and on the wire, so the format is versioned
-/// and append-only. The first byte distinguishes it from commands (<see cref="CommandCodec"/>) and steps of moves
-/// (<see cref="ShardLogCodec"/>). It has no stamp, because log time is paused during an epoch.
+/// Encodes the log entries that start and end a <em>register epoch</em>: a period in which a shard runs in a leaderless mode (quorum or
+/// async), and writes bypass its log. Each entry holds one <see cref="EpochStep"/>.
+/// <para>The payload is on disk and on the wire, so the format is versioned and append-only. The first byte distinguishes it from commands
+/// (<see cref="CommandCodec"/>) and steps of moves (<see cref="ShardLogCodec"/>). It has no timestamp, because log time is paused during an
+/// epoch.</para>
 /// </summary>
 /// <remarks>
 /// <code>

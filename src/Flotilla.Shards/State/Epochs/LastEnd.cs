@@ -4,9 +4,11 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Epochs;
 
 /// <summary>
-/// Remembers the versions that records had at the end of the last register epoch, if they were removed during that epoch or changed soon
-/// after it. Clients that do not know the outcome of a write in that epoch ask for these versions, for example after their node has died.
-/// Each replica learns them by applying entries; they are not part of the state.
+/// Helps to tell a client whether its write took effect in the last <em>register epoch</em>, a period in which the shard ran in a
+/// leaderless mode (quorum or async). A client asks if it got no response, for example because its node has died.
+/// <para>Usually the version of the key's record gives the answer. That version is gone if the key was removed during the epoch, or changed
+/// after it. For such keys, this class remembers for one minute the version that they had at the epoch's end. Each replica learns the
+/// versions by applying entries; they are not part of the replicated state.</para>
 /// </summary>
 /// <param name="modeEpoch">The mode epoch that began with the end of the register epoch.</param>
 internal sealed class LastEnd(uint modeEpoch)
@@ -50,5 +52,5 @@ internal sealed class LastEnd(uint modeEpoch)
 
     /// <summary>Whether this write of the last epoch, or a newer one of it, took effect; null if unknown.</summary>
     public bool? WasDone(Version attempt, ReadOnlySpan<byte> key) =>
-        IsOf(attempt) && _versions.TryGetValue(key.ToArray(), out var left) ? left.CompareTo(attempt) >= 0 : null;
+        IsOf(attempt) && _versions.TryGetValue(key.ToArray(), out var atEnd) ? atEnd.CompareTo(attempt) >= 0 : null;
 }

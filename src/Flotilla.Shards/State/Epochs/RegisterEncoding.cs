@@ -4,7 +4,11 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Shards.State.Epochs;
 
-/// <summary>The encoding of stamps, items and questions in the formats of register epochs.</summary>
+/// <summary>
+/// Writes and reads the fields that the messages and log entries of the leaderless modes (quorum and async) have in common. A
+/// <em>stamp</em> orders the writes to one key, an <em>item</em> is a key with its value or tombstone, and a <em>question</em> is the ID of
+/// a request to other replicas.
+/// </summary>
 /// <remarks>
 /// <code>
 /// stamp    = version  expired:u8 (0, 1)

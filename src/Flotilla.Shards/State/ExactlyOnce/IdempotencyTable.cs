@@ -8,8 +8,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// The idempotency keys of a shard, part of the state machine. Each has the digest of its command and the stored
-/// result, until its life in log time is over.
+/// Deduplicates retried writes by their idempotency keys. For each key, the table stores a digest of the command and the command's result,
+/// until the key expires in log time. Part of the state machine.
+/// <para>In this class, a <em>key</em> is an idempotency key, and its <em>name</em> is its 128-bit hash. Keys with similar lifetimes share
+/// a queue, called a <em>lane</em> (<see cref="KeyLane"/>), which stores them in pages. A key's <em>location</em> is its page and its
+/// offset there. A <em>wide</em> result is one that needs extra space.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -174,8 +177,8 @@ internal sealed class IdempotencyTable
     }
 
     /// <summary>
-    /// The log time by which the next entry is needed, so that the elapsed time counts fully against lifetimes (<see cref="Lifetimes"/>);
-    /// <see cref="long.MaxValue"/> if there is no live key.
+    /// The log time by which the leader must append another entry; <see cref="long.MaxValue"/> if there is no live key. A longer gap
+    /// between entries would count as an outage, and would extend the lifetimes of the keys (<see cref="Lifetimes"/>).
     /// </summary>
     public long NextStepMs(long logTimeMs) =>
         ShortestLived(logTimeMs) is not { } lane ? long.MaxValue : Math.Min(lane.LastDueMs, logTimeMs + (lane.StepMs / 8 * 7));

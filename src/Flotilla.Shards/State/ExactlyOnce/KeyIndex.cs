@@ -4,9 +4,11 @@ using System.Security.Cryptography;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Finds a key's location by its name: a hash table with linear probing, in 256 parts that grow and shrink separately, so no single write
-/// moves all keys. A bucket has 32 bits of the hash, so only a lookup that succeeds reads a page. A key takes 10 to 13 bytes while the
-/// table grows.
+/// The hash index of an <see cref="IdempotencyTable"/>. It maps the 128-bit hash of an idempotency key (its <em>name</em>) to the page and
+/// offset at which the key is stored (its <em>location</em>).
+/// <para>The index uses linear probing. It is split into 256 partitions that grow and shrink separately, so no single write rehashes all
+/// keys. A bucket has 32 bits of the hash, so usually only a lookup that succeeds reads a page. A key takes 10 to 13 bytes while the index
+/// grows.</para>
 /// </summary>
 /// <remarks>
 /// The bucket of a name depends on numbers that are drawn when the process starts. Clients choose the keys, and must
@@ -15,25 +17,25 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// </remarks>
 internal sealed class KeyIndex(KeyPages pages)
 {
-    private const int Parts = 256;
-    private const int SmallestPart = 8;
+    private const int PartitionCount = 256;
+    private const int MinBuckets = 8;
 
-    // The shares of used buckets at which a part shrinks and grows, and the share afterwards.
+    // The load factors at which a partition shrinks and grows, and the load factor afterwards.
     private const double MinLoad = 0.3;
     private const double MaxLoad = 0.8;
     private const double NewLoad = 0.6;
 
-    private static readonly ulong Seed0 = Drawn();
-    private static readonly ulong Seed1 = Drawn();
+    private static readonly ulong Seed0 = RandomOddNumber();
+    private static readonly ulong Seed1 = RandomOddNumber();
 
     // Empty until the first key, because a node may have many tables that are never used.
-    private Part[] _parts = [];
+    private Partition[] _partitions = [];
 
     /// <summary>The location of the key with this name; below 0 if there is none.</summary>
     public int Find(UInt128 name)
     {
         var hash = HashOf(name, out var number);
-        if (_parts.Length == 0 || _parts[number].Buckets is not { } buckets)
+        if (_partitions.Length == 0 || _partitions[number].Buckets is not { } buckets)
         {
             return -1;
         }
@@ -53,27 +55,27 @@ internal sealed class KeyIndex(KeyPages pages)
     /// <summary>Adds a key whose name is not there.</summary>
     public void Add(UInt128 name, int location)
     {
-        if (_parts.Length == 0)
+        if (_partitions.Length == 0)
         {
-            _parts = new Part[Parts];
+            _partitions = new Partition[PartitionCount];
         }
 
         var hash = HashOf(name, out var number);
-        ref var part = ref _parts[number];
-        part.Count++;
-        if (part.Buckets is null || part.Count > part.Buckets.Length * MaxLoad)
+        ref var partition = ref _partitions[number];
+        partition.Count++;
+        if (partition.Buckets is null || partition.Count > partition.Buckets.Length * MaxLoad)
         {
-            part.Buckets = Resized(part);
+            partition.Buckets = Resized(partition);
         }
 
-        Insert(new Bucket(hash, location), part.Buckets);
+        Insert(new Bucket(hash, location), partition.Buckets);
     }
 
     /// <summary>Removes the key at a location, if it is the one that <see cref="Find"/> returns.</summary>
     public void Remove(UInt128 name, int location)
     {
         var hash = HashOf(name, out var number);
-        if (_parts.Length == 0 || _parts[number].Buckets is not { } buckets)
+        if (_partitions.Length == 0 || _partitions[number].Buckets is not { } buckets)
         {
             return;
         }
@@ -90,14 +92,15 @@ internal sealed class KeyIndex(KeyPages pages)
         }
 
         Free(at, buckets);
-        ref var part = ref _parts[number];
-        if (--part.Count == 0)
+        ref var partition = ref _partitions[number];
+        partition.Count--;
+        if (partition.Count == 0)
         {
-            part.Buckets = null;
+            partition.Buckets = null;
         }
-        else if (buckets.Length > SmallestPart && part.Count < buckets.Length * MinLoad)
+        else if (buckets.Length > MinBuckets && partition.Count < buckets.Length * MinLoad)
         {
-            part.Buckets = Resized(part);
+            partition.Buckets = Resized(partition);
         }
     }
 
@@ -116,10 +119,10 @@ internal sealed class KeyIndex(KeyPages pages)
         buckets[hole] = default;
     }
 
-    private static Bucket[] Resized(Part part)
+    private static Bucket[] Resized(Partition partition)
     {
-        var buckets = new Bucket[Math.Max(SmallestPart, (int)(part.Count / NewLoad))];
-        foreach (var bucket in part.Buckets ?? [])
+        var buckets = new Bucket[Math.Max(MinBuckets, (int)(partition.Count / NewLoad))];
+        foreach (var bucket in partition.Buckets ?? [])
         {
             if (!bucket.IsFree)
             {
@@ -142,27 +145,28 @@ internal sealed class KeyIndex(KeyPages pages)
     }
 
     // Multiply-shift hashing with secret odd factors. The upper bits are mixed best. The hash is odd, since 0 marks a free bucket.
-    private static uint HashOf(UInt128 name, out int part)
+    private static uint HashOf(UInt128 name, out int partition)
     {
         var mixed = ((ulong)name * Seed0) + ((ulong)(name >> 64) * Seed1);
-        part = (int)(mixed >> 56);
+        partition = (int)(mixed >> 56);
         return (uint)(mixed >> 24) | 1;
     }
 
+    // The bucket at which the probing for a hash begins. The multiplication scales the hash to the number of buckets.
     private static int HomeOf(uint hash, Bucket[] buckets) => (int)((hash * (ulong)buckets.Length) >> 32);
 
     private static int After(int at, Bucket[] buckets) => at + 1 < buckets.Length ? at + 1 : 0;
 
     private static int Distance(int from, int to, Bucket[] buckets) => to >= from ? to - from : to - from + buckets.Length;
 
-    private static ulong Drawn() => BinaryPrimitives.ReadUInt64LittleEndian(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
+    private static ulong RandomOddNumber() => BinaryPrimitives.ReadUInt64LittleEndian(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
 
     private readonly record struct Bucket(uint Hash, int Location)
     {
         public bool IsFree => Hash == 0;
     }
 
-    private struct Part
+    private struct Partition
     {
         /// <summary>Null without keys. At least one bucket is free.</summary>
         public Bucket[]? Buckets;

@@ -4,7 +4,9 @@ using Flotilla.Shards.Requests.Results;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// A queue of keys with about the same life, in the order of their arrival, which is about the order in which they expire.
+/// A FIFO queue of idempotency keys that have about the same lifetime. Such keys expire roughly in the order of their arrival, so expired
+/// keys can be removed from the front without any sorting. An <see cref="IdempotencyTable"/> has one such <em>lane</em> for each range of
+/// lifetimes that is in use. The lane stores its keys in a linked list of pages.
 /// </summary>
 /// <remarks>
 /// Keys leave only at the front. So an expired key may wait for those before it, but for an eighth of its life at most,
@@ -41,8 +43,14 @@ internal sealed class KeyLane(int number)
     /// An upper bound for the expiry times in this lane. An earlier key may expire after the last one, since the lifetimes in a lane differ
     /// by up to an eighth. Only valid if the lane has a key.
     /// </summary>
-    public long LastDueMs =>
-        _tail!.DueOf(_tail.Count - 1) is var due && due < long.MaxValue - _widthMs ? due + _widthMs : long.MaxValue;
+    public long LastDueMs
+    {
+        get
+        {
+            var newestDueMs = _tail!.DueOf(_tail.Count - 1);
+            return newestDueMs < long.MaxValue - _widthMs ? newestDueMs + _widthMs : long.MaxValue;
+        }
+    }
 
     /// <summary>The most log time that one entry can deduct from the lifetimes of this lane's keys (<see cref="Lifetimes"/>).</summary>
     public long StepMs { get; } = Lifetimes.StepMs(ShortestOf(number));
@@ -50,11 +58,13 @@ internal sealed class KeyLane(int number)
     /// <summary>The lane for a life in milliseconds, 1 or more. There are eight lanes between two powers of two.</summary>
     public static int For(long lifeMs)
     {
+        // Like a small floating-point number: the lane is the exponent of the lifetime, followed by the 3 bits after its highest bit.
+        // Lifetimes below 8 ms are their own lane numbers.
         var power = BitOperations.Log2((ulong)lifeMs);
         return power < 3 ? (int)lifeMs : ((power - 2) * 8) + (int)((lifeMs >> (power - 3)) & 7);
     }
 
-    /// <summary>The shortest life in a lane, in milliseconds.</summary>
+    /// <summary>The shortest life in a lane, in milliseconds. The inverse of <see cref="For"/>.</summary>
     public static long ShortestOf(int number) => number < 8 ? number : (8L + (number & 7)) << ((number >> 3) - 1);
 
     /// <summary>Adds a key at the end, and returns its location. Adds a page to <paramref name="pages"/> if needed.</summary>
@@ -98,14 +108,16 @@ internal sealed class KeyLane(int number)
                 before.After = later;
             }
 
-            _tail = before = later;
+            before = later;
+            _tail = later;
         }
     }
 
     /// <summary>Removes the first key, and its page if that is empty then.</summary>
     public void RemoveFirst(KeyPages pages)
     {
-        if (++First < _head!.Count)
+        First++;
+        if (First < _head!.Count)
         {
             return;
         }
@@ -121,7 +133,10 @@ internal sealed class KeyLane(int number)
     }
 }
 
-/// <summary>The pages of a table by number, so that a key's location takes 31 bits. Numbers of removed pages are reused.</summary>
+/// <summary>
+/// The pages of an idempotency table by number. A key's <em>location</em> is its page number and its offset in that page, packed into 31
+/// bits. The numbers of removed pages are reused.
+/// </summary>
 internal sealed class KeyPages
 {
     private readonly List<KeyPage?> _pages = [];

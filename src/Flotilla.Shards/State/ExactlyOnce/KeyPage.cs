@@ -6,9 +6,9 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Up to 512 idempotency keys in the order of their arrival. A key takes 48 bytes, and 32 more
-/// if its result does not fit. Keys in a page never change. So a snapshot only needs a
-/// reference to the page, and the number of its keys.
+/// A compact, append-only array of up to 512 idempotency keys with their stored results, in the order of their arrival. A key takes 48
+/// bytes. A result that does not fit into these bytes is called <em>wide</em>, and takes 32 more in a second array.
+/// <para>Keys in a page never change. So a snapshot only needs a reference to the page, and the number of its keys.</para>
 /// </summary>
 internal sealed class KeyPage
 {
@@ -21,10 +21,10 @@ internal sealed class KeyPage
     public const int MaxKeys = 1 << Shift;
 
     private readonly Packed[] _keys;
-    private Wide[] _wide = [];
-    private byte[]?[] _batches = []; // parallel to the wide ones, as far as needed
+    private WideResult[] _wide = [];
+    private byte[]?[] _batches = []; // the results of batches, with the same indexes as _wide; may be shorter than _wide
     private int _wideCount;
-    private long _baseMs;
+    private long _baseMs; // expiry times are stored relative to this time
 
     /// <summary>An empty page.</summary>
     public KeyPage(int capacity)
@@ -44,7 +44,7 @@ internal sealed class KeyPage
     /// <summary>Identifies this page without keeping it in memory.</summary>
     public object Token { get; } = new();
 
-    /// <summary>The next page of the lane.</summary>
+    /// <summary>The next page in the queue (<see cref="KeyLane"/>); null for the last page.</summary>
     public KeyPage? After { get; set; }
 
     /// <summary>The page's number in the table, while it belongs to it.</summary>
@@ -66,7 +66,7 @@ internal sealed class KeyPage
 
         // All times are above 0, so their difference can't overflow.
         var due = key.DueMs - _baseMs;
-        if (Count == _keys.Length || due != (int)due)
+        if (Count == _keys.Length || due is < int.MinValue or > int.MaxValue)
         {
             return false;
         }
@@ -74,7 +74,7 @@ internal sealed class KeyPage
         var isWide = IsWide(in key);
         _keys[Count] = new Packed
         {
-            Name = new Half((ulong)key.Name, (ulong)(key.Name >> 64)),
+            Name = new NameHalves((ulong)key.Name, (ulong)(key.Name >> 64)),
             Digest = key.Digest,
             Counter = isWide ? (ulong)_wideCount : key.Version.Counter,
             SlotEpoch = key.Version.SlotEpoch,
@@ -97,7 +97,7 @@ internal sealed class KeyPage
                 _batches[_wideCount] = key.Batch;
             }
 
-            _wide[_wideCount++] = new Wide(key.Version, key.Number.GetValueOrDefault());
+            _wide[_wideCount++] = new WideResult(key.Version, key.Number.GetValueOrDefault());
         }
 
         Count++;
@@ -120,8 +120,8 @@ internal sealed class KeyPage
     /// <summary>Whether the key at an offset has this name.</summary>
     public bool Is(int offset, UInt128 name)
     {
-        ref readonly var there = ref _keys[offset].Name;
-        return there.Low == (ulong)name && there.High == (ulong)(name >> 64);
+        ref readonly var stored = ref _keys[offset].Name;
+        return stored.Low == (ulong)name && stored.High == (ulong)(name >> 64);
     }
 
     /// <summary>When a key expires.</summary>
@@ -135,7 +135,7 @@ internal sealed class KeyPage
             ref readonly var key = ref _keys[offset];
             var wide = (key.Flags & Packed.IsWide) != 0
                 ? _wide[(int)key.Counter]
-                : new Wide(new Version(key.SlotEpoch, 0, key.Counter, key.Sub), 0);
+                : new WideResult(new Version(key.SlotEpoch, 0, key.Counter, key.Sub), 0);
             return new KeyRecord(
                 new UInt128(key.Name.High, key.Name.Low),
                 key.Digest,
@@ -150,9 +150,9 @@ internal sealed class KeyPage
         }
     }
 
-    private readonly record struct Half(ulong Low, ulong High);
+    private readonly record struct NameHalves(ulong Low, ulong High);
 
-    private readonly record struct Wide(Version Version, long Number);
+    private readonly record struct WideResult(Version Version, long Number);
 
     // 48 bytes, ordered without gaps
     private struct Packed
@@ -160,9 +160,9 @@ internal sealed class KeyPage
         public const byte IsWide = 1;
         public const byte HasNumber = 2;
 
-        public Half Name;
+        public NameHalves Name;
         public ulong Digest;
-        public ulong Counter; // or the offset of the result among the wide ones
+        public ulong Counter; // the version's counter; with the flag IsWide, the index into _wide instead
         public uint SlotEpoch;
         public uint Sub;
         public int DueMs; // relative to the page's first key

@@ -7,8 +7,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Decides how much log time counts against the lifetimes of a shard's idempotency keys and sessions. Time during which the shard was
-/// unavailable does not count, apart from a few seconds.
+/// Keeps a shard's idempotency keys and sessions from expiring during an outage, so that a client can still retry its write afterwards.
+/// Their lifetimes are measured in <em>log time</em>, the highest timestamp in the applied entries. A jump of log time between two entries
+/// counts against a lifetime only up to a limit, called a <em>step</em>: a sixteenth of the lifetime, but at least 10 s.
 /// </summary>
 /// <remarks>
 /// <list type="number">

@@ -8,16 +8,18 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Idempotency keys for one stretch of a shard's log: <c>flotilla:log:SLOT_EPOCH.MODE_EPOCH:ANYTHING</c>. With them, a
-/// retry gets a definite answer even after a register epoch has opened, which stores no new keys. The answer is the
-/// result, or that the write was not executed and never will be.
+/// Builds and parses idempotency keys that stay safe across a switch to a leaderless mode (quorum or async). Those modes bypass the log and
+/// store no idempotency keys, so after such a switch a retry with an arbitrary key may get no definite answer.
+/// <para>These keys have the form <c>flotilla:log:SLOT_EPOCH.MODE_EPOCH:ANYTHING</c>. The two numbers name a <em>stretch</em>: a period in
+/// which the slot stays on one shard and its writes go through that shard's log. The write is never executed after its stretch. So a later
+/// retry gets either the stored result, or the answer that the write was not executed and never will be.</para>
 /// </summary>
 /// <remarks>
 /// <para>A shard issues these keys while its log serves. Clients that know the stretch can generate them. If the
 /// stretch is over, the shard refuses the key and names the current one.</para>
 /// <para>A key may name a future stretch, and is then valid until that is over. The answer is definite as long as
 /// results are stored: for an hour of log time, or the life that came with the key.</para>
-/// <para>Each move raises a slot's epoch, and each start and end of a register epoch raises the shard's mode epoch. So
+/// <para>Each move raises a slot's epoch, and each start and end of a leaderless period raises the shard's mode epoch. So
 /// no later stretch of any shard's log has the same pair for that slot.</para>
 /// </remarks>
 public static class LogKeys

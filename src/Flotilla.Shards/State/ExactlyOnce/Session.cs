@@ -4,8 +4,11 @@ using Flotilla.Shards.Requests.Results;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// An open session: its terms, its mark, and the results at or above the mark. Sessions are copy-on-write: each belongs to an edit (a
-/// generation) of its table. A snapshot ends the edit, and the table copies a session before the next change.
+/// A client session, which lets a shard recognize retried writes (see <see cref="SessionTable"/>). The client gives each write a sequence
+/// number, and the session stores the write's result under that number. The <em>mark</em> is the client's acknowledgement: it has received
+/// all results below that number, so the session drops them.
+/// <para>Sessions are copy-on-write. Each belongs to an <em>edit</em>, a generation of its table. A snapshot starts a new generation, and
+/// the table copies a session of an older generation before changing it.</para>
 /// </summary>
 internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
 {
@@ -18,7 +21,7 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     /// <summary>The key of the session in the table.</summary>
     public SessionKey Key { get; } = key;
 
-    /// <summary>The terms under which the session was opened.</summary>
+    /// <summary>The idle timeout and the limits with which the session was opened.</summary>
     public SessionTerms Terms { get; } = terms;
 
     /// <summary>The edit that may change the session.</summary>

@@ -5,8 +5,9 @@ using Flotilla.Shards.State.Moves;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// Identifies a session in a shard's table. The shard opened the session itself, or it is a copy that arrived with
-/// slots and serves only those (<see cref="MoveRules.SessionKeyOf"/>).
+/// Identifies a client session in a shard's <see cref="SessionTable"/>. Either the shard has opened the session itself, or the session is a
+/// copy that arrived when slots moved here from another shard. A copy deduplicates only the writes to the slots that it arrived with
+/// (<see cref="MoveRules.SessionKeyOf"/>).
 /// </summary>
 /// <param name="Lineage">0 for the shard's own sessions; otherwise a number for the slots that the copy arrived with.</param>
 /// <param name="Origin">The group that opened the session; none for the shard's own.</param>
@@ -19,12 +20,12 @@ internal readonly record struct SessionKey(int Lineage, GroupId Origin, SessionI
     /// <summary>The shard's own sessions come first, by age, then copies by lineage.</summary>
     public int CompareTo(SessionKey other)
     {
-        var c = Lineage.CompareTo(other.Lineage);
-        if (c == 0)
+        var order = Lineage.CompareTo(other.Lineage);
+        if (order == 0)
         {
-            c = Origin.Value.CompareTo(other.Origin.Value);
+            order = Origin.Value.CompareTo(other.Origin.Value);
         }
 
-        return c == 0 ? Id.CompareTo(other.Id) : c;
+        return order == 0 ? Id.CompareTo(other.Id) : order;
     }
 }

@@ -8,8 +8,12 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// The open sessions of a shard (RIFL: Lee et al., SOSP 2015), part of the state machine. All changes follow from log
-/// entries, and nothing depends on the order of a hash table.
+/// Gives writes exactly-once semantics through client sessions (RIFL: Lee et al., SOSP 2015). A client numbers the writes in its session,
+/// and the table stores each result, so that a retry gets that result instead of running again. With each write the client sends its
+/// <em>mark</em>: the sequence number below which it has received all results.
+/// <para>When slots move here from another shard, copies of that shard's sessions come with them. A <em>lineage</em> is the number of such
+/// a group of copies; 0 stands for the shard's own sessions. The table is part of the state machine: all changes follow from log entries,
+/// and nothing depends on the order of a hash table.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -41,7 +45,7 @@ internal sealed class SessionTable
     // When sessions expire, or earlier. A use does not change the time here; the removal checks the session again.
     private readonly SortedSet<(long AtMs, SessionKey Key)> _due = [];
 
-    private long _edit = 1;
+    private long _edit = 1; // the current generation for copy-on-write; each snapshot starts a new one
 
     /// <summary>The number of open sessions.</summary>
     public int Count => _sessions.Count;
@@ -85,7 +89,7 @@ internal sealed class SessionTable
             return false;
         }
 
-        session = Own(session);
+        session = MakeWritable(session);
         session.LastUsedMs = logTimeMs;
         ResultCount -= session.Weight;
         session.MoveMark(once.Mark);
@@ -150,10 +154,12 @@ internal sealed class SessionTable
     /// The most bytes of Redis replies that an open session can store for its next write. The limit is for each session, so that the
     /// results of a dead client stop no other. It is seldom reached, since a gateway frees each long reply at once.
     /// </summary>
-    public int FreeSpaceOf(SessionKey key) =>
-        _byKey[key].Session is var session && session.LongBytes < session.Terms.MaxResults * LongBytesPerResult
-            ? RedisBatch.MaxReplyBytes
-            : RecordedResult.MaxValueBytes;
+    public int FreeSpaceOf(SessionKey key)
+    {
+        var session = _byKey[key].Session;
+        var hasCapacity = session.LongBytes < session.Terms.MaxResults * LongBytesPerResult;
+        return hasCapacity ? RedisBatch.MaxReplyBytes : RecordedResult.MaxValueBytes;
+    }
 
     /// <summary>Stores the result of a write that was admitted and executed.</summary>
     public void Record(SessionKey key, WriteIdentity.InSession once, Slot slot, in CommandResult result)
@@ -175,7 +181,7 @@ internal sealed class SessionTable
             var skippedMs = toMs - fromMs - Lifetimes.StepMs(_sessions[i].Terms.IdleMs);
             if (skippedMs > 0)
             {
-                Own(_sessions[i]).LastUsedMs += skippedMs;
+                MakeWritable(_sessions[i]).LastUsedMs += skippedMs;
             }
         }
     }
@@ -183,11 +189,19 @@ internal sealed class SessionTable
     /// <summary>Removes expired sessions, in the order in which they expired.</summary>
     public void RemoveExpired(long logTimeMs)
     {
-        for (var removed = 0; removed < MaxExpiredPerEntry && _due.Count > 0 && _due.Min is var first && first.AtMs <= logTimeMs;)
+        var removed = 0;
+        while (removed < MaxExpiredPerEntry && _due.Count > 0)
         {
+            var first = _due.Min;
+            if (first.AtMs > logTimeMs)
+            {
+                break;
+            }
+
             ref var timed = ref CollectionsMarshal.GetValueRefOrNullRef(_byKey, first.Key);
             if (timed.Session.DueMs > first.AtMs)
             {
+                // The session was used after it was queued, so it is queued again with its current expiry time.
                 _due.Remove(first);
                 timed = timed with { QueuedMs = timed.Session.DueMs };
                 _due.Add((timed.QueuedMs, first.Key));
@@ -293,7 +307,8 @@ internal sealed class SessionTable
         _sessions.RemoveAt(IndexOf(session.Key));
     }
 
-    private Session Own(Session session)
+    // Copies the session if a snapshot may still refer to it.
+    private Session MakeWritable(Session session)
     {
         if (session.Edit == _edit)
         {

@@ -59,7 +59,11 @@ internal readonly record struct ChunkItem(
     public KeyRecord KeyRecord => (((int Lane, KeyRecord Key))More!).Key;
 }
 
-/// <summary>Encodes and decodes the chunks that a source sends and a target's log stores.</summary>
+/// <summary>
+/// Encodes and decodes <em>chunks</em>: the batches in which a slot move transfers data from the source shard to the target shard. A chunk
+/// holds records, and the idempotency keys and client sessions that deduplicate retried writes. The target appends each chunk to its log
+/// and <em>stages</em> the data: it stores the data, but does not serve it until the move is accepted.
+/// </summary>
 /// <remarks><code>
 /// chunk  = items, to the end
 /// item   = kind:u8 (ChunkItemKind)   by kind

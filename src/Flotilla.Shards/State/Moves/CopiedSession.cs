@@ -6,7 +6,11 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Moves;
 
-/// <summary>A session that travels with slots, with the results of writes to these slots at or above its mark.</summary>
+/// <summary>
+/// A copy of a client session that moves to another shard together with some slots, so that the new owner recognizes retries of writes that
+/// the old owner has executed. It has the stored results of the session's writes to these slots.
+/// <para>A move groups its slots into <em>lineages</em>: the slots of one lineage are served by the same sessions.</para>
+/// </summary>
 /// <param name="Lineage">The lineage of the move that it serves: its index in <see cref="ShardLogEntry.Receive.Lineages"/>.</param>
 /// <param name="Origin">The group that opened the session.</param>
 /// <param name="Id">The session's id in that group.</param>

@@ -6,18 +6,25 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// Digests of 128 bits (<see cref="Digest128"/>) of the data that moves with a slot, without idempotency keys. A slot's
-/// digest is the sum of its records' digests, modulo 2^128. So a change of a record only costs a digest of that record, and
-/// the order does not matter. Two different contents have equal sums by chance once in 2^128. Digests detect loss, damage and
-/// mistakes. They protect neither side from the other: the function is public, and members of a cluster trust each other.
+/// Checksums of 128 bits (<see cref="Digest128"/>) with which the target of a slot move verifies that it has exactly the source's records
+/// and sessions. Idempotency keys are not covered.
+/// <para>A slot's digest is the sum of its records' digests, modulo 2^128. So a change of a record only costs a digest of that record, and
+/// the order does not matter. Two different contents have equal sums by chance once in 2^128. Digests detect loss, damage and mistakes.
+/// They protect neither side from the other: the function is public, and members of a cluster trust each other.</para>
 /// </summary>
 internal static class ItemDigest
 {
+    // Each digest begins with a tag, so that items of different kinds have different digests.
+    private const ulong RecordTag = 1;
+    private const ulong SessionTag = 3;
+    private const ulong ResultTag = 4;
+    private const ulong MoveTag = 5;
+
     /// <summary>The digest of a record.</summary>
     public static UInt128 OfRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         var digest = Digest128.Begin();
-        digest.Add(1);
+        digest.Add(RecordTag);
         digest.Add(key);
         digest.Add(value);
         Add(ref digest, version);
@@ -29,7 +36,7 @@ internal static class ItemDigest
     public static UInt128 OfSession(CopiedSession session)
     {
         var digest = Digest128.Begin();
-        digest.Add(3);
+        digest.Add(SessionTag);
         Add(ref digest, session);
         digest.Add((ulong)session.Terms.IdleMs);
         digest.Add((uint)session.Terms.Window);
@@ -44,7 +51,7 @@ internal static class ItemDigest
     public static UInt128 OfResult(CopiedSession session, in RecordedResult result)
     {
         var digest = Digest128.Begin();
-        digest.Add(4);
+        digest.Add(ResultTag);
         Add(ref digest, session);
         digest.Add(result.Sequence);
         digest.Add(((ulong)result.Slot.Value << 8) | (byte)result.Code);
@@ -60,7 +67,7 @@ internal static class ItemDigest
     public static UInt128 OfMove(SlotEpochs slots, ReadOnlySpan<UInt128> bySlot, UInt128 sessions, long logTimeMs)
     {
         var digest = Digest128.Begin();
-        digest.Add(5);
+        digest.Add(MoveTag);
         var index = 0;
         foreach (var (slot, epoch) in slots.Entries())
         {

@@ -5,7 +5,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Moves;
 
-/// <summary>The encoding of ids, attempts and slots in the formats of moves; <see cref="ShardLogCodec"/> describes it.</summary>
+/// <summary>
+/// Writes and reads the fields that the log entries and messages of slot moves have in common. <see cref="ShardLogCodec"/> describes the
+/// format.
+/// </summary>
 internal static class MoveEncoding
 {
     public static void Id(this EncodedWriter writer, MoveId id)
@@ -48,6 +51,7 @@ internal static class MoveEncoding
         return new NodeId(Encoding.ASCII.GetString(id));
     }
 
+    /// <summary>Writes a set of slots as ranges. Each range is the gap since the previous range, and a length.</summary>
     public static void Set(this EncodedWriter writer, SlotSet set)
     {
         var ranges = set.Ranges();
@@ -70,6 +74,7 @@ internal static class MoveEncoding
         }
     }
 
+    /// <summary>Writes a set of slots, and then their epochs in run-length encoding.</summary>
     public static void Slots(this EncodedWriter writer, SlotEpochs slots)
     {
         writer.Set(slots.Slots);
@@ -124,22 +129,22 @@ internal static class MoveEncoding
     {
         var set = reader.Set();
         var epochs = new uint[set.Count];
-        var (epoch, left) = (0u, 0);
+        var (epoch, leftInRun) = (0u, 0);
         for (var index = 0; index < epochs.Length; index++)
         {
-            if (left == 0)
+            if (leftInRun == 0)
             {
                 var before = epoch;
                 epoch = (uint)reader.Varint(uint.MaxValue);
-                left = reader.Int32(1, Slot.Count);
+                leftInRun = reader.Int32(1, Slot.Count);
                 reader.Require(epoch > 0 && epoch != before, "an epoch is 0, or two neighbouring runs are one");
             }
 
             epochs[index] = epoch;
-            left--;
+            leftInRun--;
         }
 
-        reader.Require(left == 0, "there are more epochs than slots");
+        reader.Require(leftInRun == 0, "there are more epochs than slots");
         return SlotEpochs.OfEach(set, epochs);
     }
 }

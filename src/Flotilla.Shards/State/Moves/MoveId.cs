@@ -3,8 +3,8 @@ using Flotilla.Raft;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// Identifies a move for ever: the group that gives the slots, and the place in its log where the move began. Ordered
-/// by group, then by age.
+/// Uniquely identifies a move of slots between two shards: by the Raft group that gives the slots away, and the index in its log at which
+/// the move began. Ordered by group, then by age.
 /// </summary>
 /// <param name="Source">The group that owns the slots when the move begins.</param>
 /// <param name="Begin">The index of the move's Begin entry.</param>

@@ -4,8 +4,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// What a replica of the source needs to continue a move as the next leader: the last bookmark, and the keys written since. The journal is
-/// not part of the state. A replica starts it at the first bookmark that it applies.
+/// Lets a new leader of the source shard resume a slot move instead of copying everything again. While the leader copies records in key
+/// order, it logs <em>bookmarks</em>, which say how far the copy has come. Each replica keeps the last bookmark, and the keys written
+/// since. The journal is not part of the replicated state. A replica starts it at the first bookmark that it applies.
 /// </summary>
 /// <remarks>
 /// <list type="number">

@@ -10,8 +10,12 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// Applies each <see cref="ShardLogEntry"/> to a shard's state. The safety of moves depends on these rules alone. Drivers
-/// (<c>MoveDriver</c>) only cause progress; they may forget, repeat and be wrong.
+/// The state transitions with which slots move from a source shard to a target shard. This class applies each <see cref="ShardLogEntry"/>
+/// to a shard's state. The safety of moves depends on these rules alone. Drivers (<c>MoveDriver</c>) only cause progress; they may forget,
+/// repeat and be wrong.
+/// <para>The source logs Begin and copies its data in chunks, which the target <em>stages</em>: stores, but does not serve. The source then
+/// stops serving the slots (Freeze), the target takes them over (Accept), and the source gives them up (Cede). A slot's <em>epoch</em>
+/// counts its owners. A target's <em>floor</em> is the index in a source's log up to which all moves from that source are over.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants over the states of all shards, after any applied entries (docs/internals/sharding.md):</para>

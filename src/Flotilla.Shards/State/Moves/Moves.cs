@@ -35,7 +35,10 @@ public enum IncomingPhase : byte
     Aborted = 4,
 }
 
-/// <summary>A move of slots from this shard. Part of the state machine, so only the state machine's thread may use it.</summary>
+/// <summary>
+/// A move of slots from this shard (the source) to another shard (the target). Part of the state machine, so only the state machine's
+/// thread may use it.
+/// </summary>
 public sealed class OutgoingMove
 {
     internal OutgoingMove(LogIndex begin, ShardId targetShard, GroupId target, SlotEpochs slots)
@@ -71,7 +74,10 @@ public sealed class OutgoingMove
     internal IReadOnlyList<CopiedSession> Sessions { get; set; } = [];
 }
 
-/// <summary>A move of slots to this shard. Part of the state machine, so only the state machine's thread may use it.</summary>
+/// <summary>
+/// A move of slots from another shard (the source) to this shard (the target). The data arrives in chunks and is <em>staged</em>: stored,
+/// but not served until the move is accepted. Part of the state machine, so only the state machine's thread may use it.
+/// </summary>
 public sealed class IncomingMove
 {
     internal IncomingMove(MoveId id, ShardId sourceShard)

@@ -8,6 +8,9 @@ namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
 /// Tracks the writes to the slots of a move during one attempt, so that the source can read its live records instead of keeping a snapshot.
+/// <para>The source first <em>scans</em> its records in key order and sends them to the target. Then it sends, in <em>rounds</em>, the keys
+/// that clients have changed meanwhile. It also maintains a <em>digest</em> (a checksum) of each slot, which the target's copy must
+/// match.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">

@@ -8,8 +8,9 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// Deletes the records of slots that have left, or that were staged and will not come. One walk over all records serves
-/// all slots that wait when it begins. The leader chooses the length of its steps. Part of the state.
+/// Deletes the records that slot moves leave behind: those of slots that have moved away, and those that arrived for a move that was
+/// aborted. Records are sorted by key and not by slot, so a purge must <em>walk</em> over all records. One walk serves all slots that are
+/// pending when it begins. It advances in steps, each a log entry with a key range that the leader chooses. Part of the replicated state.
 /// </summary>
 /// <remarks>No record is added to such a slot meanwhile: the shard does not own it, and no move stages a waiting slot.</remarks>
 internal sealed class PurgeWalk
@@ -28,15 +29,15 @@ internal sealed class PurgeWalk
     /// <summary>The first key that the walk has not examined; empty between walks.</summary>
     public byte[] At { get; set; } = [];
 
-    /// <summary>Applies a step, if it is the next one. The records go as <paramref name="removal"/> is enumerated.</summary>
+    /// <summary>Applies a step, if it is the next one. The records are deleted while <paramref name="removal"/> is enumerated.</summary>
     /// <returns>False if it has no effect.</returns>
     public bool Step(ShardLogEntry.Purge step, ChecksummedStore store, ExpiryIndex expiry, out IEnumerable<Pause> removal)
     {
         removal = [];
-        var begins = Walking is null && step.Walk == Walk + 1 && step.From.IsEmpty && !Pending.IsEmpty;
-        var goesOn = Walking is not null && step.Walk == Walk && step.From.Span.SequenceEqual(At);
+        var beginsNextWalk = Walking is null && step.Walk == Walk + 1 && step.From.IsEmpty && !Pending.IsEmpty;
+        var continuesWalk = Walking is not null && step.Walk == Walk && step.From.Span.SequenceEqual(At);
         var isLast = step.To.IsEmpty;
-        if (!(begins || goesOn) || (!isLast && step.To.Span.SequenceCompareTo(step.From.Span) <= 0))
+        if (!(beginsNextWalk || continuesWalk) || (!isLast && step.To.Span.SequenceCompareTo(step.From.Span) <= 0))
         {
             return false;
         }
@@ -67,12 +68,18 @@ internal sealed class PurgeWalk
         }
 
         var from = Walking is null ? [] : At;
-        var keys = new KeyAfter(Walking ?? Pending, visits + 1);
-        var unknown = CursorOf(Walking ?? Pending, store).VisitKnown(from, ref keys);
+        var slots = Walking ?? Pending;
+        var keys = new StepEndFinder(slots, visits + 1);
+        var firstOnDisk = CursorOf(slots, store).VisitKnown(from, ref keys);
         removes = keys.Hits;
-        return unknown?.AsSpan().SequenceEqual(from) == true ? null
-            : new ShardLogEntry.Purge(
-                Walking is null ? Walk + 1 : Walk, from, RedisDatabase.SkipOther(unknown ?? keys.Key, Walking ?? Pending));
+        if (firstOnDisk is not null && firstOnDisk.AsSpan().SequenceEqual(from))
+        {
+            return null;
+        }
+
+        var walk = Walking is null ? Walk + 1 : Walk;
+        var to = RedisDatabase.SkipOther(firstOnDisk ?? keys.Key, slots);
+        return new ShardLogEntry.Purge(walk, from, to);
     }
 
     // A step may end just after a Redis database that is not being purged. The records of that database need not be read.
@@ -97,21 +104,25 @@ internal sealed class PurgeWalk
     {
         while (true)
         {
-            var gone = new KeyFinder(slots, end);
-            var unknown = CursorOf(slots, store).VisitKnown(from, ref gone);
-            foreach (var (key, valueBytes, expiresAtMs) in gone.Found)
+            var finder = new KeyFinder(slots, end);
+            var firstOnDisk = CursorOf(slots, store).VisitKnown(from, ref finder);
+            foreach (var (key, valueBytes, expiresAtMs) in finder.Found)
             {
                 store.Purge(key, valueBytes, expiresAtMs);
                 expiry.Change(key, expiresAtMs, 0);
             }
 
-            if (unknown is null || (end is not null && unknown.AsSpan().SequenceCompareTo(end) >= 0))
+            if (firstOnDisk is null || (end is not null && firstOnDisk.AsSpan().SequenceCompareTo(end) >= 0))
             {
-                _reading = end is null ? null : _reading;
+                if (end is null)
+                {
+                    _reading = null; // The walk is complete.
+                }
+
                 yield break;
             }
 
-            from = unknown;
+            from = firstOnDisk;
             yield return Pause.ForRecords;
         }
     }
@@ -136,8 +147,9 @@ internal sealed class PurgeWalk
         }
     }
 
-    // Keeps the key of the last of this many records, if there are enough, and counts the earlier ones that belong to some slots.
-    private struct KeyAfter(SlotSet slots, int left) : IRecordVisitor
+    // Visits up to `left` records. Key is the key of the last record, at which the step ends; null if there are fewer records. Hits counts
+    // the records before that key that belong to the purged slots.
+    private struct StepEndFinder(SlotSet slots, int left) : IRecordVisitor
     {
         private int _left = left;
 
@@ -147,7 +159,8 @@ internal sealed class PurgeWalk
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            if (--_left == 0)
+            _left--;
+            if (_left == 0)
             {
                 Key = key.ToArray();
             }

@@ -10,7 +10,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Moves;
 
-/// <summary>A pass over a part of the data of a move's slots. It can be interrupted anywhere.</summary>
+/// <summary>
+/// One stage of copying slots to another shard, such as sending all records, the changed records, or the sessions. The source shard runs a
+/// pass in small steps, each of which appends items to a <em>chunk</em>, the next message for the target shard.
+/// </summary>
 internal abstract class SlotPass
 {
     /// <summary>Whether the pass is waiting for records that it has requested from the disk.</summary>
@@ -29,8 +32,9 @@ internal abstract class SlotPass
 internal readonly record struct ScanStep(int Visited, long ReadBytes, int Moving, long MovingBytes);
 
 /// <summary>
-/// Scans all records in key order, and sends those that are ahead (<see cref="MovingRecords"/>). The first scan also computes the slots'
-/// digests. One scan serves all slots, because records are ordered by key and slots are hashes.
+/// Scans all records in key order, and sends those of the moving slots that have not been sent or changed yet
+/// (<see cref="MovingRecords"/>). The first scan also computes the slots' digests. One scan serves all slots, because records are ordered
+/// by key and slots are hashes.
 /// </summary>
 internal sealed class RecordScan(MovingRecords records) : SlotPass
 {
@@ -43,13 +47,13 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
         var visitor = new Visitor(records, chunk, chunkBytes, visits);
-        var unknown = _cursor.VisitKnown(_from, ref visitor);
+        var firstOnDisk = _cursor.VisitKnown(_from, ref visitor);
         var read = _cursor.TakeSkipped().Plus(visits - visitor.VisitsLeft, visitor.ReadBytes);
-        var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
+        var next = RedisDatabase.SkipOther(firstOnDisk ?? visitor.Next, records.Slots);
         Last = new ScanStep(read.Count, read.Bytes, visitor.Moving, visitor.MovingBytes);
         visits = visitor.VisitsLeft;
         _from = next ?? [];
-        Waits = unknown is not null;
+        Waits = firstOnDisk is not null;
         records.Scanned(read.Bytes, next);
         return next is null;
     }
@@ -99,7 +103,7 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
     }
 }
 
-/// <summary>Sends the present state of the keys that have changed so far. It leaves records that are ahead to the scan.</summary>
+/// <summary>Sends the current state of the keys that clients have changed. It skips records that the scan has yet to reach.</summary>
 internal sealed class RecordChanges(MovingRecords records) : SlotPass
 {
     private readonly BTree _keys = records.TakeChanged();
@@ -110,8 +114,19 @@ internal sealed class RecordChanges(MovingRecords records) : SlotPass
         _keys.Visit([], ref next);
         records.Store.Prefetch(next.Keys.Select(static key => (ReadOnlyMemory<byte>)key));
         Waits = false;
-        foreach (var key in next.Keys.TakeWhile(key => chunk.Length < chunkBytes && !(Waits = !records.Store.Fetch(key))))
+        foreach (var key in next.Keys)
         {
+            if (chunk.Length >= chunkBytes)
+            {
+                break;
+            }
+
+            Waits = !records.Store.Fetch(key);
+            if (Waits)
+            {
+                break;
+            }
+
             if (!records.Store.TryGet(key, out var record))
             {
                 Chunk.Gone(chunk, key);
@@ -178,7 +193,11 @@ internal sealed class Resets(SlotSet slots) : SlotPass
             Chunk.Reset(chunk, _slots[_next]);
         }
 
-        visits = chunk.Length > 0 ? 0 : visits; // Sends the chunk at once.
+        if (chunk.Length > 0)
+        {
+            visits = 0; // Using up the budget makes the caller send the chunk at once.
+        }
+
         return _next == _slots.Length;
     }
 }
@@ -186,7 +205,7 @@ internal sealed class Resets(SlotSet slots) : SlotPass
 /// <summary>Sends the sessions from the time of the Freeze.</summary>
 internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotPass
 {
-    private int _session = -1;
+    private int _session = -1; // -1 until the item that drops the sessions at the target is written
     private int _result = -1; // -1 if the session itself comes next
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)

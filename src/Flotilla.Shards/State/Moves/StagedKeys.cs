@@ -5,8 +5,13 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Moves;
 
-/// <summary>The keys of the records that moves have staged here, to find those of a slot.</summary>
-/// <param name="entries">Each is a move (its source and beginning, 8 bytes each), a slot (2 bytes) and a record's key.</param>
+/// <summary>
+/// An index by slot of the records that incoming slot moves have <em>staged</em>: stored on this shard, but not served yet. The records
+/// themselves are sorted by key. Without this index, dropping the staged records of one slot would need a scan of all records.
+/// </summary>
+/// <param name="entries">
+/// The index. An entry is the move's ID (source group and log index, 8 bytes each), the slot (2 bytes) and the record's key.
+/// </param>
 internal sealed class StagedKeys(IKeyIndex entries)
 {
     public const int PrefixBytes = (2 * sizeof(ulong)) + sizeof(ushort);
@@ -27,8 +32,13 @@ internal sealed class StagedKeys(IKeyIndex entries)
     public List<byte[]>? Next(IncomingMove move, Slot slot, byte[] from)
     {
         var found = new KeysOf(ChecksummedStore.FetchedTogether);
-        var unknown = entries.VisitKnown(Entry(move, slot, []), Entry(move, slot, from), ref found);
-        return unknown is null || found.Keys.Count > 0 ? found.Keys.ConvertAll(static entry => entry[PrefixBytes..]) : null;
+        var firstOnDisk = entries.VisitKnown(Entry(move, slot, []), Entry(move, slot, from), ref found);
+        if (firstOnDisk is not null && found.Keys.Count == 0)
+        {
+            return null;
+        }
+
+        return found.Keys.ConvertAll(static entry => entry[PrefixBytes..]);
     }
 
     /// <summary>Clears the index once all moves are decided. A decided move never resumes.</summary>

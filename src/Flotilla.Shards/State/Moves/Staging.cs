@@ -5,9 +5,10 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// Stores a chunk's data where it will be served from. Records go among the shard's records, where those of slots that
-/// the shard does not own are invisible. Idempotency keys go into their table. So an Accept moves no data, however much
-/// was staged. Sessions wait in the move.
+/// Stores a chunk of data that the target shard of a slot move has received, without serving the data yet.
+/// <para>Records go directly among the shard's other records, where they are invisible as long as the shard does not own their slot.
+/// Idempotency keys go directly into their table. So the Accept entry that completes the move copies no records, however many were staged.
+/// Only sessions are kept aside, in the <see cref="IncomingMove"/>.</para>
 /// </summary>
 internal sealed class Staging(
     IncomingMove move, ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, Lifetimes lifetimes, long logTimeMs)
@@ -42,6 +43,8 @@ internal sealed class Staging(
     {
         for (var at = 0; at < items.Count;)
         {
+            // The items up to the next Reset are applied together, so that their records are fetched together. An empty run means that the
+            // current item is a Reset.
             var run = items.Skip(at).TakeWhile(static item => item.Kind != ChunkItemKind.Reset).ToList();
             foreach (var pause in run.Count == 0 ? Reset(items[at].Slot) : store.ForEach(run, KeyToFetch, Apply))
             {
@@ -54,7 +57,8 @@ internal sealed class Staging(
 
     private ReadOnlyMemory<byte> KeyToFetch(ChunkItem item) => IsNew(item) ? default : item.Key;
 
-    // The slots were empty when the move began, and the source's scan sends rising keys.
+    // Whether the key certainly has no record here, so that no disk lookup is needed. This is the usual case: the slots were empty when the
+    // move began, and the source sends its keys in ascending order.
     private bool IsNew(in ChunkItem item) => move.HighestKey is { } highest && item.Key.Span.SequenceCompareTo(highest) > 0;
 
     private void Apply(ChunkItem item)
@@ -134,6 +138,8 @@ internal sealed class Staging(
     private IEnumerable<Pause> Reset(Slot slot)
     {
         var index = IndexOf(slot);
+        // Removes the slot's staged records in batches. A null batch must first be read from the disk, and an empty batch is the end. The
+        // last key with a zero byte appended is the smallest key after a batch.
         for (byte[] from = []; staged.Next(move, slot, from) is var keys && keys is not [];)
         {
             from = keys is null ? from : [.. keys[^1], 0];

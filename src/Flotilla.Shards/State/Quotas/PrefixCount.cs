@@ -6,12 +6,17 @@ namespace Flotilla.Shards.State.Quotas;
 
 /// <summary>Counts the records under a quota's prefix in a shard's slots, including the records of nested quotas.</summary>
 /// <remarks>
-/// A cursor, the <c>Hand</c>, counts the keys in order while writes continue. A change to a key that the cursor has passed is added to its
-/// sum, and the cursor will find a change to a later key when it gets there. So the sum is exact when the cursor reaches the end.
+/// A background scan counts the keys in order while writes continue. <see cref="Hand"/> is the scan's position. A write to a key before
+/// that position is added to the scan's sum at once. A write to a later key is not, because the scan will see that key when it gets there.
+/// So the sum is exact when the scan reaches the end.
 /// </remarks>
 internal sealed class PrefixCount(byte[] prefix)
 {
-    private RecordCount _beforeHand;
+    // Flags in the encoding.
+    private const int HasTotal = 1;
+    private const int HasHand = 2;
+
+    private RecordCount _beforeHand; // the sum of the scan so far
 
     public byte[] Prefix { get; } = prefix;
 
@@ -28,8 +33,18 @@ internal sealed class PrefixCount(byte[] prefix)
     public long Refused { get; set; }
 
     /// <summary>The fraction of the prefix's slots that are in a set, as a numerator over <see cref="Slot.Count"/>.</summary>
-    public int PartIn(SlotSet slots) => !Quota.HasTag(Prefix) ? slots.Count : slots.Contains(Slot.Of(Prefix)) ? Slot.Count : 0;
+    public int PartIn(SlotSet slots)
+    {
+        if (!Quota.HasTag(Prefix))
+        {
+            return slots.Count;
+        }
 
+        // With a hash tag, all keys of the prefix are in one slot.
+        return slots.Contains(Slot.Of(Prefix)) ? Slot.Count : 0;
+    }
+
+    /// <summary>Accounts for a write or a removal of a key under the prefix.</summary>
     public void Add(ReadOnlySpan<byte> key, RecordCount change)
     {
         Total = Total?.Plus(change);
@@ -56,16 +71,17 @@ internal sealed class PrefixCount(byte[] prefix)
             return;
         }
 
+        // Until the new count has finished, the old total is scaled to the new number of slots, as an estimate.
         var factor = (double)PartIn(after) / partBefore;
         Total = partBefore > 0 && Total is { } total ? new((long)(total.Keys * factor), 0, (long)(total.Bytes * factor)) : null;
         Hand = Prefix;
         _beforeHand = default;
     }
 
-    /// <summary>Encodes the count for a <c>Head</c>. An estimate may be negative, so the numbers have 64 bits.</summary>
+    /// <summary>Encodes the count for a checkpoint (<c>Head</c>). An estimate may be negative, so the numbers have 64 bits.</summary>
     public void Write(EncodedWriter to)
     {
-        to.Byte((byte)((Total is null ? 0 : 1) | (Hand is null ? 0 : 2)));
+        to.Byte((byte)((Total is null ? 0 : HasTotal) | (Hand is null ? 0 : HasHand)));
         to.Bytes(Hand ?? []);
         foreach (var number in (ReadOnlySpan<long>)[Total?.Keys ?? 0, Total?.Bytes ?? 0, _beforeHand.Keys, _beforeHand.Bytes, Evicted])
         {
@@ -75,11 +91,11 @@ internal sealed class PrefixCount(byte[] prefix)
 
     public void Read(ref EncodedReader<MalformedImageException> from)
     {
-        var has = from.Byte();
+        var flags = from.Byte();
         var hand = from.Bytes();
         var total = new RecordCount(from.Int64(), 0, from.Int64());
-        Total = (has & 1) == 0 ? null : total;
-        Hand = (has & 2) == 0 ? null : hand.ToArray();
+        Total = (flags & HasTotal) == 0 ? null : total;
+        Hand = (flags & HasHand) == 0 ? null : hand.ToArray();
         _beforeHand = new RecordCount(from.Int64(), 0, from.Int64());
         Evicted = from.Int64();
     }

@@ -11,12 +11,15 @@ namespace Flotilla.Shards.State.Quotas;
 internal readonly record struct SizedRecord(byte[] Key, Version Version, long Bytes);
 
 /// <summary>Some records under a prefix.</summary>
-/// <param name="Records">Those of the slots that count.</param>
+/// <param name="Records">The records in the slots that the shard owns.</param>
 /// <param name="Next">The key at which the next page begins; null at the end.</param>
 /// <param name="WaitsForDisk">The next page was requested from the disk.</param>
 internal sealed record PrefixPage(List<SizedRecord> Records, byte[]? Next, bool WaitsForDisk);
 
-/// <summary>Reads the keys and sizes under a prefix in pages, bypassing the cache.</summary>
+/// <summary>
+/// Reads the keys and sizes of the records under a quota's prefix, page by page. It bypasses the cache. It also skips the hidden key range,
+/// which holds internal records such as the pages of large collections.
+/// </summary>
 internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
 {
     /// <summary>The maximum number of records that one page examines.</summary>
@@ -28,8 +31,8 @@ internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
     public PrefixPage Read(byte[] from)
     {
         var page = new Visitor(prefix, store.Quotas.Slots);
-        var unknown = _cursor.VisitKnown(from, ref page);
-        return new PrefixPage(page.Records, page.Next ?? unknown, WaitsForDisk: unknown is not null);
+        var firstOnDisk = _cursor.VisitKnown(from, ref page);
+        return new PrefixPage(page.Records, page.Next ?? firstOnDisk, WaitsForDisk: firstOnDisk is not null);
     }
 
     private struct Visitor(byte[] prefix, SlotSet slots) : IRecordVisitor
@@ -47,9 +50,16 @@ internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
                 return false;
             }
 
-            if (HiddenRange.Contains(key) || _passed++ == PageRecords)
+            if (HiddenRange.Contains(key))
             {
-                Next = (HiddenRange.Contains(key) ? HiddenRange.Behind : key).ToArray();
+                Next = HiddenRange.Behind.ToArray();
+                return false;
+            }
+
+            _passed++;
+            if (_passed == PageRecords + 1)
+            {
+                Next = key.ToArray();
                 return false;
             }
 

@@ -32,8 +32,13 @@ public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
     public static string NameOf(string prefix)
     {
         var length = RedisDatabase.PrefixLength(Encoding.UTF8.GetBytes(prefix));
-        var database = length == 0 ? "" : $"database {prefix[RedisDatabase.Mark.Length..(length - 1)]}";
-        return length == 0 ? $"\"{prefix}\"" : length == prefix.Length ? database : $"\"{prefix[length..]}\" in {database}";
+        if (length == 0)
+        {
+            return $"\"{prefix}\"";
+        }
+
+        var database = $"database {prefix[RedisDatabase.Mark.Length..(length - 1)]}";
+        return length == prefix.Length ? database : $"\"{prefix[length..]}\" in {database}";
     }
 
     private static bool CoversSomeDatabases(ReadOnlySpan<byte> prefix) =>

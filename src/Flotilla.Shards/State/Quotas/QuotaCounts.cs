@@ -21,7 +21,7 @@ internal sealed class QuotaCounts
     /// <summary>Whether any quota exists.</summary>
     public bool Any => _counts.Length > 0;
 
-    /// <summary>Whether the counted slots have a share of a quota that evicts.</summary>
+    /// <summary>Whether this shard has a part of the limit of any quota that evicts (see <see cref="ShareOf"/>).</summary>
     public bool HasShareOfCache { get; private set; }
 
     /// <summary>The counts, in the order of the table.</summary>
@@ -80,6 +80,8 @@ internal sealed class QuotaCounts
     public RecordCount? UseOf(int index)
     {
         var use = _counts[index].Total;
+        // The table is sorted by prefix, so the nested quotas directly follow this one. Only the direct children are subtracted, because
+        // their totals include the quotas nested in them.
         for (var inner = index + 1; inner < _counts.Length && Table.OuterOf(inner) >= index; inner++)
         {
             if (Table.OuterOf(inner) == index)

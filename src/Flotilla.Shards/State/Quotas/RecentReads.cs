@@ -6,8 +6,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Quotas;
 
 /// <summary>
-/// Tracks when the records under evicting quotas were last read. The times are kept only in memory, so reads cause no writes. A follower
-/// collects hashes of the keys for its leader, and the leader keeps a log index for each hash. Not part of the state.
+/// Tracks when records were last read, so that a full quota can evict the least recently used ones. The time of a read is a log index. The
+/// times are kept only in the leader's memory, so reads cause no writes. A follower collects hashes of the keys that it has served, and
+/// passes them to the leader. Not part of the replicated state.
 /// </summary>
 /// <remarks>
 /// The leader stores no keys: a read stamps two cells, and the older of the two counts, as in a count-min sketch. So a record may appear
@@ -15,8 +16,8 @@ namespace Flotilla.Shards.State.Quotas;
 /// </remarks>
 internal sealed class RecentReads(QuotaCounts quotas)
 {
-    private const int LeastCells = 1 << 10;
-    private const int MostCells = 1 << 24;
+    private const int MinCells = 1 << 10;
+    private const int MaxCells = 1 << 24;
     private const int CellsPerRecord = 4;
 
     /// <summary>The maximum number of hashes that a follower collects before they are taken.</summary>
@@ -36,8 +37,11 @@ internal sealed class RecentReads(QuotaCounts quotas)
     public void Keep(LogIndex now, long records, long maxBytes)
     {
         _now = now.Value;
-        var wanted = (int)BitOperations.RoundUpToPowerOf2(
-            (ulong)Math.Clamp(Math.Min(records * CellsPerRecord, maxBytes / sizeof(uint) / 2), LeastCells, MostCells));
+
+        // Rounding up to a power of two can double the size, so only half of the memory is planned.
+        var affordable = maxBytes / sizeof(uint) / 2;
+        var planned = Math.Clamp(Math.Min(records * CellsPerRecord, affordable), MinCells, MaxCells);
+        var wanted = (int)BitOperations.RoundUpToPowerOf2((ulong)planned);
         if (wanted > _cells.Length)
         {
             // Each old cell is copied to all the new cells to which its hashes now map.
@@ -98,11 +102,16 @@ internal sealed class RecentReads(QuotaCounts quotas)
 
     private static uint HashOf(ReadOnlySpan<byte> key) => (uint)StableHash.Mix(Crc32C.Compute(0, key));
 
+    // Restores a full log index from its low 32 bits, by subtracting its age from the current index. 0 means never read.
     private ulong IndexIn(uint cell) => cell == 0 ? 0 : _now - ((uint)_now - cell);
 
     private ref uint FirstCell(uint hash) => ref _cells[hash & (_cells.Length - 1)];
 
     private ref uint SecondCell(uint hash) => ref FirstCell((uint)StableHash.Mix(hash));
 
-    private void Stamp(uint hash) => FirstCell(hash) = SecondCell(hash) = (uint)_now;
+    private void Stamp(uint hash)
+    {
+        FirstCell(hash) = (uint)_now;
+        SecondCell(hash) = (uint)_now;
+    }
 }

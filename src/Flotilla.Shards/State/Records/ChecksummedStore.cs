@@ -10,8 +10,12 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Records;
 
 /// <summary>
-/// A store that keeps a running checksum of the applied entries and of the changes that they made to it. Replicas compare it
-/// (<c>Raft.Checksums.cs</c>). Its cost depends on what is written, not on what is stored.
+/// The record store through which a shard's state machine makes all its changes. It keeps a running checksum of the applied entries and of
+/// their changes, which replicas compare to detect divergence (<c>Raft.Checksums.cs</c>). The cost depends on what is written, not on what
+/// is stored.
+/// <para>Because every write passes through this class, it also updates the counts for slots and quotas, and notifies slot moves, waiting
+/// scans and blocked clients. If the underlying store is a cache in front of the disk, a record must be <em>fetched</em> into memory before
+/// it is used. <em>Hidden</em> records are internal ones, such as the pages of large collections.</para>
 /// </summary>
 /// <remarks>
 /// Snapshots contain the checksum, and releases compare theirs. So it is a format: if an entry gives another checksum than before, even
@@ -30,7 +34,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         new Dictionary<ReadOnlyMemory<byte>, Record>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
     // A sum, so that the order of changes within an entry does not count.
-    private ulong _changes;
+    private ulong _changesHash;
     private LogIndex _lastEnded;
 
     /// <summary>The checksum after the last entry; 0 until an entry counts.</summary>
@@ -99,7 +103,10 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         foreach (var key in Cache is { IsWhole: false } ? keys : [])
         {
-            _ = key.IsEmpty || Fetch(key.Span);
+            if (!key.IsEmpty)
+            {
+                _ = Fetch(key.Span);
+            }
         }
     }
 
@@ -132,7 +139,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             var hash = new StableHash(Checksum);
             hash.Add(entry.Term.Value);
             hash.Add(((ulong)entry.Kind << 32) | Crc32C.Compute(0, entry.Payload.Span));
-            hash.Add(_changes);
+            hash.Add(_changesHash);
             hash.Add((ulong)logTimeMs);
 
             // The totals also reveal most differences that arose before the first checksum.
@@ -141,14 +148,14 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             Checksum = Math.Max(hash.Value, 1);
         }
 
-        _changes = 0;
+        _changesHash = 0;
         _lastEnded = entry.Index;
     }
 
     /// <inheritdoc/>
     public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        Note(key, value, version, expiresAtMs);
+        AnnounceWrite(key, value, version, expiresAtMs);
         Counts.Add(Slot.Of(key), key, RecordCount.Of(key, value, expiresAtMs));
         store.Insert(key, value, version, expiresAtMs);
     }
@@ -156,7 +163,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        Note(key, value, version, expiresAtMs); // Must come first, since the spans may point into the store.
+        AnnounceWrite(key, value, version, expiresAtMs); // Must come first, since the spans may point into the store.
         _ = DropDeferred(key);
         var before = BeginChange(key, value, RecordCount.Of(key, value, expiresAtMs));
         store.Put(key, value, version, expiresAtMs);
@@ -166,7 +173,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
-        Note(key, value.Span, version, expiresAtMs);
+        AnnounceWrite(key, value.Span, version, expiresAtMs);
         _ = DropDeferred(key);
         var before = BeginChange(key, value.Span, RecordCount.Of(key, value.Span, expiresAtMs));
         store.PutKept(key, value, version, expiresAtMs);
@@ -179,7 +186,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// </summary>
     public void PutDeferred(in Record record)
     {
-        Note(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+        AnnounceWrite(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
         _deferred.Dictionary[record.Key] = record;
         if (_deferred.Dictionary.Count == MaxDeferred)
         {
@@ -215,13 +222,15 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public bool Remove(ReadOnlySpan<byte> key)
     {
-        TellMoves(key, [], version: null, 0);
+        NotifyMoves(key, [], version: null, 0);
         Listener?.Note(key);
         var change = DigestOfRemoval(key);
         var before = BeginChange(key, [], default);
-        var existed = DropDeferred(key) | store.Remove(key);
+        var wasDeferred = DropDeferred(key);
+        var wasStored = store.Remove(key);
+        var existed = wasDeferred || wasStored;
         EndChange(before);
-        _changes += existed ? change : 0;
+        _changesHash += existed ? change : 0;
         return existed;
     }
 
@@ -239,7 +248,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         Listener?.Note(key);
         Counts.Add(Slot.Of(key), key, new RecordCount(-1, expiresAtMs == 0 ? 0 : -1, -(key.Length + valueBytes)));
         cache.RemoveUnread(key, valueBytes);
-        _changes += DigestOfRemoval(key);
+        _changesHash += DigestOfRemoval(key);
     }
 
     /// <summary>A cursor over the records of some slots. It sees deferred records only after <see cref="WriteDeferred"/>.</summary>
@@ -254,7 +263,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         new(store, new RecordSelection(static _ => true, HasValues: false) { End = end, MaxRecords = most });
 
     /// <inheritdoc/>
-    public IRecordView Snapshot() => Written().Snapshot();
+    public IRecordView Snapshot() => StoreWithDeferredWrites().Snapshot();
 
     /// <inheritdoc/>
     public bool TryGet(ReadOnlySpan<byte> key, out Record record) =>
@@ -262,27 +271,29 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => Written().Visit(from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => StoreWithDeferredWrites().Visit(from, ref visitor);
 
     /// <inheritdoc/>
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => Written().VisitPrefix(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => StoreWithDeferredWrites().VisitPrefix(prefix, from, ref visitor);
 
     /// <inheritdoc/>
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => Written().VisitKnown(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => StoreWithDeferredWrites().VisitKnown(prefix, from, ref visitor);
 
     private static ulong DigestOfRemoval(ReadOnlySpan<byte> key) => StableHash.Mix(Crc32C.Compute(0, key));
 
     private bool DropDeferred(ReadOnlySpan<byte> key) => HasDeferred && _deferred.Remove(key);
 
-    private IRecordStore Written()
+    private IRecordStore StoreWithDeferredWrites()
     {
         WriteDeferred();
         return store;
     }
 
-    // Only databases and hidden records count expiries, and so need the old record. Other changes follow from the store's totals.
+    // Updates the counts for a record that is about to change. Redis databases and hidden records also count expiries, so they need the old
+    // record, and are counted here; the result is then null. For other keys, the result is the store's totals before the change, from which
+    // EndChange computes the difference without a lookup.
     private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, RecordCount next)
     {
         if (Quotas.Any)
@@ -308,7 +319,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
     }
 
-    private void TellMoves(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
+    private void NotifyMoves(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
     {
         for (var i = 0; i < Moving.Count; i++)
         {
@@ -321,9 +332,10 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
     }
 
-    private void Note(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    // Notifies everything that follows the writes, and adds the write to the checksum.
+    private void AnnounceWrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        TellMoves(key, value, version, expiresAtMs);
+        NotifyMoves(key, value, version, expiresAtMs);
         Listener?.Note(key);
         foreach (var range in EmptyRanges)
         {
@@ -335,6 +347,6 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         hash.Add(version.Counter);
         hash.Add(version.Sub);
         hash.Add((ulong)expiresAtMs);
-        _changes += hash.Value;
+        _changesHash += hash.Value;
     }
 }

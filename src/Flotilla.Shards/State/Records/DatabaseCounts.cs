@@ -6,7 +6,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Records;
 
-/// <summary>The records of each Redis database in a replica.</summary>
+/// <summary>
+/// Counts the records and bytes of each Redis database in a replica, so that their sizes are known without a scan. A database is a key
+/// prefix within one slot. The <em>numbered</em> databases are 1 to 15; all others have names that clients choose.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Any client can invent databases. So beyond <see cref="MaxCounted"/>, only numbered ones get a count of their own. The
@@ -45,9 +48,13 @@ internal sealed class DatabaseCounts
     public long? KeysOf(ReadOnlySpan<byte> prefix)
     {
         var name = Encoding.ASCII.GetString(NameIn(prefix));
-        return _byName.TryGetValue(name, out var own) ? own.Count.Keys
-            : IsNumbered(name) || !_shared.ContainsKey(Slot.Of(prefix)) ? 0
-            : null;
+        if (_byName.TryGetValue(name, out var own))
+        {
+            return own.Count.Keys;
+        }
+
+        var mayBeInSharedCount = !IsNumbered(name) && _shared.ContainsKey(Slot.Of(prefix));
+        return mayBeInSharedCount ? null : 0;
     }
 
     /// <summary>The records of all databases in some slots.</summary>
@@ -61,7 +68,7 @@ internal sealed class DatabaseCounts
             .OrderByDescending(static one => (IsNumbered(one.Name), one.Count.Bytes)).Take(MaxShown),
     ];
 
-    /// <summary>Encodes all counts for a <c>Head</c>.</summary>
+    /// <summary>Encodes all counts for a checkpoint (<c>Head</c>).</summary>
     public void Write(EncodedWriter to)
     {
         foreach (var (name, slot, count) in All)
@@ -100,7 +107,9 @@ internal sealed class DatabaseCounts
         Total = Total.Plus(change);
         if (name.IsEmpty)
         {
-            if ((_shared[slot] = _shared.GetValueOrDefault(slot).Plus(change)) == default)
+            var shared = _shared.GetValueOrDefault(slot).Plus(change);
+            _shared[slot] = shared;
+            if (shared == default)
             {
                 _shared.Remove(slot);
             }

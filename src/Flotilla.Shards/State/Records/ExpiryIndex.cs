@@ -27,7 +27,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
 
     private static readonly byte[] End = [byte.MaxValue];
 
-    private byte[] _from = []; // All entries below this position have been skipped.
+    private byte[] _from = []; // The search for the next key starts here. All lower entries have been skipped.
     private bool _isAtFirst; // _from is an entry, or the end.
     private long _skippedMs; // the time of the last skipped entry
     private bool _hasSkippedLocked;
@@ -38,7 +38,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     /// <summary>How many keys have an expiry.</summary>
     public long Count => entries.Count;
 
-    /// <summary>Slots whose keys must not be taken.</summary>
+    /// <summary>The slots whose keys must not expire now, because a slot move has frozen or staged them.</summary>
     public SlotSet Held
     {
         get;
@@ -91,7 +91,10 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         }
     }
 
-    /// <summary>Removes and returns the first keys that have expired and are not held, as far as the index is in memory.</summary>
+    /// <summary>
+    /// Removes and returns the first keys that have expired and are neither held nor locked. Stops early if the index must be read from the
+    /// disk.
+    /// </summary>
     /// <remarks>The list ends at the first garbage record, because that record stands for all the pages that are removed with it.</remarks>
     public List<byte[]> Take(long logTimeMs, int limit)
     {

@@ -2,7 +2,7 @@ using Flotilla.Redis.Notifications;
 
 namespace Flotilla.Shards.State.Records;
 
-/// <summary>The keyspace notifications of the entry under way. Not part of the state.</summary>
+/// <summary>Collects the Redis keyspace notifications that the current log entry causes. Not part of the replicated state.</summary>
 /// <param name="wanted">The kinds that are kept.</param>
 internal sealed class KeyEvents(KeyEventKinds wanted)
 {

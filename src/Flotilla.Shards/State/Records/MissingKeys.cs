@@ -28,13 +28,16 @@ internal sealed class MissingKeys(LogIndex start)
 
     private const int RememberedBytes = 128 * Remembered;
 
+    // The last versions of removed keys, in two generations. When the recent generation is full, it becomes the older one.
     private Dictionary<ReadOnlyMemory<byte>, Version> _recent = new(SameBytes.Instance);
     private Dictionary<ReadOnlyMemory<byte>, Version> _older = new(SameBytes.Instance);
     private int _recentBytes;
-    private LogIndex _olderEnd = start;
-    private LogIndex _forgottenEnd = start;
+    private LogIndex _olderEnd = start; // the last entry whose removals may be in _older
+    private LogIndex _forgottenEnd = start; // the last entry whose removals may be forgotten
 
-    /// <summary>The present moment of a slot.</summary>
+    /// <summary>
+    /// The present moment of a slot: a version with the slot's current epochs that is above the versions of all applied entries.
+    /// </summary>
     public static Version MomentOf(StateMachine machine, Slot slot) =>
         machine.StretchOf(slot) with { Counter = machine.LastApplied.Value, Sub = ulong.MaxValue };
 
@@ -51,13 +54,24 @@ internal sealed class MissingKeys(LogIndex start)
 
         if (_recent.Count == Remembered || _recentBytes > RememberedBytes)
         {
-            (_recent, _older, _forgottenEnd, _olderEnd, _recentBytes) = (_older, _recent, _olderEnd, entry, 0);
+            // Forgets the older generation, and reuses its dictionary for a new one.
+            (_recent, _older) = (_older, _recent);
             _recent.Clear();
+            _recentBytes = 0;
+            _forgottenEnd = _olderEnd;
+            _olderEnd = entry;
         }
 
-        var (kept, before) = (key.ToArray(), _recent.Count);
-        _recent[kept] = _recent.TryGetValue(kept, out var known) && known.CompareTo(version) > 0 ? known : version;
-        _recentBytes += (_recent.Count - before) * key.Length;
+        var copy = key.ToArray();
+        if (!_recent.TryGetValue(copy, out var known))
+        {
+            _recent[copy] = version;
+            _recentBytes += key.Length;
+        }
+        else if (known.CompareTo(version) <= 0)
+        {
+            _recent[copy] = version;
+        }
     }
 
     /// <summary>Whether a key may have been written after a moment. Its record must be fetched.</summary>

@@ -13,14 +13,17 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Records;
 
-/// <summary>When and by what a change was made.</summary>
-/// <param name="LogTimeMs">The log time. For the part of a transaction it is that of its Prepare.</param>
-/// <param name="IsRedis">A Redis command made it, and has dropped the pages of the record that it saw.</param>
+/// <summary>When a change was made, and by which kind of command.</summary>
+/// <param name="LogTimeMs">The log time. For a prepared write of a transaction, it is the time of the Prepare.</param>
+/// <param name="IsRedis">A Redis command made the change. Such a command itself frees the pages of a collection that it replaces.</param>
 internal readonly record struct WriteOrigin(long LogTimeMs, bool IsRedis);
 
 /// <summary>
-/// Writes and removes records for commands, expiry and the merges of register epochs. It also updates everything that depends on the
-/// records: the expiry index, the events for watchers, the pages of collections, and the history of removed keys.
+/// Writes and removes records for commands, for expiry, and for the merge that ends a period in a leaderless mode (a <em>register
+/// epoch</em>). It also updates everything that depends on the records: the expiry index, the events for watchers, the pages of
+/// collections, and the history of removed keys.
+/// <para>A large collection consists of a visible root record and of pages, which are <em>hidden</em> records that clients cannot
+/// see.</para>
 /// </summary>
 internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeTarget
 {
@@ -215,7 +218,8 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
-    // Called before a record is replaced or removed.
+    // Called before a record is replaced or removed. If the record is a collection with pages, this writes a hidden garbage record that
+    // expires in the next millisecond. The pages are deleted when that record expires.
     private void DropPages(ReadOnlySpan<byte> key, ReadOnlySpan<byte> next, WriteOrigin origin)
     {
         if (!Store.HasHidden || !Store.TryGet(key, out var old))
@@ -236,7 +240,8 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
-    // Called before a record changes, since a retry may soon ask for the version that the last register epoch left.
+    // Called before a record changes. If the key is unchanged since the last register epoch ended, this saves its version in LastEnd. A
+    // client that retries a write of that epoch needs the version to learn whether the write took effect.
     private void KeepEnd(ReadOnlySpan<byte> key, WriteOrigin origin)
     {
         if (machine.LastEnd is not { } end || machine.Epochs.State.IsRunning || !end.IsOpen(origin.LogTimeMs))

@@ -8,7 +8,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Records;
 
-/// <summary>Reads one page of an ordered scan out of a shard's records.</summary>
+/// <summary>
+/// Reads one page of a key-ordered scan, or a list of given keys, from a shard's records. Some records may be on disk only. The read then
+/// requests them and returns null, and the caller repeats it once they have arrived.
+/// </summary>
 internal static class ScanPages
 {
     /// <summary>The most records on one page.</summary>
@@ -25,7 +28,7 @@ internal static class ScanPages
     private const int MaxLeftOutBytes = 1 << 20;
 
     /// <summary>The minimum number of keys per disk read, even for a short page, since some keys may have to be skipped.</summary>
-    private const int LeastKeysOfRead = 64;
+    private const int MinKeysPerRead = 64;
 
     /// <summary>More than the number of concurrent pages. The oldest ranges, which are dropped, belong to abandoned scans.</summary>
     private const int MaxEmptyRanges = 256;
@@ -71,21 +74,31 @@ internal static class ScanPages
             return new ScanPage(ResultCode.Ok, collector.Records, collector.More) { MeetsHold = collector.MeetsHold };
         }
 
-        var from = empty is not null && records.EmptyRanges.Remove(empty) && empty.Slots.Equals(slots) ? empty.End : request.From;
+        // An earlier try may have found the start of the range empty. That is still true if the store has tracked the range since.
+        var wasTracked = empty is not null && records.EmptyRanges.Remove(empty);
+        var from = wasTracked && empty!.Slots.Equals(slots) ? empty.End : request.From;
+
+        // A scan without values reads its keys through a cursor, which bypasses the cache.
         var cursor = request.OmitsValues && records.Cache is { IsWhole: false }
-            ? empty?.Cursor ?? records.OpenKeys(Prefixes.Behind(request.Prefix.Span), most: Math.Max(LeastKeysOfRead, request.Limit + 1))
+            ? empty?.Cursor ?? records.OpenKeys(Prefixes.Behind(request.Prefix.Span), most: Math.Max(MinKeysPerRead, request.Limit + 1))
             : null;
-        var unknown = cursor is null
+        var firstOnDisk = cursor is null
             ? records.VisitVisible(request.Prefix.Span, from.Span, ref collector)
             : VisitKeys(cursor, request.Prefix, from, ref collector);
         if (collector.MeetsHold)
         {
+            // The scan has met an expired record that a running script may still renew. The caller must wait for the script.
             return new ScanPage(ResultCode.Ok, [], More: false) { MeetsHold = true };
         }
 
-        var endsEarly = unknown is not null && (cursor is not null || collector.LeftOutBytes > MaxLeftOutBytes);
-        from = endsEarly && collector.Records.Count == 0 ? unknown : from;
-        var waits = unknown is not null && !(endsEarly && collector.Records.Count > 0);
+        var endsEarly = firstOnDisk is not null && (cursor is not null || collector.LeftOutBytes > MaxLeftOutBytes);
+        if (endsEarly && collector.Records.Count == 0)
+        {
+            from = firstOnDisk;
+        }
+
+        // A page that ends early is returned if it has a record. Any other page that needs the disk waits.
+        var waits = firstOnDisk is not null && !(endsEarly && collector.Records.Count > 0);
         empty = waits && !from.Equals(request.From) ? new EmptyRange(request, slots) { End = from, Cursor = cursor } : null;
         if (empty is not null)
         {
@@ -96,19 +109,20 @@ internal static class ScanPages
         return waits ? null : new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly);
     }
 
-    // Like VisitVisible, but bypasses the cache.
+    // Like VisitVisible, but bypasses the cache. It jumps over the hidden range, which holds internal records. Returns the first key that
+    // must be read from the disk; null if there is none.
     private static byte[]? VisitKeys(RecordCursor cursor, ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> from, ref Collector collector)
     {
         var first = (from.Span.SequenceCompareTo(prefix.Span) < 0 ? prefix : from).ToArray();
         var keys = new Keys(prefix, collector);
-        var unknown = HiddenRange.Contains(first) ? first : cursor.VisitKnown(first, ref keys);
-        if (keys.HasMetHidden || HiddenRange.Contains(unknown))
+        var firstOnDisk = HiddenRange.Contains(first) ? first : cursor.VisitKnown(first, ref keys);
+        if (keys.HasMetHidden || HiddenRange.Contains(firstOnDisk))
         {
-            unknown = HiddenRange.Behind.StartsWith(prefix.Span) ? cursor.VisitKnown(HiddenRange.Behind.ToArray(), ref keys) : null;
+            firstOnDisk = HiddenRange.Behind.StartsWith(prefix.Span) ? cursor.VisitKnown(HiddenRange.Behind.ToArray(), ref keys) : null;
         }
 
         collector = keys.Inner;
-        return unknown is null || unknown.AsSpan().StartsWith(prefix.Span) ? unknown : null;
+        return firstOnDisk is null || firstOnDisk.AsSpan().StartsWith(prefix.Span) ? firstOnDisk : null;
     }
 
     private struct Keys(ReadOnlyMemory<byte> prefix, Collector inner) : IRecordVisitor

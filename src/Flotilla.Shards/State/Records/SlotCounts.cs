@@ -7,7 +7,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Records;
 
-/// <summary>The records and bytes in each slot. So a shard can count its own records while it also has those of a move.</summary>
+/// <summary>
+/// Counts the records and bytes in each slot. During a slot move, a shard also stores records of slots that it does not own, so the totals
+/// of its store would not give the number of its own records.
+/// </summary>
 internal sealed class SlotCounts
 {
     private readonly Dictionary<ushort, (long Records, long Bytes)> _counts = [];
@@ -15,7 +18,10 @@ internal sealed class SlotCounts
     /// <summary>The counts of the records that belong to Redis databases.</summary>
     public DatabaseCounts Databases { get; } = new();
 
-    /// <summary>The hidden records. In slots and databases only their bytes count.</summary>
+    /// <summary>
+    /// The number of hidden records: internal ones, such as the pages of large collections. They add to the bytes of their slot and
+    /// database, but not to the number of keys.
+    /// </summary>
     public RecordCount Hidden { get; private set; }
 
     /// <summary>Counts the change of any record.</summary>
@@ -23,7 +29,8 @@ internal sealed class SlotCounts
     {
         if (HiddenRange.Contains(key))
         {
-            (Hidden, change) = (Hidden.Plus(change with { Bytes = 0 }), new RecordCount(0, 0, change.Bytes));
+            Hidden = Hidden.Plus(change with { Bytes = 0 });
+            change = new RecordCount(Keys: 0, Expiring: 0, change.Bytes);
             key = HiddenKeys.TagAndNameOf(key);
         }
 
@@ -45,10 +52,16 @@ internal sealed class SlotCounts
     }
 
     /// <summary>The <see cref="ScanPage.Count"/> of a page that covers these slots.</summary>
-    public long? Of(SlotSet slots, in ScanRequest request) => RedisDatabase.PrefixLength(request.Prefix.Span) > 0
-        ? Databases.KeysOf(request.Prefix.Span)
-        : _counts.Sum(count => slots.Contains(new Slot(count.Key)) ? count.Value.Records : 0)
-            - (request.CountsNoDatabases ? Databases.KeysIn(slots) : 0);
+    public long? Of(SlotSet slots, in ScanRequest request)
+    {
+        if (RedisDatabase.PrefixLength(request.Prefix.Span) > 0)
+        {
+            return Databases.KeysOf(request.Prefix.Span);
+        }
+
+        var records = _counts.Sum(count => slots.Contains(new Slot(count.Key)) ? count.Value.Records : 0);
+        return request.CountsNoDatabases ? records - Databases.KeysIn(slots) : records;
+    }
 
     /// <summary>The space that a slot's records take.</summary>
     public long BytesOf(Slot slot) => _counts.TryGetValue(slot.Value, out var count) ? RecordMemory.Of(count.Bytes, count.Records) : 0;
@@ -56,7 +69,7 @@ internal sealed class SlotCounts
     /// <summary>The bytes of the keys and values in some slots.</summary>
     public long ContentBytesOf(SlotSet slots) => slots.Slots().Sum(slot => _counts.GetValueOrDefault(slot.Value).Bytes);
 
-    /// <summary>Encodes all counts for a <c>Head</c>.</summary>
+    /// <summary>Encodes all counts for a checkpoint (<c>Head</c>).</summary>
     public byte[] ToArray()
     {
         var to = new EncodedWriter();

@@ -3,7 +3,11 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Scripting;
 
-/// <summary>The slots whose time is paused, so that a script can finish although its records keep expiring. Part of the state.</summary>
+/// <summary>
+/// Pauses expiry in some slots, so that a script can commit although the records that it reads keep expiring. The leader runs a script
+/// first and logs its writes afterwards, and these writes are rejected if a record that the script has read expires in between. A
+/// <em>hold</em> prevents that by stopping the slot's clock for a limited time. Part of the replicated state.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>While a hold lasts, nobody observes that a record has expired since the hold began.</b> Such records are not removed, and

@@ -7,8 +7,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Scripting;
 
 /// <summary>
-/// Decides whether a slot still is as the leader saw it when it ran a script (docs/internals/scripts.md). Part of the state, and empty
-/// below <see cref="FormatLevel.ScriptGuards"/>. So safety depends neither on the leader's queues nor on its term.
+/// Optimistic concurrency control for Lua scripts (docs/internals/scripts.md). The leader runs a script, and then logs its writes in a
+/// batch with a <em>guard</em>. The guard names the slot's <em>mark</em>, a value that changes with every write to the slot. Replicas apply
+/// the batch only if the slot still has that mark. So safety depends neither on the leader's queues nor on its term.
+/// <para>A <em>round</em> is a series of batches that the leader runs one on top of the other, before it logs them. The marks are part of
+/// the replicated state, and there are none below <see cref="FormatLevel.ScriptGuards"/>.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -17,7 +20,7 @@ namespace Flotilla.Shards.State.Scripting;
 /// <item><b>The first batch of a round runs only on the mark that the round began with.</b></item>
 /// <item><b>Each later batch runs only directly after the whole batch before it.</b> Only that leaves the mark which it expects. A
 /// duplicate, a refusal, a failed <c>WATCH</c> or a truncated sub-batch does not.</item>
-/// <item><b>No batch runs while a transaction has a part in its slot.</b> The transaction may be acknowledged already.</item>
+/// <item><b>No batch runs while a transaction has prepared writes in its slot.</b> That transaction may be acknowledged already.</item>
 /// <item><b>No expired record comes back.</b> A batch runs only before the first expiry of a record that it has found or listed. The time
 /// of its slot may be held for that (<see cref="HeldSlots"/>).</item>
 /// </list>

@@ -9,11 +9,16 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Transactions;
 
-/// <summary>A prepared share of a transaction, which waits for the anchor's decision. Its keys are locked. Immutable.</summary>
+/// <summary>
+/// The prepared writes of one shard in a two-phase commit (docs/internals/transactions.md). The shard has run its <em>share</em> of the
+/// transaction, which is the commands for its own keys, but has not applied the changes. The keys stay locked until the shard learns the
+/// decision of the <em>anchor</em>, the shard that commits or aborts the transaction. Immutable.
+/// </summary>
 /// <remarks>
 /// <code>
 /// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  origin:u8  list of key:bytes  list of change
-///          [list of overwritten:bytes  subStep:varint]     origin: 0 for an atomic batch, 1 for Redis, 2 for Redis with these two
+///          [list of overwritten:bytes  subStep:varint]     only if origin is 2
+/// origin = 0 for an atomic batch, 1 for Redis, 2 for Redis with overwritten values
 /// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint)
 /// </code>
 /// </remarks>
@@ -35,10 +40,13 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// <summary>See <see cref="StepKind.Pin"/>.</summary>
     internal bool IsPin { get; init; }
 
+    /// <summary>Whether the share is a Redis transaction rather than an atomic batch.</summary>
     internal bool IsOfRedis { get; init; }
 
+    /// <summary>The locked keys.</summary>
     internal ReadOnlyMemory<byte>[] Keys { get; init; } = [];
 
+    /// <summary>The changes that are applied if the transaction commits.</summary>
     internal ChangeSet.Change[] Changes { get; init; } = [];
 
     /// <summary>The keyspace notifications of the part's Redis commands. Not part of the state, so a restart loses them.</summary>
@@ -116,9 +124,10 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     }
 
     /// <summary>
-    /// Whether a read of one of the part's keys must wait. The read was first blocked in the state after the entry <c>firstBlockedAt</c>.
-    /// If the part was prepared later, the read is ordered just before it, so a chain of parts cannot starve a read. This exception ends
-    /// once a record that the part has found appears expired.
+    /// Whether a read of one of the part's keys must wait for the transaction's outcome. <paramref name="firstBlockedAt"/> is the last
+    /// applied entry at the time when the read first had to wait.
+    /// <para>A read does not wait for a part that was prepared after that entry. It is ordered just before such a part, so that a series of
+    /// transactions cannot starve it. This exception ends once a record that the part has found appears expired.</para>
     /// </summary>
     internal bool HoldsUp(LogIndex firstBlockedAt, long logTimeMs) => !IsPin && (Index <= firstBlockedAt || DueMs <= logTimeMs);
 }

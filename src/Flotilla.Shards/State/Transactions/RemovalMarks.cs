@@ -4,11 +4,13 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Transactions;
 
 /// <summary>
-/// A missing key has no version that shows whether it existed between two reads. This class gives it a mark: a log position after which the
-/// key was not removed. Equal marks prove that the key stayed missing, even if they come from two replicas. Different marks prove nothing,
-/// because keys share marks. Not part of the state.
+/// Lets a reader prove that a key was missing during the whole time between two reads. A consistent read over several shards reads its keys
+/// twice and compares their versions, but a missing key has no version. This class gives it a substitute, called a <em>mark</em>: a log
+/// position after which the key was not removed.
+/// <para>Equal marks prove that the key stayed missing, even if they come from two replicas. Different marks prove nothing, because all
+/// keys of a hash bucket share one mark. The marks are not part of the replicated state.</para>
 /// </summary>
-/// <param name="start">Nothing is known of the entries up to this one.</param>
+/// <param name="start">The last entry that was applied before the tracking began. Any key may have been removed up to there.</param>
 internal sealed class RemovalMarks(LogIndex start)
 {
     private const int Buckets = 8192;
@@ -17,11 +19,17 @@ internal sealed class RemovalMarks(LogIndex start)
     private const int IndexShift = 22;
 
     private ulong[]? _marks;
-    private ulong _last;
+    private ulong _newestMark;
 
-    public void Note(ReadOnlySpan<byte> key, LogIndex entry) =>
-        (_marks ??= new ulong[Buckets])[BucketOf(key)] = _last = Math.Max(_last, entry.Value << IndexShift) + 1;
+    /// <summary>Records that a log entry removes a key.</summary>
+    public void Note(ReadOnlySpan<byte> key, LogIndex entry)
+    {
+        _newestMark = Math.Max(_newestMark, entry.Value << IndexShift) + 1;
+        _marks ??= new ulong[Buckets];
+        _marks[BucketOf(key)] = _newestMark;
+    }
 
+    /// <summary>The current mark of a key.</summary>
     public ulong Of(ReadOnlySpan<byte> key) => Math.Max(start.Next.Value << IndexShift, _marks?[BucketOf(key)] ?? 0);
 
     private static uint BucketOf(ReadOnlySpan<byte> key) => Crc32C.Compute(0, key) % Buckets;

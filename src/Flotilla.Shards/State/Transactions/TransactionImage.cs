@@ -3,8 +3,12 @@ using Flotilla.Shards.Requests.Transactions;
 
 namespace Flotilla.Shards.State.Transactions;
 
-/// <summary>A <see cref="TransactionTable"/> at one moment. Any thread may read it.</summary>
-/// <remarks><code>table = floor:varint  list of part  list of (attempt  index:varint  parts)      both by id</code></remarks>
+/// <summary>
+/// An immutable copy of a shard's two-phase commit state (<see cref="TransactionTable"/>), for a snapshot. Any thread may read it.
+/// <c>Parts</c> are the prepared writes that wait for an outcome, <c>Decisions</c> are the outcomes that this shard has decided, and
+/// <c>Floor</c> is the lowest attempt number that the shard still accepts.
+/// </summary>
+/// <remarks><code>table = floor:varint  list of part  list of (attempt  index:varint  parts)</code>Both lists are sorted by ID.</remarks>
 internal sealed record TransactionImage(ulong Floor, Part[] Parts, Decision[] Decisions)
 {
     public static TransactionImage Empty { get; } = new(0, [], []);

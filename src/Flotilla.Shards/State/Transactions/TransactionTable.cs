@@ -7,15 +7,19 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Transactions;
 
-/// <summary>The outcome of a transaction attempt, which its anchor stores.</summary>
+/// <summary>
+/// The outcome of one attempt to commit a transaction. The shard that decides the attempt, its <em>anchor</em>, stores it.
+/// </summary>
 /// <param name="Attempt">The attempt.</param>
 /// <param name="Index">The entry that decided the attempt.</param>
 /// <param name="Committed">The parts that must still be applied. All other parts of the attempt are discarded.</param>
 public sealed record Decision(TransactionAttempt Attempt, LogIndex Index, IReadOnlyList<PartName> Committed);
 
 /// <summary>
-/// The transaction parts, locks and decisions of a shard. Part of the state machine, so only that thread may use it. The invariants are
-/// listed in docs/internals/transactions.md. Nothing here ever moves to another shard.
+/// A shard's state in the two-phase commit of transactions. As a participant, the shard holds <em>parts</em>: prepared writes whose keys
+/// are locked until the outcome is known. As the deciding shard of a transaction, it holds the <em>decision</em> until all participants
+/// have applied it. docs/internals/transactions.md lists the invariants.
+/// <para>The table belongs to the state machine, so only that thread may use it. Nothing here ever moves to another shard.</para>
 /// </summary>
 public sealed class TransactionTable
 {
@@ -62,7 +66,10 @@ public sealed class TransactionTable
     internal IEnumerable<Part> PartsIn(SlotSet slots) =>
         Parts.Where(part => Array.Exists(part.Keys, key => slots.Contains(Slot.Of(key.Span))));
 
-    /// <summary>Whether a step may run, as far as its attempt goes.</summary>
+    /// <summary>
+    /// Whether the table allows a step to run: its attempt is neither a duplicate nor too old, and there is capacity. The locks on the
+    /// step's keys are not checked here.
+    /// </summary>
     internal bool Admits(TransactionStep step, EntryLimits limits) => step.Kind switch
     {
         StepKind.Recall or StepKind.Reserve => false,
@@ -90,6 +97,9 @@ public sealed class TransactionTable
 
     internal void Add(Decision decision) => _decisions[decision.Attempt.Id] = decision;
 
+    /// <summary>
+    /// Aborts the attempts that have no decision yet, and returns the outcomes of all the attempts for the requesting shard.
+    /// </summary>
     internal Settlement.Finish Abort(Settlement.Abort step, LogIndex index)
     {
         var ends = new List<(UInt128, LogIndex)>();
@@ -102,6 +112,7 @@ public sealed class TransactionTable
         return new Settlement.Finish(step.Requester, ends);
     }
 
+    /// <summary>Removes a shard that has finished from the decisions, and deletes each decision that no other shard needs.</summary>
     internal void Forget(Settlement.Forget step)
     {
         foreach (var id in step.Attempts)

@@ -8,7 +8,9 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Watching;
 
 /// <summary>
-/// The newest events of one replica, limited in bytes: the changes that the state machine made as it applied entries, in order.
+/// The in-memory change feed that watches read: the newest changes that one replica has applied, in order, up to a limit in bytes. The
+/// events are stored in a linked list of segments, and the oldest segments are dropped. The <em>floor</em> is the position before the
+/// oldest event that is still kept. A <em>notice</em> is an event about a slot move or the shard's end, and not about a record.
 /// </summary>
 /// <remarks>
 /// <para>Events are not part of the state. Replicas with the same state may keep more or fewer of them, and one that
@@ -44,13 +46,13 @@ public sealed class EventLog
 
     private readonly ulong _offset;
     private volatile EventLog? _older;
-    private long _bytesUntilOlderEnd;
+    private long _bytesUntilOlderEnd; // the second log is dropped once this many more bytes are allocated
     private volatile EventSegment _head;
     private EventSegment _tail;
     private long _bytes;
     private int _nextSegmentBytes = FirstSegmentBytes;
     private LogIndex _entry;
-    private uint _ordinal;
+    private uint _ordinal; // the number of events of the current entry so far
     private EventPosition _last; // after the newest event
 
     /// <summary>Creates a log that begins after an entry.</summary>
@@ -61,7 +63,7 @@ public sealed class EventLog
     {
         _offset = offset;
         MaxBytes = maxBytes;
-        _entry = Counted(from);
+        _entry = WithOffset(from);
         _last = End(from);
         _head = _tail = new EventSegment([], _last);
     }
@@ -80,7 +82,7 @@ public sealed class EventLog
     public EventPosition Floor => _head.Before;
 
     /// <summary>The position after all events of the entries up to this one. Any thread.</summary>
-    public EventPosition End(LogIndex applied) => EventPosition.After(Counted(applied));
+    public EventPosition End(LogIndex applied) => EventPosition.After(WithOffset(applied));
 
     /// <summary>Bytes in memory without the older events, including free space in the last segment. Only for the writer's thread.</summary>
     public long Bytes => _bytes;
@@ -105,15 +107,17 @@ public sealed class EventLog
         var segment = new EventSegment(saved.Segment.ToArray(), saved.Before) { Length = saved.Segment.Length };
         segment.LongValue = saved.LongValue.ToArray();
         _head = _bytes == 0 ? segment : _head;
-        _tail = _tail.Next = segment;
-        (_last, _bytes) = (saved.Before, _bytes + saved.Segment.Length + saved.LongValue.Length);
-        NoteLargeValue(); // The segment may contain a large value.
+        _tail.Next = segment;
+        _tail = segment;
+        _last = saved.Before;
+        _bytes += saved.Segment.Length + saved.LongValue.Length;
+        ExtendOlderLog(); // The segment may contain a large value.
     }
 
     /// <summary>Starts the events of an entry.</summary>
     internal void Begin(LogIndex entry)
     {
-        _entry = Counted(entry);
+        _entry = WithOffset(entry);
         _ordinal = 0;
     }
 
@@ -122,7 +126,7 @@ public sealed class EventLog
     {
         if (value.Length > SmallValueBytes)
         {
-            NoteLargeValue();
+            ExtendOlderLog();
         }
 
         var size = HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length);
@@ -138,7 +142,7 @@ public sealed class EventLog
     /// </summary>
     internal void AddPut(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version)
     {
-        NoteLargeValue();
+        ExtendOlderLog();
         var segment = Begin(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
         var at = WriteHead(segment, LongPut);
         at = VersionEncoding.Write(segment.Bytes, at, version);
@@ -260,21 +264,21 @@ public sealed class EventLog
                     return true;
                 }
 
-                var counts = read.Kind is ShardEventKind.Came or ShardEventKind.Ended
+                var isWanted = read.Kind is ShardEventKind.Came or ShardEventKind.Ended
                     || (read.Kind != ShardEventKind.Frozen && filter.Takes(read.Key.Span));
-                if (counts && read.Kind == LostPut)
+                if (isWanted && read.Kind == LostPut)
                 {
-                    return bytes > 0;
+                    return bytes > 0; // Delivers the events so far. Without any, it reports the gap.
                 }
 
-                if ((counts && bytes > 0 && bytes + read.Cost > maxBytes) || scanned > maxScanned)
+                if ((isWanted && bytes > 0 && bytes + read.Cost > maxBytes) || scanned > maxScanned)
                 {
                     return true;
                 }
 
                 scanned += read.Cost;
                 reached = read.After;
-                if (counts)
+                if (isWanted)
                 {
                     bytes += read.Cost;
                     to.Add(read);
@@ -286,7 +290,7 @@ public sealed class EventLog
         return true;
     }
 
-    private LogIndex Counted(LogIndex entry) => new(entry.Value + _offset);
+    private LogIndex WithOffset(LogIndex entry) => new(entry.Value + _offset);
 
     private static EventPosition Later(EventPosition a, EventPosition b) => a >= b ? a : b;
 
@@ -376,7 +380,7 @@ public sealed class EventLog
 
     // Small values alone gain little from a second log, and would pay for a copy of each event. So older events are kept only until
     // the newest large value has passed through both logs.
-    private void NoteLargeValue() => _bytesUntilOlderEnd = MaxBytes + (MaxBytes / 2);
+    private void ExtendOlderLog() => _bytesUntilOlderEnd = MaxBytes + (MaxBytes / 2);
 
     private void KeepAsOlder(EventSegment segment)
     {

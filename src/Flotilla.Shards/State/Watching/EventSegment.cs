@@ -1,6 +1,9 @@
 namespace Flotilla.Shards.State.Watching;
 
-/// <summary>Consecutive events of an <see cref="EventLog"/>, as bytes. One thread appends, and any may read.</summary>
+/// <summary>
+/// A byte array with consecutive events of an <see cref="EventLog"/>. One thread appends, and any thread may read. After the log has
+/// dropped the segment, it may reuse the array, but only if no reader has borrowed it.
+/// </summary>
 internal sealed class EventSegment(byte[] bytes, EventPosition before)
 {
     private ArrayUse _use;

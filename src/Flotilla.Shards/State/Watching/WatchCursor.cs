@@ -39,7 +39,10 @@ public static class WatchCursor
         var sum = 0u;
         foreach (var (shard, at) in positions)
         {
-            sum = at == EventPosition.Zero || at == EventPosition.Over ? sum : BitOperations.Crc32C(sum, groupOf(shard).Value);
+            if (at != EventPosition.Zero && at != EventPosition.Over)
+            {
+                sum = BitOperations.Crc32C(sum, groupOf(shard).Value);
+            }
         }
 
         return sum;

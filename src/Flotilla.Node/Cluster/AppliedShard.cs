@@ -17,8 +17,9 @@ namespace Flotilla.Node.Cluster;
 internal sealed record TakenOver(double? PauseMs);
 
 /// <summary>
-/// The state of a shard by its log, as far as a replica on this node has applied it. It is never wrong but may be old. So routing
-/// uses it or the gossip table, whichever is newer. Only the leader's is published. Immutable.
+/// A shard's members, slots and mode, as far as a replica on this node has applied the log. This state is never wrong but may be old. So
+/// routing uses either it or the shard's descriptor from gossip, whichever is newer. Only the leader publishes it as a descriptor.
+/// Immutable.
 /// </summary>
 /// <param name="Key">The shard.</param>
 /// <param name="Version">The last entry applied and its term.</param>
@@ -58,7 +59,9 @@ internal sealed record AppliedShard(
     /// <summary>The in-sync set; null in modes where a majority is enough.</summary>
     public IReadOnlyList<NodeId>? InSync { get; init; }
 
-    /// <summary>The voters of the open register epoch, ordered by name; empty if none is open.</summary>
+    /// <summary>
+    /// The voters that serve requests without the log, while the shard runs in mode quorum or async. Ordered by name; otherwise empty.
+    /// </summary>
     public IReadOnlyList<string> EpochVoters { get; init; } = [];
 
     /// <summary>Whether to broadcast this state at once. Otherwise the next gossip exchanges carry it.</summary>

@@ -6,8 +6,8 @@ using Flotilla.Raft.Quorum;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// Remembers when an exchange of gossip with each node last brought no news. The routing table then had all that the node knew.
-/// Thread-safe.
+/// Tracks whether the routing table is up to date. A gossip exchange compares this node's table with that of another node. If the exchange
+/// brings no news, this node has all that the other node knew. This class remembers when that last happened with each node. Thread-safe.
 /// </summary>
 /// <param name="cluster">The shards.</param>
 /// <param name="transport">The streams to the nodes.</param>

@@ -8,7 +8,10 @@ using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>Tells <see cref="PlacementRule"/> what this process knows of nodes and shards. Any thread.</summary>
+/// <summary>
+/// Collects what this process knows of all nodes (the fleet) and of the shards' members, as input for <see cref="PlacementRule"/>, which
+/// decides where replicas should be. Any thread.
+/// </summary>
 /// <param name="cluster">The nodes and shards.</param>
 /// <param name="transport">The streams to the nodes.</param>
 /// <param name="goneAfter">Returns the silence after which a node is gone; null for never.</param>

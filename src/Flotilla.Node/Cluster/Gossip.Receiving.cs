@@ -4,7 +4,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Cluster;
 
-/// <content>Handles messages of other processes. The worker does that, because a loop must not wait for the lock.</content>
+/// <content>Handles messages of other processes, on the gossip worker, because a shard loop must not wait for the lock.</content>
 internal sealed partial class Gossip
 {
     private const int MaxArrivedBytes = 16 << 20;
@@ -65,19 +65,19 @@ internal sealed partial class Gossip
             message = from.IsRouter ? UnconfirmedShards.OfRouter(message!) : message!;
             if (_unconfirmed.AreOpen && message is GossipMessage.Digest)
             {
-                Carry(new GossipOutput(
+                HandleOutput(new GossipOutput(
                     [new GossipSend([from.Node.Value], _unconfirmed.Answer(from, _gossiper.ClusterId, _gossiper.Table))], [], []));
                 return;
             }
 
             var output = _gossiper.Receive(from.Node.Value, message);
-            Carry(output);
+            HandleOutput(output);
             if (message is GossipMessage.Difference)
             {
                 Volatile.Write(ref _currentAtUs, NodeClock.Now.Microseconds);
                 if (output.Changed.Count == 0)
                 {
-                    Follow(isUrgent: _isStale);
+                    RebuildTable(isUrgent: _hasRoutingNews);
                     Volatile.Write(ref _isCompared, true);
                     if (!from.IsRouter)
                     {

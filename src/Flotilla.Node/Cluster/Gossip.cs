@@ -11,9 +11,9 @@ using Addresses = Flotilla.Topology.Descriptors.NodeAddresses;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// Connects the <see cref="Gossiper"/> to the node. It publishes the descriptors of the shards led here, sends and receives
-/// messages, starts an exchange each second and with each new stream, and updates the routing table. Each second it also sends a
-/// sign of life on every stream. Thread-safe.
+/// Runs the gossip protocol (<see cref="Gossiper"/>), which spreads a descriptor of each shard: its members, leader and slots. This class
+/// publishes the descriptors of the shards led here, starts an exchange each second and with each new stream, and updates the routing
+/// table. Each second it also sends a heartbeat on every stream. Thread-safe.
 /// </summary>
 /// <remarks>
 /// Two descriptors with one version can't be ordered. So a leader with news but no new log entry first commits an empty entry.
@@ -43,10 +43,10 @@ internal sealed partial class Gossip : IAsyncDisposable
     private Addresses? _addresses;
     private long _currentAtUs = NodeClock.Now.Microseconds;
     private Instant _tickAt;
-    private bool _isStale;
-    private bool _isBehind;
+    private bool _hasRoutingNews;
+    private bool _hasChanges;
     private bool _haveUsersChanged;
-    private Instant _followed;
+    private Instant _rebuiltAt;
     private bool _isCompared;
     private string? _lastRefusal;
 
@@ -76,9 +76,11 @@ internal sealed partial class Gossip : IAsyncDisposable
     private GossipTable Known => _unconfirmed.With(_gossiper.Table);
 
     /// <summary>When to rebuild the routing table. A rebuild visits all shards, so changes are batched briefly if there are many.</summary>
-    private Instant FollowAt => _isStale || _haveUsersChanged ? _followed.PlusMs(Math.Min(CatchUpMs, _cluster.Table.Shards.Count / 20))
-        : _isBehind ? _followed.PlusMs(CatchUpMs)
-        : Instant.Never;
+    private Instant RebuildAt => (_hasRoutingNews || _haveUsersChanged) switch
+    {
+        true => _rebuiltAt.PlusMs(Math.Min(CatchUpMs, _cluster.Table.Shards.Count / 20)),
+        false => _hasChanges ? _rebuiltAt.PlusMs(CatchUpMs) : Instant.Never,
+    };
 
     /// <summary>Milliseconds since the last completed exchange with another process.</summary>
     public long AgeMs => (long)NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _currentAtUs)));
@@ -86,10 +88,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     /// <summary>Whether an exchange since startup brought nothing new, and the routing table reflects all earlier changes.</summary>
     public bool IsCompared => Volatile.Read(ref _isCompared);
 
-    /// <summary>
-    /// <see cref="IsCompared"/>, or there is no other node. Before that, a leader here may not have heard of the shard that retired last,
-    /// and of the versions of the users there.
-    /// </summary>
+    /// <summary><see cref="IsCompared"/>, or there is no other node. Until then, this node may lack the newest shards and users.</summary>
     public bool IsComparedOrAlone => IsCompared || _cluster.Nodes.Count <= 1;
 
     /// <summary>The present and the intended owner of each slot, as far as known here.</summary>
@@ -135,9 +134,8 @@ internal sealed partial class Gossip : IAsyncDisposable
     }
 
     /// <summary>
-    /// A replica here has met its leader, or found that another data directory is the member. The data may be of another cluster
-    /// with equal flags. So stored shards are gossiped only after a replica has met its leader, and a replica that is no member is
-    /// ignored. Called by the loops; never waits.
+    /// A replica here has learned whether it is a member of its shard. The data directory may be from another cluster with equal flags,
+    /// so stored shards are gossiped only once a replica is a member, and a non-member is ignored. Called by the loops; never waits.
     /// </summary>
     public void NoteMembership(ShardKey shard, bool isMember)
     {
@@ -167,7 +165,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         lock (_gate)
         {
-            SayWhereThisNodeIs();
+            AnnounceThisNode();
         }
     }
 
@@ -185,14 +183,14 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         lock (_gate)
         {
-            session.Send(_gossiper.Exchange(Draw(), [session.Remote.Node.Value]));
+            session.Send(_gossiper.Exchange(RandomNumber(), [session.Remote.Node.Value]));
         }
     }
 
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => _work.DisposeAsync();
 
-    private static ulong Draw() => (ulong)Machine.Current.Random.NextInt64(long.MinValue, long.MaxValue);
+    private static ulong RandomNumber() => (ulong)Machine.Current.Random.NextInt64(long.MinValue, long.MaxValue);
 
     private double Work()
     {
@@ -207,8 +205,8 @@ internal sealed partial class Gossip : IAsyncDisposable
                 Tick();
             }
 
-            Follow();
-            return Instant.Min(_tickAt, FollowAt).MsSince(NodeClock.Now);
+            RebuildTable();
+            return Instant.Min(_tickAt, RebuildAt).MsSince(NodeClock.Now);
         }
     }
 
@@ -232,18 +230,18 @@ internal sealed partial class Gossip : IAsyncDisposable
             }
         }
 
-        Follow();
+        RebuildTable();
         foreach (var (key, shard) in led)
         {
             var descriptor = shard.Describe(_cluster.Self, _cluster.Nodes, _topology.RingDigest);
             _published[key] = descriptor;
-            Carry(_gossiper.Publish(descriptor, shard.IsUrgent), toAll: true);
+            HandleOutput(_gossiper.Publish(descriptor, shard.IsUrgent), toAll: true);
         }
     }
 
     private void Tick()
     {
-        SayWhereThisNodeIs();
+        AnnounceThisNode();
         var reachable = new List<string>();
         foreach (var link in _network.Links)
         {
@@ -260,16 +258,16 @@ internal sealed partial class Gossip : IAsyncDisposable
         // Only a node with a replica confirms a table, and the first change of users waits for that.
         var all = _cluster.Table.Shards.SelectMany(static route => route.Voters, static (_, node) => node.Value);
         List<string> voters = IsCompared ? [] : [.. reachable.Intersect(all, StringComparer.Ordinal)];
-        Carry(_gossiper.Exchange(Draw(), voters.Count > 0 ? voters : reachable));
+        HandleOutput(_gossiper.Exchange(RandomNumber(), voters.Count > 0 ? voters : reachable));
         TellRingsThatChanged();
         TellMoves();
     }
 
-    private void SayWhereThisNodeIs()
+    private void AnnounceThisNode()
     {
         if (_addresses is { } addresses)
         {
-            Carry(_cluster.AnnounceThrough(_gossiper, addresses), toAll: true);
+            HandleOutput(_cluster.AnnounceThrough(_gossiper, addresses), toAll: true);
         }
     }
 
@@ -301,7 +299,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         _cluster.ReplicaOf(new GroupId(key.Group))?.TellBeyond(version, isUrgent);
 
     /// <summary>Sends the gossiper's messages and applies its changes. The worker updates the routing table later.</summary>
-    private void Carry(GossipOutput output, bool toAll = false)
+    private void HandleOutput(GossipOutput output, bool toAll = false)
     {
         foreach (var send in output.Sends)
         {
@@ -315,7 +313,7 @@ internal sealed partial class Gossip : IAsyncDisposable
 
         if (output.Changed.Count > 0)
         {
-            _isBehind = true;
+            _hasChanges = true;
             _haveUsersChanged |= output.Changed.Any(static item => item is AccessPage);
             if (Learn(output.Changed.OfType<NodeItem>()))
             {
@@ -340,7 +338,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         while (_memberships.TryDequeue(out var membership))
         {
-            _isStale |= _topology.NoteMembership(membership.Shard, membership.IsMember);
+            _hasRoutingNews |= _topology.NoteMembership(membership.Shard, membership.IsMember);
             if (membership.IsMember)
             {
                 Confirm();
@@ -356,21 +354,21 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         if (_unconfirmed.Confirm() is { Count: > 0 } shards)
         {
-            Carry(_gossiper.Receive(_cluster.Self.Value, new GossipMessage.News(_gossiper.ClusterId, [.. shards])));
+            HandleOutput(_gossiper.Receive(_cluster.Self.Value, new GossipMessage.News(_gossiper.ClusterId, [.. shards])));
         }
     }
 
     private void NoteChange(ShardDescriptor shard)
     {
-        _isBehind = true;
-        _isStale |= _topology.IsNews(shard);
+        _hasChanges = true;
+        _hasRoutingNews |= _topology.IsNews(shard);
     }
 
-    private void Follow(bool isUrgent = false)
+    private void RebuildTable(bool isUrgent = false)
     {
-        if (isUrgent || NodeClock.Now >= FollowAt)
+        if (isUrgent || NodeClock.Now >= RebuildAt)
         {
-            (_isStale, _isBehind, _followed) = (false, false, NodeClock.Now);
+            (_hasRoutingNews, _hasChanges, _rebuiltAt) = (false, false, NodeClock.Now);
             _topology.Rebuild(Known, _gossiper.ClusterId);
             _saver?.Offer(Known, _gossiper.ClusterId);
             if (_haveUsersChanged)
@@ -395,7 +393,7 @@ internal sealed partial class Gossip : IAsyncDisposable
                 _cluster.LearnShutdown(node, record.IsShuttingDown);
                 _cluster.LearnAvoidsLeadership(node, record.AvoidsLeadership);
                 _cluster.LearnLoad(node, record.Load);
-                _isStale |= _cluster.ZoneOf(node) != record.Traits.Zone; // A new zone must reach the stored table.
+                _hasRoutingNews |= _cluster.ZoneOf(node) != record.Traits.Zone; // A new zone must reach the stored table.
                 _cluster.LearnTraits(node, record.Traits);
                 _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
             }

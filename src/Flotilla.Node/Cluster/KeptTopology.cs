@@ -4,7 +4,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// The gossip table of the last run, and the retired shards. The latter are stored separately, because a node must never forget them.
+/// Loads the gossip table that the last run stored, so that a restarted node knows the shards at once. The retired shards are stored apart
+/// from the table, because a node must never forget them.
 /// </summary>
 internal static class KeptTopology
 {

@@ -5,15 +5,16 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// The newest document of users and permissions that this process has heard of, and the shard that stores it. The version never decreases.
-/// Thread-safe.
+/// The newest document of users and permissions that this process has heard of. One shard, the keeper, stores the document in its log, and
+/// gossip spreads it in pages. Each shard's descriptor says which versions of the pages the shard has. The version known here never
+/// decreases, except after <see cref="Forget"/>. Thread-safe.
 /// </summary>
 internal sealed class KnownAccess
 {
     private readonly Lock _gate = new();
     private volatile Known _known = Known.Of(AccessPages.Empty, isKnown: false);
     private volatile ShardDescriptor? _keeper;
-    private volatile bool _isWaiting;
+    private volatile bool _lacksPages;
     private bool _isForgotten;
 
     /// <summary>The newest document.</summary>
@@ -23,7 +24,7 @@ internal sealed class KnownAccess
     public ShardDescriptor? Keeper => _keeper;
 
     /// <summary>The keeper has the newest pages in its log. Otherwise they are only in the log of a retired shard, or were lost.</summary>
-    public bool IsKept => !_isWaiting && State.Pages.AreCoveredBy(_keeper?.AccessVersions ?? []);
+    public bool IsKept => !_lacksPages && State.Pages.AreCoveredBy(_keeper?.AccessVersions ?? []);
 
     /// <summary>Adopts newer pages of the document, once all pages that the shards' descriptors refer to have arrived.</summary>
     /// <param name="shards">All known shards, including retired ones.</param>
@@ -36,7 +37,7 @@ internal sealed class KnownAccess
         var keeper = AccessHolders.KeeperOf(shards);
         _keeper = areAll || keeper is { AccessVersion: > 0 } ? keeper : null;
         var document = AccessHolders.DocumentOf(shards, pages);
-        _isWaiting = document is null;
+        _lacksPages = document is null;
         if (document is not null)
         {
             // A descriptor without an index follows from the flags of the first start, and says nothing about users.

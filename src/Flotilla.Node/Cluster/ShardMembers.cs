@@ -23,7 +23,7 @@ internal sealed record ShardMembers(
     /// <summary>The term of a committed entry at which the configuration was in force; zero if unknown.</summary>
     public Term Term { get; init; }
 
-    /// <summary>The members of a swap under way (<see cref="Member.IsMoving"/>).</summary>
+    /// <summary>The members of a swap under way: the learner that is being filled, and the voter that it replaces.</summary>
     public IReadOnlyList<NodeId> Moving { get; init; } = [];
 
     /// <summary>The voters that wait for a successor, since an operator removes them.</summary>
@@ -53,8 +53,16 @@ internal sealed record ShardMembers(
     };
 
     /// <summary>Compares by log index, unless a recovery lies between the configurations, since it may have truncated the log.</summary>
-    public bool IsNewerThan(ShardMembers other) =>
-        Raft.Raft.RecoveredAtMs(other.Term, Term) is not null || (Raft.Raft.RecoveredAtMs(Term, other.Term) is null && Index > other.Index);
+    public bool IsNewerThan(ShardMembers other)
+    {
+        if (Raft.Raft.RecoveredAtMs(other.Term, Term) is not null)
+        {
+            return true; // This configuration is from after a recovery, and the other one from before.
+        }
+
+        var isOtherAfterRecovery = Raft.Raft.RecoveredAtMs(Term, other.Term) is not null;
+        return !isOtherAfterRecovery && Index > other.Index;
+    }
 
     /// <summary>The node is a voter or a learner.</summary>
     public bool Contains(NodeId node) => Voters.Contains(node) || Learners.Contains(node);

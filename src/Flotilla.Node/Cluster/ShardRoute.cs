@@ -19,7 +19,7 @@ internal sealed record LeaderInfo(Term Term, NodeId Leader)
     public void Supersede() => _superseded.TrySetResult();
 }
 
-/// <summary>The contents of a shard's newest descriptor: an immutable snapshot.</summary>
+/// <summary>The contents of a shard's newest descriptor (the summary that its leader gossips): an immutable snapshot.</summary>
 /// <param name="State">Joining, active, leaving or retired.</param>
 /// <param name="Mode">Its replication mode.</param>
 /// <param name="Version">The descriptor's version.</param>
@@ -38,12 +38,14 @@ internal sealed record ShardFacts(
     public IReadOnlyList<NodeId>? InSync { get; init; }
 
     /// <summary>
-    /// The slots that the shard claims although another shard owns them under a higher epoch. A shard that was recovered from a lagging
-    /// replica does not know that they have moved.
+    /// The slots that the shard claims although another shard has a newer claim (a higher slot epoch). A shard that was recovered from a
+    /// lagging replica does not know that these slots have moved.
     /// </summary>
     public SlotSet Overruled { get; init; } = SlotSet.Empty;
 
-    /// <summary>The voters of the open register epoch; empty if none is open.</summary>
+    /// <summary>
+    /// The voters of the open register epoch: a period in mode quorum or async, in which writes bypass the log. Otherwise empty.
+    /// </summary>
     public IReadOnlyList<NodeId> EpochVoters { get; init; } = [];
 
     /// <summary>A register epoch is open: any of its voters executes requests, and the log executes none.</summary>

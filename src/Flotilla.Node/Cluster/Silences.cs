@@ -4,7 +4,10 @@ using Flotilla.Shards.Drivers.Placement;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>Tracks how long this process has not heard from each node, and so which nodes are gone. Any thread may read it.</summary>
+/// <summary>
+/// The failure detector for replacing replicas. It tracks how long this process has not heard from each node. A node is gone once it has
+/// been silent for <c>--replace-after</c>, and its replicas may then be replaced. Any thread may read it.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Time counts only while this process runs and hears from some node. Otherwise this process itself is the absent one.</item>
@@ -63,9 +66,11 @@ internal sealed class Silences(
     public bool Answers(NodeId node, Incarnation directory) => cluster.IsAlive(node) && !IsReplaced(node, directory) && !IsGone(node);
 
     /// <summary>Whether the given data directory of a node is gone. A directory of none matches any.</summary>
-    public bool IsGone(NodeId node, Incarnation directory = default) =>
-        (IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node)) >= goneAfter(node)
-        && !IsInMaintenance(node);
+    public bool IsGone(NodeId node, Incarnation directory = default)
+    {
+        var silence = IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node);
+        return silence >= goneAfter(node) && !IsInMaintenance(node);
+    }
 
     /// <summary>Whether a removal should stop waiting for a silent node. Unlike <see cref="IsGone"/>, this always has a timeout.</summary>
     public bool IsGivenUp(NodeId node) => Of(node) >= RemovalTimeoutOf(node) && !IsInMaintenance(node);
@@ -118,7 +123,8 @@ internal sealed class Silences(
         return before.Boot is null ? before.History.AfterDowntime(ms) : before.History.AfterUptime(ms, stableMs);
     }
 
-    // Placement may see the returned node before the next tick does. A node that keeps returning says nothing about its zone.
+    // Whether a node of the same zone was gone at the last tick and works now (rule 2). This is checked on demand, since placement may see
+    // the returned node before the next tick does. A node that keeps failing and returning says nothing about its zone.
     private bool IsZoneBack(NodeId node) => _nodes.Any(other =>
         other.Value.Ms >= goneAfter(other.Key)?.TotalMilliseconds
         && !other.Value.History.IsUnstable

@@ -7,15 +7,15 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// Builds the routing table from the gossip table and from the state applied here. For a shard with a replica here, the newer of
-/// the two counts. Every node also knows how the cluster began. Only one thread at a time may call it; any thread may read what it
-/// publishes.
+/// Builds the routing table from the shards' descriptors, which name each shard's members, leader and slots. Descriptors come from gossip,
+/// and from the logs of the local replicas. If both have one for a shard, the newer counts. The ring says which slots each shard should
+/// own. Only one thread at a time may call this class; any thread may read what it publishes.
 /// </summary>
 /// <param name="cluster">Receives the table.</param>
 internal sealed class Topology(ClusterState cluster)
 {
-    private readonly Dictionary<ShardKey, ShardItem> _own = [];
-    private readonly Dictionary<ShardKey, IReadOnlyList<NodeId>> _first = [];
+    private readonly Dictionary<ShardKey, ShardItem> _localDescriptors = [];
+    private readonly Dictionary<ShardKey, IReadOnlyList<NodeId>> _firstVoters = [];
     private readonly Dictionary<ShardKey, ShardRoute> _routes = [];
     // The descriptors from which the routes got their members and facts.
     private readonly Dictionary<ShardKey, ShardDescriptor> _followed = [];
@@ -47,9 +47,9 @@ internal sealed class Topology(ClusterState cluster)
         }
 
         var item = ShardItem.Of(descriptor);
-        if (!_own.TryGetValue(descriptor.Key, out var old) || ShardItem.Compare(item, old) > 0)
+        if (!_localDescriptors.TryGetValue(descriptor.Key, out var old) || ShardItem.Compare(item, old) > 0)
         {
-            _own[descriptor.Key] = item;
+            _localDescriptors[descriptor.Key] = item;
         }
     }
 
@@ -69,21 +69,21 @@ internal sealed class Topology(ClusterState cluster)
             return false;
         }
 
-        _own.Remove(key);
+        _localDescriptors.Remove(key);
         _routes.Remove(key); // The route contains the highest term that it heard of.
         cluster.Access.Forget();
         return true;
     }
 
     /// <summary>Stores the first voters of a shard. The first of them is the preferred leader while it votes.</summary>
-    public void KnowFirst(ShardKey key, IReadOnlyList<NodeId> voters) => _first[key] = voters;
+    public void KnowFirst(ShardKey key, IReadOnlyList<NodeId> voters) => _firstVoters[key] = voters;
 
     /// <summary>Builds the routing table again.</summary>
     /// <param name="table">The gossip table.</param>
     /// <param name="clusterId">The cluster.</param>
     public void Rebuild(GossipTable table, ulong clusterId)
     {
-        View = OwnershipView.Of(table.Merge([.. _own.Values], out _), View);
+        View = OwnershipView.Of(table.Merge([.. _localDescriptors.Values], out _), View);
         var slots = SlotsByShard(View);
         var shards = new List<ShardRoute>();
         var past = new List<ShardRoute>();
@@ -123,8 +123,8 @@ internal sealed class Topology(ClusterState cluster)
             cluster.Publish(next);
         }
 
-        cluster.Access.Learn(
-            View.Shards, table.Access.With(_own.Values.SelectMany(static own => own.Descriptor.Access.Present)), next.IsComplete);
+        var accessPages = table.Access.With(_localDescriptors.Values.SelectMany(static own => own.Descriptor.Access.Present));
+        cluster.Access.Learn(View.Shards, accessPages, next.IsComplete);
 
         // A replica may have reported its leader before the table had its route.
         foreach (var route in shards)
@@ -141,7 +141,7 @@ internal sealed class Topology(ClusterState cluster)
         var group = new GroupId(descriptor.Key.Group);
         if (!_routes.TryGetValue(descriptor.Key, out var route))
         {
-            var first = _first.GetValueOrDefault(descriptor.Key) ?? [];
+            var first = _firstVoters.GetValueOrDefault(descriptor.Key) ?? [];
             var atFirst = first.Count > 0 ? ShardMembers.First(first) with { Level = descriptor.FormatLevel } : ShardMembers.Of(descriptor);
             route = new ShardRoute(descriptor.Shard, group, atFirst, slots, cluster.ReplicaOf(group))
             {
@@ -154,7 +154,7 @@ internal sealed class Topology(ClusterState cluster)
         if (!ReferenceEquals(_followed.GetValueOrDefault(descriptor.Key), descriptor) || !ReferenceEquals(route.Slots, slots))
         {
             _followed[descriptor.Key] = descriptor;
-            Follow(route, descriptor, slots);
+            UpdateRoute(route, descriptor, slots);
         }
 
         if (descriptor.Leader is { } leader)
@@ -165,7 +165,7 @@ internal sealed class Topology(ClusterState cluster)
         return route;
     }
 
-    private static void Follow(ShardRoute route, ShardDescriptor descriptor, SlotSet slots)
+    private static void UpdateRoute(ShardRoute route, ShardDescriptor descriptor, SlotSet slots)
     {
         route.Merge(ShardMembers.Of(descriptor));
         var wasOpen = route.Facts.IsOpen;

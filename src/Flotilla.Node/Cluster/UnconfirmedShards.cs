@@ -5,9 +5,10 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// The shards and users in the stored gossip table, until a replica here has met its leader. The data may be of another cluster with equal
-/// flags. So these shards are not sent to other nodes, and are dropped if another data directory is the member. Only one
-/// thread at a time may use this class.
+/// Holds back the shards and users in the stored gossip table after a start, until they are known to belong to this cluster. The data
+/// directory may be from another cluster that began with equal flags, and its table would mislead the other nodes. The table is confirmed
+/// when a local replica meets its leader. It is dropped if the shard knows this node under another data directory. Only one thread at a
+/// time may use this class.
 /// </summary>
 /// <param name="kept">The stored table.</param>
 internal sealed class UnconfirmedShards(GossipTable kept)
@@ -16,6 +17,7 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     private const int TimeoutMs = 3000;
 
     private readonly Instant _began = NodeClock.Now;
+    // Null once the table is confirmed; empty once it is dropped.
     private IReadOnlyList<GossipItem>? _kept = [.. kept.Items().Where(static item => item is not NodeItem)];
 
     /// <summary>No replica has met its leader yet.</summary>
@@ -39,8 +41,11 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     /// Answers a digest while the shards are unconfirmed. The answer is a <c>News</c> message, because a difference without shards would
     /// mean that there are none.
     /// </summary>
-    public GossipMessage Answer(Hello requester, ulong clusterId, GossipTable table) => new GossipMessage.News(
-        clusterId, [.. requester.IsRouter && NodeClock.Now.MsSince(_began) >= TimeoutMs ? With(table).Items() : table.Nodes]);
+    public GossipMessage Answer(Hello requester, ulong clusterId, GossipTable table)
+    {
+        var includesShards = requester.IsRouter && NodeClock.Now.MsSince(_began) >= TimeoutMs;
+        return new GossipMessage.News(clusterId, [.. includesShards ? With(table).Items() : table.Nodes]);
+    }
 
     /// <summary>Removes shards and users from a router's message. A router knows them only from nodes.</summary>
     public static GossipMessage OfRouter(GossipMessage message) => message switch

@@ -4,7 +4,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>The progress of one <see cref="IGateway.ExecuteManyAsync"/>. Its commands run in parts, one part after the other.</summary>
+/// <summary>
+/// The progress of one <see cref="IGateway.ExecuteManyAsync"/>. The commands are divided into parts: consecutive commands that may be under
+/// way at the same time. One part runs after the other. No part both reads and writes a key, so reads and writes of a key keep their order.
+/// </summary>
 internal sealed class BatchRun
 {
     // For each key of the part: whether it is read. Null unless the commands have both gets and others.
@@ -35,7 +38,10 @@ internal sealed class BatchRun
     /// <summary>The index of the first command that has not begun.</summary>
     public int Next { get; set; }
 
-    /// <summary>The commands that are under way, each with the name that its idempotency key stands for.</summary>
+    /// <summary>
+    /// The commands of the current part: the index in <see cref="Commands"/>, the key's slot, and the identity by which a repeated write is
+    /// recognized.
+    /// </summary>
     public List<(int Index, Slot Slot, WriteIdentity? Name)> Part { get; } = [];
 
     /// <summary>Answers a command before its turn.</summary>
@@ -70,9 +76,13 @@ internal sealed class BatchRun
     /// <summary>Adds the next command to the part. False if the part would then both read and write its key.</summary>
     public bool TryAddToPart(in Command command, Slot slot)
     {
-        if (_reads is not null && !_reads.TryAdd(command.Key, command.IsRead) && _reads[command.Key] != command.IsRead)
+        if (_reads is not null)
         {
-            return false;
+            var isFirstUseOfKey = _reads.TryAdd(command.Key, command.IsRead);
+            if (!isFirstUseOfKey && _reads[command.Key] != command.IsRead)
+            {
+                return false;
+            }
         }
 
         Part.Add((Next, slot, command.WriteIdentity));

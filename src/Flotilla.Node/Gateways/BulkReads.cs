@@ -9,7 +9,8 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Reads as a backup does, from a read-only view of the disk plus the changes not yet written there. Its thread starts with the first read.
+/// Runs reads that go through many records of a shard, on a thread of their own, so that they do not delay clients. Like a backup, such a
+/// read uses a read-only view of the disk plus the changes not yet written there. The thread starts with the first read.
 /// </summary>
 internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Action<Exception> fatal) : IBulkReads, IAsyncDisposable
 {
@@ -50,7 +51,14 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
             catch (Exception e)
             {
                 // A failure while inspecting the records must not crash the node.
-                _ = e is IOException or OperationCanceledException ? done.TrySetResult(null) : done.TrySetException(e);
+                if (e is IOException or OperationCanceledException)
+                {
+                    done.TrySetResult(null);
+                }
+                else
+                {
+                    done.TrySetException(e);
+                }
             }
 
             // Leaves the disk and the CPU to clients for at least half of the time, however many bulk reads are queued.

@@ -6,7 +6,10 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Executes calls. It steps them one at a time, as the simulator does, and adds threads, clock and network. Thread-safe; never throws.
+/// Drives client calls to their end. A <see cref="ClientCall"/> is a state machine without I/O. Each of its steps says what to do next:
+/// send an attempt to a replica, wait, or finish. This class does the sending and waiting. Thread-safe; never throws.
+/// <para>Writes use client sessions, by which shards recognize a retry. Housekeeping is the opening and closing of these sessions. All
+/// writes share the <see cref="SessionBook"/>, so their steps run under one lock.</para>
 /// </summary>
 internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDisposable
 {
@@ -29,13 +32,13 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         if (call is ReadCall)
         {
             housekept = Task.CompletedTask; // Reads need no session.
-            return Take(call, in outcome, Now);
+            return NextStep(call, in outcome, Now);
         }
 
         lock (_gate)
         {
             // During shutdown, a session that began to open afterwards has a deadline even beyond Now.
-            var step = Take(call, in outcome, HasEnded && call.Deadline > Now ? call.Deadline : Now);
+            var step = NextStep(call, in outcome, HasEnded && call.Deadline > Now ? call.Deadline : Now);
             _ = Housekeep();
             housekept = _housekept.Task;
             return step;
@@ -82,16 +85,16 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             _ = await attempts[i];
         }
 
-        List<(ClientCall Call, Outcome Outcome)>? unended;
+        List<(ClientCall Call, Outcome Outcome)>? unfinished;
         lock (_gate)
         {
-            unended = batch.Answered();
+            unfinished = batch.Answered();
         }
 
-        if (unended is not null)
+        if (unfinished is not null)
         {
-            var steps = Enumerable.Repeat(Step.Send, unended.Count).ToArray();
-            await FinishAsync(unended.ConvertAll(static one => one.Call), steps, [.. unended.Select(static one => one.Outcome)]);
+            var steps = Enumerable.Repeat(Step.Send, unfinished.Count).ToArray();
+            await FinishAsync(unfinished.ConvertAll(static one => one.Call), steps, [.. unfinished.Select(static one => one.Outcome)]);
         }
 
         await others;
@@ -123,7 +126,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     // When the process stops, every deadline counts as passed.
     private Instant Now => HasEnded ? new Instant(long.MaxValue / 2) : NodeClock.Now;
 
-    private static Step Take(ClientCall call, in Outcome? outcome, Instant now)
+    private static Step NextStep(ClientCall call, in Outcome? outcome, Instant now)
     {
         if (!outcome.HasValue)
         {
@@ -237,7 +240,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             var now = Now;
             for (var i = 0; i < steps.Length; i++)
             {
-                steps[i] = steps[i] == Step.Send ? Take(calls[i], in outcomes[i], now) : steps[i];
+                steps[i] = steps[i] == Step.Send ? NextStep(calls[i], in outcomes[i], now) : steps[i];
             }
 
             _ = Housekeep();

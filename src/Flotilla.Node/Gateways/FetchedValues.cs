@@ -3,8 +3,9 @@ using Flotilla.Node.Replicas.Memory;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Counts the values that were copied or received for the gets of one batch, until its end. A few bytes can ask for
-/// gigabytes, and the batch's caller sees their lengths only at the end. Thread-safe.
+/// Limits the memory for the values that the gets of one batch fetch. A request of a few bytes can ask for gigabytes, and the batch's
+/// caller learns the lengths only at the end. So each value reserves memory when it arrives, until the batch is disposed. The first few
+/// bytes need no reservation. Thread-safe.
 /// </summary>
 /// <param name="memory">The memory of all batches.</param>
 internal sealed class FetchedValues(RequestMemory memory) : IDisposable

@@ -14,7 +14,7 @@ internal sealed class ForwardedAttempt(in ReplicaRequest request, ulong id, Peer
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome)
     {
-        // Only a request that was not served needs the hint.
+        // Only a request that this node did not serve needs a hint where the leader is.
         var leader = outcome.Result.Code == ResultCode.NotLeader ? route.Leader.Leader : default;
         var http = cluster.HttpOf(leader);
         session.Enqueue(new CallReply(id, outcome.Result, outcome.Page, leader, http, outcome.Detail) { Mode = outcome.Mode });

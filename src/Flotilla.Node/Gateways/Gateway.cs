@@ -17,7 +17,9 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Takes requests of clients and returns answers. Flotilla.Calls decides about routing and retries (docs/internals/write-deduplication.md).
+/// The entry point for the requests of clients, whatever their protocol. It validates a request, has it executed by the shard that owns the
+/// key, here or on another node, and builds the answer. Requests with keys in several slots go to the <see cref="Coordinator"/>.
+/// Flotilla.Calls decides about routing and retries (docs/internals/write-deduplication.md).
 /// </summary>
 internal sealed class Gateway : IGateway, IDisposable
 {
@@ -93,7 +95,11 @@ internal sealed class Gateway : IGateway, IDisposable
             // Most calls end with their first attempt, and need no task of their own.
             var call = CallOf(in command, options, began);
             var step = _runner.Advance(call, null, out var housekept);
-            step = step == Step.Send ? _runner.Advance(call, await _runner.RequestAsync(call), out housekept) : step;
+            if (step == Step.Send)
+            {
+                step = _runner.Advance(call, await _runner.RequestAsync(call), out housekept);
+            }
+
             if (step != Step.Done)
             {
                 await _runner.FinishAsync(call, step, housekept);
@@ -295,21 +301,48 @@ internal sealed class Gateway : IGateway, IDisposable
     private const string OnlyStale = "in mode async a single replica answers, and its data may be stale. "
         + "To accept that, leave consistency out. Or switch the shard to raft, sync, chain or quorum";
 
-    // Checks a command before any attempt. A key that a node issued in a register mode becomes the write's version.
+    /// <summary>Why a command is malformed; null if it is valid.</summary>
+    private static string? ValidationErrorOf(in Command command, CallOptions options)
+    {
+        if (command.Key.IsEmpty)
+        {
+            return EmptyKey;
+        }
+
+        if (Data.HiddenRange.Contains(command.Key.Span))
+        {
+            return HiddenKeys.Refusal;
+        }
+
+        if (command.TtlMs < 0)
+        {
+            return "a time to live must not be negative";
+        }
+
+        if (command.Kind is not (CommandKind.RedisBatch or CommandKind.RedisRead) && RecordTypes.RefusalOf(command.Value) is { } refusal)
+        {
+            return refusal;
+        }
+
+        if (command.WriteIdentity is not (null
+            or WriteIdentity.NameWanted
+            or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes }))
+        {
+            return $"an idempotency key has 1 to {WriteIdentity.ByKey.MaxKeyBytes} bytes";
+        }
+
+        return options.IsRetry && command.WriteIdentity is not WriteIdentity.ByKey && !command.IsRead
+            ? "only a write with an idempotency key can be sent again as a retry"
+            : null;
+    }
+
+    /// <summary>
+    /// Checks a command before any attempt; null if it may run. An idempotency key that a node issued in mode quorum or async contains
+    /// the write's version (<see cref="IssuedKeys"/>). The command is then changed to carry that version in place of the key.
+    /// </summary>
     private Outcome? RefusalOf(ref Command command, CallOptions options)
     {
-        var invalid = command.Key.IsEmpty ? EmptyKey
-            : Data.HiddenRange.Contains(command.Key.Span) ? HiddenKeys.Refusal
-            : command.TtlMs < 0 ? "a time to live must not be negative"
-            : command.Kind is not (CommandKind.RedisBatch or CommandKind.RedisRead)
-                && RecordTypes.RefusalOf(command.Value) is { } marked ? marked
-            : command.WriteIdentity is not (null
-                or WriteIdentity.NameWanted
-                or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes })
-                ? $"an idempotency key has 1 to {WriteIdentity.ByKey.MaxKeyBytes} bytes"
-            : options.IsRetry && command.WriteIdentity is not WriteIdentity.ByKey && !command.IsRead
-                ? "only a write with an idempotency key can be sent again as a retry"
-            : null;
+        var invalid = ValidationErrorOf(in command, options);
         if (invalid is not null)
         {
             return Outcome.Of(ResultCode.BadRequest, invalid);
@@ -354,11 +387,17 @@ internal sealed class Gateway : IGateway, IDisposable
         began.PlusMs(options.TimeoutMs > 0 ? options.TimeoutMs : _defaultTimeout.TotalMilliseconds);
 
     // The answer for the client after a call was executed.
-    private Outcome ResponseFor(in Command command, in Outcome outcome, CallOptions options) =>
-        !command.IsRead ? IssuedKeys.Answer(in command, in outcome, options.IsRetry, Clock)
-        : options.MustBeLinearizable && outcome is { Mode: ShardMode.Async, Code: ResultCode.Ok or ResultCode.NotFound }
+    private Outcome ResponseFor(in Command command, in Outcome outcome, CallOptions options)
+    {
+        if (!command.IsRead)
+        {
+            return IssuedKeys.Answer(in command, in outcome, options.IsRetry, Clock);
+        }
+
+        return options.MustBeLinearizable && outcome is { Mode: ShardMode.Async, Code: ResultCode.Ok or ResultCode.NotFound }
             ? Outcome.Of(ResultCode.UnsupportedInMode, OnlyStale, outcome.Leader) with { Mode = outcome.Mode }
-        : outcome;
+            : outcome;
+    }
 
     private ScanAnswer WithMissing(ScanAnswer answer) =>
         answer.Code == ResultCode.Ok ? answer

@@ -8,9 +8,11 @@ using Flotilla.Shards.State.ExactlyOnce;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Idempotency keys that a node issues before a write. With such a key a client can retry the write if the node dies. Register
-/// modes accept only issued keys: registers store no keys, and two attempts are one write if both carry the same version
-/// (docs/internals/registers.md). So the key contains the version.
+/// Creates and parses the idempotency keys that a node issues before a write. With such a key a client can retry the write if the node
+/// dies.
+/// <para>The log modes (raft, sync and chain) store idempotency keys in the shard's log. The register modes (quorum and async) have no log
+/// for writes, and treat two attempts as one write if both carry the same version (docs/internals/registers.md). So they accept only issued
+/// keys, which contain the version: <c>flotilla:VERSION:EXPIRES_AT_MS:ISSUED_AT_MS:DIGEST</c>.</para>
 /// </summary>
 /// <remarks>
 /// The key also contains a digest of the write. Two writes under one version would leave replicas that differ and believe that they
@@ -26,7 +28,7 @@ internal static class IssuedKeys
     /// A write is ordered by when its key was issued. If the first attempt came later than this, it would report success although
     /// newer writes of others had replaced the value.
     /// </summary>
-    private const long LatestFirstMs = 60_000;
+    private const long MaxFirstAttemptDelayMs = 60_000;
 
     // Long enough for retries, and well within the hour for which the log stores keys, even if its clock differs.
     private const long LogKeyMs = 1_800_000;
@@ -79,6 +81,8 @@ internal static class IssuedKeys
                     CultureInfo.InvariantCulture,
                     $"{Prefix}{name.Version}:{name.ExpiresAtMs}:{clock.GetUtcNow().ToUnixTimeMilliseconds()}:{command.Digest():x32}");
                 return outcome with { Result = new CommandResult(ResultCode.Ok, default, Encoding.ASCII.GetBytes(key)) };
+
+            // The shard is in a log mode. The key names the shard's current period in that mode (the stretch), and its own expiry.
             case WriteIdentity.NameWanted when outcome.Result.Reason is Reason.OtherPath log:
                 byte[] drawn =
                 [
@@ -122,15 +126,19 @@ internal static class IssuedKeys
         if (text.Split(parts, ':') != Parts
             || !Data.Version.TryParse(text[parts[0]], out var version) || version.Counter >= HighestCounter
             || !long.TryParse(text[parts[1]], NumberStyles.None, CultureInfo.InvariantCulture, out var expiresAtMs)
-            || !long.TryParse(text[parts[2]], NumberStyles.None, CultureInfo.InvariantCulture, out var drawnAtMs)
+            || !long.TryParse(text[parts[2]], NumberStyles.None, CultureInfo.InvariantCulture, out var issuedAtMs)
             || !UInt128.TryParse(text[parts[3]], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var digest))
         {
             return Kind.Free;
         }
 
         name = new RegisterName(version, expiresAtMs);
-        return digest != command.Digest() ? Kind.OfAnother
-            : !isRetry && clock.GetUtcNow().ToUnixTimeMilliseconds() - drawnAtMs > LatestFirstMs ? Kind.Late
-            : Kind.Name;
+        if (digest != command.Digest())
+        {
+            return Kind.OfAnother;
+        }
+
+        var isLate = !isRetry && clock.GetUtcNow().ToUnixTimeMilliseconds() - issuedAtMs > MaxFirstAttemptDelayMs;
+        return isLate ? Kind.Late : Kind.Name;
     }
 }

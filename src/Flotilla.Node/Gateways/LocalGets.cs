@@ -8,8 +8,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// The gets of one batch for one local replica, read together as one page. Per get, that costs a third as much as a separate call. It is
-/// only a first try: a get that the page does not answer becomes a normal call, which is safe for a read.
+/// A fast path for a batch of gets. The gets for one local replica are sent as a single request for a list of keys, whose answer is a page
+/// of records, as for a scan. Per get, that costs a third as much as a separate call. It is only a first try: a get that the page does not
+/// answer becomes a normal call, which is safe for a read.
 /// </summary>
 internal sealed class LocalGets
 {

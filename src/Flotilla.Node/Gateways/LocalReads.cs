@@ -11,20 +11,24 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
 
-/// <inheritdoc/>
+/// <summary>
+/// The fast path for read-only Redis commands (<see cref="ILocalReads"/>). It groups the commands by shard, and gives each group directly
+/// to the local replica, without retries or forwarding. A group that no local replica can serve gets no replies. Instances are pooled, with
+/// their buffers.
+/// </summary>
 internal sealed class LocalReads : ILocalReads
 {
     private const int MaxPooled = 256;
     private const int MaxPooledBytes = 32 << 10;
-    private const int ShardBytes = 512;
+    private const int OverheadBytesPerShard = 512;
 
     private readonly Source _source;
     private readonly Completion<bool> _ended = new();
     private readonly List<ShardRead> _shards = [];
     private RoutingTable _table = RoutingTable.Empty;
     private Instant _began;
-    private int _used; // of _shards
-    private int _open;
+    private int _shardsInUse; // The later entries of _shards are left from earlier uses of this instance.
+    private int _unansweredShards;
 
     private LocalReads(Source source) => _source = source;
 
@@ -35,7 +39,7 @@ internal sealed class LocalReads : ILocalReads
     public RedisRead For(Slot slot, out int number)
     {
         var route = _table.Of(slot);
-        for (number = 0; number < _used; number++)
+        for (number = 0; number < _shardsInUse; number++)
         {
             if (_shards[number].Route == route)
             {
@@ -43,7 +47,9 @@ internal sealed class LocalReads : ILocalReads
             }
         }
 
-        if (_used++ == _shards.Count)
+        // The shard has no group yet, so it gets the first unused entry.
+        _shardsInUse++;
+        if (number == _shards.Count)
         {
             _shards.Add(new ShardRead(this) { Commands = new RedisRead() });
         }
@@ -55,9 +61,9 @@ internal sealed class LocalReads : ILocalReads
     /// <inheritdoc/>
     public ValueTask<bool> RunAsync(BatchHead head)
     {
-        (_began, _open) = (NodeClock.Now, _used);
+        (_began, _unansweredShards) = (NodeClock.Now, _shardsInUse);
         Interlocked.Increment(ref _source.Running);
-        for (var i = 0; i < _used; i++)
+        for (var i = 0; i < _shardsInUse; i++)
         {
             var read = _shards[i];
             read.Deadline = _began.PlusMs(_source.TimeoutMs);
@@ -81,11 +87,13 @@ internal sealed class LocalReads : ILocalReads
         var bytes = 0;
         foreach (var read in _shards)
         {
-            (read.Route, read.Replies, bytes) = (null, default, bytes + ShardBytes + read.Commands!.Bytes);
+            read.Route = null;
+            read.Replies = default;
+            bytes += OverheadBytesPerShard + read.Commands!.Bytes;
             read.Commands.Clear();
         }
 
-        (_used, _table) = (0, RoutingTable.Empty);
+        (_shardsInUse, _table) = (0, RoutingTable.Empty);
         _ended.Reset();
         if (bytes <= MaxPooledBytes)
         {
@@ -128,7 +136,7 @@ internal sealed class LocalReads : ILocalReads
                 all._source.Meter.Count(CallKind.Get, ResultCode.Ok, all._began, Commands!.Answered);
             }
 
-            if (Interlocked.Decrement(ref all._open) == 0)
+            if (Interlocked.Decrement(ref all._unansweredShards) == 0)
             {
                 Interlocked.Decrement(ref all._source.Running);
                 all._ended.Set(true);

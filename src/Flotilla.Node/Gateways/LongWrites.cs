@@ -62,7 +62,12 @@ internal sealed class LongWrites(long maxBytes)
             while (_waiting.TryPeek(out var next) && (next.Turn.Task.IsCompleted || HasCapacity(next.Bytes)))
             {
                 _waiting.Dequeue();
-                _taken += next.Turn.TrySetResult(true) ? next.Bytes : 0; // False if its deadline has passed.
+
+                // A write whose deadline has passed has completed its turn with false, and takes no capacity.
+                if (next.Turn.TrySetResult(true))
+                {
+                    _taken += next.Bytes;
+                }
             }
         }
     }
@@ -71,7 +76,8 @@ internal sealed class LongWrites(long maxBytes)
     {
         var timeout = TimeSpan.FromMilliseconds(Math.Clamp(Math.Ceiling(deadline.MsSince(NodeClock.Now)), 0, int.MaxValue));
         await ((Task)turn.Task).Within(timeout).Quietly();
-        return !turn.TrySetResult(false) && await turn.Task;
+        var hasTimedOut = turn.TrySetResult(false); // Fails if the turn was granted first.
+        return !hasTimedOut && await turn.Task;
     }
 
     private bool HasCapacity(int bytes) => _taken == 0 || _taken + bytes <= maxBytes;

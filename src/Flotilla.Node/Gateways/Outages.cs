@@ -45,9 +45,16 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
         foreach (var route in cluster.Table.Shards.Where(IsInTrouble))
         {
             var known = _outages.GetValueOrDefault(route);
-            var isAsking = known is { Probe.IsCompleted: false };
-            outages[route] = known is null || known.HasEnded ? new Outage(0, probe(route))
-                : new Outage(known.Ms + PollIntervalMs, isAsking ? known.Probe : probe(route));
+            var isProbing = known is { Probe.IsCompleted: false };
+            if (known is null || known.HasEnded)
+            {
+                outages[route] = new Outage(0, probe(route));
+            }
+            else
+            {
+                var runningProbe = isProbing ? known.Probe : probe(route);
+                outages[route] = new Outage(known.Ms + PollIntervalMs, runningProbe);
+            }
         }
 
         _outages = outages;
@@ -61,6 +68,7 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
         route.Leader.Leader is var leader && !route.Slots.IsEmpty
         && (leader.IsNone || !cluster.IsAlive(leader) || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2);
 
+    /// <summary>How long a shard has not answered, and its latest probe. The outage has ended once a probe succeeds.</summary>
     private sealed record Outage(long Ms, Task<bool> Probe)
     {
         public bool HasEnded => Probe is { IsCompletedSuccessfully: true, Result: true };

@@ -9,7 +9,7 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Makes attempts at replicas.</summary>
+/// <summary>Sends requests to replicas. Each call is one attempt, without retries.</summary>
 internal interface IReplicas
 {
     /// <summary>Makes one attempt at a reachable target.</summary>
@@ -25,7 +25,10 @@ internal interface IReplicas
     void Flush(in Target target);
 }
 
-/// <summary>The replicas of this node, and other nodes over their streams.</summary>
+/// <summary>
+/// Sends a request to its target: to the event loop of a local replica, or over the stream to another node. A target is open if its shard
+/// runs in mode quorum or async, where any voter executes requests and no leader is needed.
+/// </summary>
 internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 {
     // A voter that is slow but not silent gets this multiple of the timeout.
@@ -113,7 +116,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     }
 
     /// <summary>
-    /// Makes an attempt at a voter of a register epoch. The attempt ends as indeterminate when the voter has been silent for the timeout,
+    /// Makes an attempt at a voter in mode quorum or async. It ends as indeterminate when the voter has been silent for the timeout,
     /// or slow for a multiple of it. The caller then tries another voter.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]

@@ -30,10 +30,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
         {
             _ = WatchAsync(session, route, request, watch);
         }
-        else if ((leader == cluster.Self || IsForRegisters(route, request)
-            ? route.Hosted
-            : request.IsWrite || request.Command.Kind == CommandKind.RedisWait ? null
-            : request.Stale ? route.Serving : route.CaughtUp) is { } local)
+        else if (LocalReplicaFor(route, leader, in request) is { } local)
         {
             var call = new ForwardedAttempt(RequestOf(in request), request.Id, session, route, cluster);
             var posted = local.Loop.TrySubmit(local, call, more: true);
@@ -67,7 +64,26 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             Page = request.Kind == CallKind.Scan ? request.Scan : null,
         };
 
-    /// <summary>Requests for registers are not forwarded: any voter of the register epoch executes them, or answers why it can't.</summary>
+    /// <summary>The local replica if it may serve the request; otherwise null.</summary>
+    private HostedReplica? LocalReplicaFor(ShardRoute route, NodeId leader, in CallRequest request)
+    {
+        if (leader == cluster.Self || IsForRegisters(route, request))
+        {
+            return route.Hosted;
+        }
+
+        if (request.IsWrite || request.Command.Kind == CommandKind.RedisWait)
+        {
+            return null; // Only the leader serves writes and blocking commands.
+        }
+
+        return request.Stale ? route.Serving : route.CaughtUp;
+    }
+
+    /// <summary>
+    /// Whether a request is for the modes quorum and async, which keep each key in a replicated register instead of the log. Such a
+    /// request is not forwarded: any voter executes it, or answers why it can't.
+    /// </summary>
     private bool IsForRegisters(ShardRoute route, in CallRequest request) =>
         request.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite
             || route.Facts.EpochVoters.Contains(cluster.Self);

@@ -11,7 +11,10 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Probes shards and replicas with empty linearizable reads, which are not counted as client requests.</summary>
+/// <summary>
+/// Tells the front ends what the shards can do at present: whether they answer, what they support, and how many replicas have all writes.
+/// To find out, it sends empty linearizable reads (probes), which are not counted as client requests.
+/// </summary>
 internal sealed class ShardProbes : IShardProbes
 {
     private const int ProbeMs = 2000;
@@ -83,6 +86,7 @@ internal sealed class ShardProbes : IShardProbes
 
     private async Task<int> CountCopiesAsync(ShardRoute route, long wanted, int timeoutMs)
     {
+        // The number of replicas that the mode guarantees for any acknowledged write. Only a higher number needs probes.
         var promised = route.Facts.Mode == ShardMode.Async ? 1 : (route.Voters.Count / 2) + 1;
         if (promised >= wanted || timeoutMs == 0 || route.Facts.IsOpen)
         {
@@ -104,11 +108,20 @@ internal sealed class ShardProbes : IShardProbes
     // A replica answers a linearizable read only after it has applied all that was committed before. It must not forward this read.
     private async Task<bool> HasAllAsync(ShardRoute route, NodeId voter, ReplicaRequest request)
     {
-        var outcome = voter == _cluster.Self && route.Serving is { } local
-                ? await Attempts.LocalAsync(local, in request, route.Leader.Leader)
-            : _transport.LinkOf(voter)?.Session is { } stream
-                ? await Attempts.RemoteAsync(stream, route, request, Attempts.HopLimit - 1, anyReplica: true)
-            : Attempts.NotSentTo(voter, default);
+        Outcome outcome;
+        if (voter == _cluster.Self && route.Serving is { } local)
+        {
+            outcome = await Attempts.LocalAsync(local, in request, route.Leader.Leader);
+        }
+        else if (_transport.LinkOf(voter)?.Session is { } stream)
+        {
+            outcome = await Attempts.RemoteAsync(stream, route, request, hops: Attempts.HopLimit - 1, anyReplica: true);
+        }
+        else
+        {
+            return false;
+        }
+
         return outcome is { Code: ResultCode.Ok, Mode: not (ShardMode.Quorum or ShardMode.Async) };
     }
 }

@@ -5,14 +5,17 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Operations;
 
-/// <summary>Tells operators of shards whose replicas differ (<c>Raft.Checksums.cs</c>), in <c>status</c> and once in the log.</summary>
+/// <summary>
+/// Reports the shards whose replicas have different data, which Raft detects by comparing checksums (<c>Raft.Checksums.cs</c>). Operators
+/// see such a shard in <c>status</c>, and once in the log.
+/// </summary>
 internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTask("the report of replicas that differ")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
     private StatusProblem[] _logged = [];
 
-    /// <summary>One problem for each such shard with a replica here. Nodes that know the same sides use the same words.</summary>
+    /// <summary>One problem for each diverged shard with a replica here. The text names the two groups of nodes that disagree.</summary>
     public IEnumerable<StatusProblem> Problems =>
         from shard in host.Replicas.Select(static replica => replica.Status)
         where shard.ReportsDivergence

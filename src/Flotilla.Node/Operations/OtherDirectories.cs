@@ -8,8 +8,9 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations;
 
 /// <summary>
-/// Finds nodes whose data directory is not the one that is the member. It was wiped or replaced, or belongs to another cluster
-/// that began with the same flags and so has the same id. Thread-safe.
+/// Finds nodes that run on the wrong data directory. A shard's configuration names each member by its node name and by the id of its data
+/// directory (the incarnation). A node with another directory was wiped or replaced, or belongs to another cluster that began with the same
+/// flags and so has the same cluster id. Thread-safe.
 /// </summary>
 internal static class OtherDirectories
 {
@@ -32,8 +33,8 @@ internal static class OtherDirectories
     }
 
     /// <summary>
-    /// Why this node's directory seems to belong to another cluster: other directories are the members, and the other nodes are not
-    /// the ones that it knows. Null if it does not.
+    /// Why this node's own directory seems to belong to another cluster; null if it does not. Two things must be true: a shard knows this
+    /// node under another directory (<c>MembershipIsTaken</c>), and the replica here knows its peers under other directories too.
     /// </summary>
     public static string? Refusal(IEnumerable<HostedReplica> replicas, IEnumerable<PeerLink> links)
     {
@@ -43,6 +44,7 @@ internal static class OtherDirectories
             : $"belongs to another cluster: it knows {string.Join(" and ", strangers)}, but with other data directories";
     }
 
+    /// <summary>The connected nodes whose data directory differs from the one in the configuration of any of these replicas.</summary>
     private static SortedSet<NodeId> Strangers(IEnumerable<HostedReplica> replicas, IEnumerable<PeerLink> links)
     {
         Hello[] peers = [.. links.Select(static link => link.Session?.Remote).OfType<Hello>().Where(static peer => !peer.IsRouter)];

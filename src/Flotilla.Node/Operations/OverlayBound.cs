@@ -6,10 +6,12 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Operations;
 
 /// <summary>
-/// Limits the memory for the overlays of all register epochs on this node (docs/internals/registers.md). Above half of the limit, the shard
-/// with the largest overlay must end its epoch and begin a new one. Above three quarters, every shard with an overlay must. This
-/// task asks the leaders, which may be on nodes with enough memory. If that does not help, as in mode async while a voter is away,
-/// clients' writes are refused at the limit.
+/// Limits the memory that writes in the leaderless modes (quorum and async) take on this node (docs/internals/registers.md). In these modes
+/// a shard keeps new writes in an overlay: a table in memory on top of the records from its log. The period in which one overlay grows is a
+/// register epoch. Ending the epoch moves the overlay's writes into the log, and frees the memory.
+/// <para>Above half of the limit, the shard with the largest overlay must end its epoch and begin a new one. Above three quarters, every
+/// shard with an overlay must. This task asks the leaders to do so, since they may be on nodes that have enough memory. If that does not
+/// help, as in mode async while a voter is down, clients' writes are refused at the limit.</para>
 /// </summary>
 /// <param name="node">This node.</param>
 /// <param name="maxBytes">The limit in bytes.</param>
@@ -27,12 +29,12 @@ internal sealed class OverlayBound(
     /// <summary>Bytes that a key takes besides its own and its value's: version, expiry, and its place in the tree.</summary>
     private const int BytesPerKey = 64;
 
-    private const double FreeEveryMs = 10_000;
+    private const double RenewalForSpaceEveryMs = 10_000;
 
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan PauseWhileTheyGrow = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan PauseWhileOverlaysGrow = TimeSpan.FromMilliseconds(50);
 
-    private Instant _freesAt;
+    private Instant _nextRenewalForSpaceAt;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -53,12 +55,19 @@ internal sealed class OverlayBound(
                 + "the logs, and writing resumes";
 
         // On a nearly full disk, deletes free space only after their epoch has ended.
-        var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;
-        _freesAt = needsSpace ? NodeClock.Now.PlusMs(FreeEveryMs) : _freesAt;
-        var due = needsSpace || bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];
+        var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _nextRenewalForSpaceAt && bytes > 0;
+        if (needsSpace)
+        {
+            _nextRenewalForSpaceAt = NodeClock.Now.PlusMs(RenewalForSpaceEveryMs);
+        }
+
+        // The overlays are sorted by size, with the largest first.
+        var renewsAll = needsSpace || bytes > maxBytes / 4 * 3;
+        var largestIfDue = bytes > maxBytes / 2 ? overlays[..1] : [];
+        var due = renewsAll ? overlays : largestIfDue;
         await Task.WhenAll(due.Select(overlay => cluster.Table.Of(overlay.Shard) is { } route
             ? client.CallLeaderAsync(route, new RenewEpoch(overlay.Epoch))
             : Task.CompletedTask));
-        return bytes > maxBytes / 8 ? PauseWhileTheyGrow : Pause;
+        return bytes > maxBytes / 8 ? PauseWhileOverlaysGrow : Pause;
     }
 }

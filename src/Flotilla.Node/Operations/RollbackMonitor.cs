@@ -15,8 +15,10 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Operations;
 
 /// <summary>
-/// Stores the promises of other nodes to the replicas here (<c>Raft.Promises.cs</c>), and replaces a data directory that was rolled
-/// back or is another cluster's. All replicas share the disk, so it is enough that one replica detects the problem.
+/// Detects that this node's data directory was rolled back (restored from an old copy, for example) or belongs to another cluster, and
+/// replaces the directory. All replicas share the disk, so it is enough that one replica detects the problem.
+/// <para>A promise is what a node has acknowledged to its peers (<c>Raft.Promises.cs</c>). A node that has less than it promised was rolled
+/// back. So this task also stores the promises of other nodes to the replicas here.</para>
 /// </summary>
 /// <remarks>
 /// The node first has itself removed, as <c>remove-node</c> does. Leaders agree only while the other voters can continue, so
@@ -41,9 +43,9 @@ internal sealed class RollbackMonitor(
     private const int ChecksUntilForeign = 10; // Enough for the node that is the member to return from a restart.
 
     private readonly ConcurrentDictionary<GroupId, IReadOnlyList<KnownPromise>> _promises = [];
-    private readonly Dictionary<GroupId, (Term Term, LogIndex Commit)> _requested = [];
+    private readonly Dictionary<GroupId, (Term Term, LogIndex Commit)> _collectedAt = [];
     private readonly Complaints _warned = new();
-    private volatile bool _isDue;
+    private volatile bool _hasUnsavedPromises;
     private volatile string? _reason = files.Reason;
     private volatile string? _obstacle;
     private bool _hasReported;
@@ -62,17 +64,17 @@ internal sealed class RollbackMonitor(
             _promises[hosted.Genesis.Group] = hosted.Replica.Raft.Promises;
         }
 
-        _isDue = true;
-        Keep();
+        _hasUnsavedPromises = true;
+        SavePromises();
     }
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        Keep();
+        SavePromises();
         foreach (var hosted in host.Replicas)
         {
-            Request(hosted);
+            CollectPromises(hosted);
         }
 
         foreach (var warning in OtherDirectories.Warnings(host.Replicas, transport.Links).Select(static problem => problem.ToString()))
@@ -85,7 +87,7 @@ internal sealed class RollbackMonitor(
 
         _reason ??= host.Replicas
             .Select(static hosted => hosted.Status.Rollback?.ToString())
-            .FirstOrDefault(static reason => reason is not null) ?? Foreign();
+            .FirstOrDefault(static reason => reason is not null) ?? CheckForeign();
         if (_reason is { } found)
         {
             StepAside(found);
@@ -97,8 +99,11 @@ internal sealed class RollbackMonitor(
 
     private bool IsForeign => _foreignChecks >= ChecksUntilForeign;
 
-    /// <summary>Whether the directory is another cluster's. Several checks in a row must say so, because nodes come and go.</summary>
-    private string? Foreign()
+    /// <summary>
+    /// Counts one more check, and returns why the directory is another cluster's, or null. Several checks in a row must agree, because
+    /// nodes come and go.
+    /// </summary>
+    private string? CheckForeign()
     {
         var reason = OtherDirectories.Refusal(host.Replicas, transport.Links);
         _foreignChecks = reason is null ? 0 : _foreignChecks + 1;
@@ -106,44 +111,46 @@ internal sealed class RollbackMonitor(
     }
 
     /// <summary>
-    /// Asks a replica for its promises if its log has changed lately. Registers do not change the log, so during an epoch it always asks.
+    /// Asks a replica for the promises that it knows, if its log has changed lately. In the modes quorum and async (a register epoch),
+    /// writes do not change the log, so then it always asks.
     /// </summary>
-    private void Request(HostedReplica hosted)
+    private void CollectPromises(HostedReplica hosted)
     {
         var group = hosted.Genesis.Group;
         var now = (hosted.Status.Term, hosted.Status.CommitIndex);
-        if (!_requested.TryGetValue(group, out var before)
+        if (!_collectedAt.TryGetValue(group, out var before)
             || before != now
             || hosted.Status.Epoch is not null
             || _promises.GetValueOrDefault(group) is null)
         {
-            _requested[group] = now;
+            _collectedAt[group] = now;
             hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
             {
                 var promises = replica.Raft.Promises;
                 if (_promises.GetValueOrDefault(group)?.SequenceEqual(promises) != true)
                 {
                     _promises[group] = promises;
-                    _isDue = true;
+                    _hasUnsavedPromises = true;
                 }
             }));
         }
     }
 
-    private void Keep()
+    private void SavePromises()
     {
-        if (!_isDue)
+        if (!_hasUnsavedPromises)
         {
             return;
         }
 
-        _isDue = false;
+        _hasUnsavedPromises = false;
         if (!Obstacles.Try("storing what other nodes have acknowledged", () => files.WritePromises([.. _promises])))
         {
-            _isDue = true;
+            _hasUnsavedPromises = true;
         }
     }
 
+    /// <summary>Records the problem on disk, gives up leadership, and tells the replicas to stop voting and acknowledging.</summary>
     private void StepAside(string reason)
     {
         // A directory of another cluster is found again after a restart.
@@ -182,6 +189,7 @@ internal sealed class RollbackMonitor(
         }
     }
 
+    /// <summary>Has this node removed from all shards, and then restarts it by an exception. Otherwise notes what prevents that.</summary>
     private async Task LeaveAsync(string reason, CancellationToken stop)
     {
         if (!cluster.Table.IsComplete)

@@ -6,8 +6,9 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas;
 
 /// <summary>
-/// What the data directory says about its replicas: which shards it hosts, has hosted and has deleted, and their format level. Each method
-/// that stores something returns false if the disk has failed, and the caller tries again. Thread-safe.
+/// The durable record in the data directory of which shards this node hosts, has hosted and has deleted. It also has the highest format
+/// level (version of the log format) that a replica has reached. Each method that stores something returns false if the disk has failed,
+/// and the caller tries again. Thread-safe.
 /// </summary>
 internal sealed class HostingRecord(NodeState state, ILogger log)
 {

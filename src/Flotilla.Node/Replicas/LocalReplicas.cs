@@ -112,7 +112,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
     }
 
-    /// <summary>How much a new log still grows. Any thread.</summary>
+    /// <summary>By how many bytes a new write-ahead log will still grow before its segments are reused. Any thread.</summary>
     public long LogGrowthBytes => _wal.Reclaimer.GrowthBytes;
 
     /// <summary>The replicas.</summary>

@@ -65,7 +65,7 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
         }
     }
 
-    // The log comes first, since it may still hand over a checkpoint of the registers.
+    // The log is erased first, because its writer may still pass on a checkpoint, which would create a file of this group again.
     private async Task EraseAsync(GroupId group, HostedReplica? hosted, CancellationToken stop)
     {
         await wal.ForgetAsync(group).Until(stop);

@@ -23,9 +23,11 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas;
 
 /// <summary>
-/// The replicas of this node on their loops. At the start these are the ones in genesis, the log or a snapshot. Later a replica is
-/// added when a leader says that this data directory is a member of its shard. <see cref="ReplicaEraser"/> deletes removed replicas, and
-/// those of retired shards. Thread-safe once <see cref="Recover"/> has returned.
+/// Creates this node's replicas, assigns them to event loops, and delivers messages to them. Thread-safe once <see cref="Recover"/> has
+/// returned.
+/// <para>At the start, the replicas are those that the cluster's initial layout (genesis) gives this node, and those with data on the disk.
+/// Later a replica is added when a leader says that this data directory is a member of its shard. <see cref="ReplicaEraser"/> deletes
+/// removed replicas, and those of retired shards.</para>
 /// </summary>
 internal sealed class ReplicaHost
 {
@@ -106,7 +108,7 @@ internal sealed class ReplicaHost
     public IReadOnlyList<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)> Recover()
     {
         var known = _state.Wal.Groups.ToHashSet();
-        var late = _state.LateShards.Select(shard => Begin(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
+        var late = _state.LateShards.Select(shard => GenesisOfLateShard(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
         var first = _state.Genesis.Shards.Where(shard => !_state.Retired.Any(retired => retired.Group == shard.Group)).ToArray();
         var hosts = first
             .Where(shard => Record.MayHost(shard.Group))
@@ -286,7 +288,7 @@ internal sealed class ReplicaHost
                     return null;
                 }
 
-                shard = Begin(number, group, createdHere: false);
+                shard = GenesisOfLateShard(number, group, createdHere: false);
             }
 
             hosted = Host(shard);
@@ -320,7 +322,7 @@ internal sealed class ReplicaHost
 
             _log.ShardIsCreated(number, group.Value);
             Volatile.Write(ref _beganHere, [.. _beganHere, (number, group)]);
-            return Host(Begin(number, group, createdHere: true));
+            return Host(GenesisOfLateShard(number, group, createdHere: true));
         }
     }
 
@@ -375,7 +377,7 @@ internal sealed class ReplicaHost
         return hosted;
     }
 
-    private ShardGenesis Begin(ShardId shard, GroupId group, bool createdHere) =>
+    private ShardGenesis GenesisOfLateShard(ShardId shard, GroupId group, bool createdHere) =>
         new(shard, group, createdHere ? [_options.NodeId] : [], []) { Ring = _state.Flags.Ring, Level = _state.Flags.Level };
 
     /// <summary>
@@ -419,7 +421,7 @@ internal sealed class ReplicaHost
                 (ulong)Machine.Current.Random.NextInt64(),
                 clock,
                 restored is null ? _state.Records.Create().Records : null,
-            restored,
+                restored,
                 boot: _state.BootNumber,
                 registers: registers)
             {
@@ -431,14 +433,17 @@ internal sealed class ReplicaHost
     /// the first voter of the same node name. If that was the shard's only first voter, the replica would elect itself. So it
     /// begins without voters, and learns the members from the log. So does a replica that returns after it was deleted.
     /// </summary>
-    private IReadOnlyList<NodeId> VotersOf(ShardGenesis shard) =>
-        Record.DeletedOf(shard.Group) is not null
-        || (_state.HasEntered
-            && shard.Voters is [var only]
-            && only == _options.NodeId
-            && _state.Genesis.Shards.Any(first => first.Group == shard.Group))
-            ? []
-            : shard.Voters;
+    private IReadOnlyList<NodeId> VotersOf(ShardGenesis shard)
+    {
+        if (Record.DeletedOf(shard.Group) is not null)
+        {
+            return [];
+        }
+
+        var isOnlyFirstVoter = shard.Voters is [var only] && only == _options.NodeId;
+        var reusesName = _state.HasEntered && isOnlyFirstVoter && _state.Genesis.Shards.Any(first => first.Group == shard.Group);
+        return reusesName ? [] : shard.Voters;
+    }
 
     private int NumberOfLoop(ShardGenesis shard) => shard.Shard.Value % _loops.Length;
 }

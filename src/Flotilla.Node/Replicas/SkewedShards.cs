@@ -6,7 +6,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Node.Replicas;
 
-/// <summary>Reports the shards that this node leads, and whose time differs from the time that their voters agree on.</summary>
+/// <summary>
+/// Warns about clock skew in the shards that this node leads. Each shard keeps its own time in its log, by which records expire. The skew
+/// is the difference between that time and the time that the clocks of the shard's voters agree on.
+/// </summary>
 internal static class SkewedShards
 {
     /// <summary>The warnings for <c>status</c>. Shards with about the same skew share one. Any thread.</summary>
@@ -20,7 +23,7 @@ internal static class SkewedShards
                 var skew = $"{ClockComparison.Span(Math.Abs(skewMs))} {(skewMs > 0 ? "ahead of" : "behind")}";
                 skewed.Add((skew, hosted.Configuration.Configuration.Level < FormatLevel.AgreedTime, hosted.Genesis.Shard.Value));
 
-                // A skew shrinks by itself, and an idle replica would not measure it again.
+                // A skew shrinks by itself, but an idle replica would not measure it again. This empty input makes it do so.
                 hosted.Tell(static (_, _) => { });
             }
         }

@@ -8,12 +8,16 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Backups;
 
-/// <summary>Serves the states of the local replicas: either the current state, or the one kept for a backup snapshot.</summary>
+/// <summary>
+/// Gives a backup the state of a local replica: either the current state, or the one that was kept for a backup snapshot.
+/// <para>In the modes quorum and async, recent writes are outside the log until the current period of such writes (the register epoch)
+/// ends. A backup of the current state must wait for that.</para>
+/// </summary>
 internal sealed class BackupServer(
     ClusterState cluster, RecordWriter records, KeptSnapshots snapshots, BulkThrottle throttle, TimeSpan timeout) : IBackups
 {
     // The pause between two checks whether a register epoch has ended.
-    private const int EndingPauseMs = 20;
+    private const int EpochPollMs = 20;
 
     /// <inheritdoc/>
     public Task ThrottleAsync(int bytes) => throttle.PayAsync(bytes, static time => Machine.Current.Delay(time));
@@ -48,7 +52,8 @@ internal sealed class BackupServer(
                 return Refused(failure.Code, failure.Detail!);
             }
 
-            // A transaction is acknowledged before its parts are applied.
+            // A cross-shard transaction is acknowledged before all its shards have applied their prepared writes. So wait for those that
+            // were prepared when the first check ran. That check fixes the log index, and later checks reuse it.
             LogIndex? read = null;
             if (awaitsTransactions
                 && await reader.AwaitAsync(replica => replica.Backups.PartRefusal(read ??= replica.LastApplied)) is { } open)
@@ -61,7 +66,7 @@ internal sealed class BackupServer(
                 return new BackupAnswer(ResultCode.Ok, table.ClusterId, image, route.Leader.Leader, null, null) { View = disk };
             }
 
-            if (local.Status.Epoch is null && NodeClock.Now.PlusMs(EndingPauseMs) >= deadline)
+            if (local.Status.Epoch is null && NodeClock.Now.PlusMs(EpochPollMs) >= deadline)
             {
                 return Refused(ResultCode.NoQuorum, ReplicaReader.Late);
             }
@@ -72,14 +77,14 @@ internal sealed class BackupServer(
                     + "which its leader must interrupt for a backup");
             }
 
-            if (NodeClock.Now.PlusMs(2 * EndingPauseMs) >= deadline)
+            if (NodeClock.Now.PlusMs(2 * EpochPollMs) >= deadline)
             {
                 return Refused(
                     ResultCode.NoQuorum,
                     $"shard {shard} is in mode quorum or async, which can't be interrupted because not every voter answers");
             }
 
-            await Machine.Current.Delay(EndingPauseMs);
+            await Machine.Current.Delay(EpochPollMs);
         }
 
         BackupAnswer Refused(ResultCode code, string detail) => new(

@@ -10,14 +10,17 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>
-/// Creates a backup snapshot in four rounds at the voters of all shards: Check, Hold, Mark and Keep (docs/internals/backups.md).
+/// Creates a backup snapshot: a state of all shards that contains each cross-shard transaction completely or not at all
+/// (docs/internals/backups.md). It takes four rounds of requests to the voters of all shards. Check waits for whatever may take long. Hold
+/// pauses new cross-shard transactions. Mark records which transactions and slots each replica has (its mark). Keep retains the replica's
+/// state for the backup to read.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Keep is sent only after the round of Mark, and only to replicas that answered it.</b> Call the moment in between T.</item>
 /// <item><b>A replica keeps its state only if it still has its <see cref="BackupMark"/>, after a linearizable read.</b> The marked entry
 /// was committed before T, and the kept state has all that was committed at T. So that state has exactly the slots, and the transactions
-/// of several shards, that its shard had at T. Since no shard had a part at T, these transactions are whole.</item>
+/// of several shards, that its shard had at T. Since no shard had a prepared write at T, these transactions are whole.</item>
 /// <item><b>The states have all slots.</b> So no shard that this process does not know had any at T.</item>
 /// <item><b>Hold only makes success likely.</b> If it ends early, or misses a leader, a mark changes and the rounds start over.</item>
 /// </list>
@@ -125,5 +128,6 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
     private void TellAll(BackupStep step, ulong id) =>
         _ = calls.CallAllAsync(cluster.Nodes.Keys, PeerCalls.AnyShard, new BackupStepRequest(step, id), KeptSnapshots.RoundTimeout);
 
+    /// <summary>The nodes at which all steps for a shard have succeeded so far, with one of the last replies.</summary>
     private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, BackupStepReply Reply);
 }

@@ -13,6 +13,8 @@ namespace Flotilla.Node.Gateways.Backups;
 /// <summary>
 /// Executes the steps of <see cref="BackupSnapshotCoordinator"/> at the local replicas, and keeps their states while a backup reads the
 /// snapshot at any node. None of this is written to a log, so it also works with full disks. Thread-safe.
+/// <para>A hold keeps a shard from beginning new cross-shard transactions. A mark records which transactions and slots a replica has, so
+/// that a later step can check that they have not changed.</para>
 /// </summary>
 internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, PeerCalls calls)
     : PeriodicTask("the expiry of backup snapshots")

@@ -25,7 +25,10 @@ internal sealed record OpenRecords(IRecordView Records, SlotSet Slots, IDisposab
     public void Dispose() => Disk.Dispose();
 }
 
-/// <summary>Reaches a local replica from outside its loop, until a deadline.</summary>
+/// <summary>
+/// Lets backups and bulk reads use a local replica from another thread. Only the replica's event loop may touch its state, so each method
+/// posts its work there, and waits for the result until a deadline.
+/// </summary>
 internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Instant deadline)
 {
     /// <summary>Why a replica gave no answer.</summary>
@@ -34,8 +37,9 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
     private const int LongestPauseMs = 20;
 
     /// <summary>
-    /// Makes a linearizable read, and returns its failure. The replica then has applied all that was committed before, so a follower is as
-    /// good as the leader. If the replicas differ, each gives its state as it is, so that an operator can compare them.
+    /// Makes a linearizable read. Returns null on success, and otherwise the failure. After the read, the replica has applied all that was
+    /// committed before, so a follower is as good as the leader. If the shard's replicas have diverged, the read is skipped: each replica
+    /// gives its state as it is, so that an operator can compare them.
     /// </summary>
     public async Task<Outcome?> CatchUpAsync()
     {
@@ -67,13 +71,16 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
         return last;
     }
 
-    /// <summary>Takes the state if a condition holds for it. Null also while a register epoch runs, and if time runs out.</summary>
+    /// <summary>
+    /// Takes the replica's state if a condition holds. Returns null if it does not, if time runs out, or while the shard runs in mode
+    /// quorum or async (a register epoch).
+    /// </summary>
     public Task<OpenImage?> TakeAsync(RecordWriter records, Func<Replica, bool> condition) => RunAsync(
         async replica =>
             condition(replica) && replica.Backups.TakeBackup() is { } image ? new OpenImage(image, await records.OpenAsync(image)) : null,
         otherwise: null);
 
-    /// <summary>Takes the applied records, which lack the writes of a running register epoch. Null if time runs out.</summary>
+    /// <summary>Takes the records from the log, which lack recent writes in the modes quorum and async. Null if time runs out.</summary>
     public Task<OpenRecords?> OpenRecordsAsync(RecordWriter records, CancellationToken cancellation) => RunAsync(
         async replica => replica.Cache?.TakeCheckpoint() is { } changes
             ? new OpenRecords(changes.Records, replica.Ownership.Slots.Slots, await records.OpenAsync(changes))

@@ -11,8 +11,13 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Executes requests with keys in several slots (docs/internals/transactions.md). It holds no state that is needed for recovery, so its
-/// process may crash at any step. Thread-safe.
+/// Executes requests with keys in several slots, by two-phase commit (docs/internals/transactions.md). It holds no state that is needed for
+/// recovery, so its process may crash at any step. Thread-safe.
+/// <para>A request is divided into shares, one for each shard. The shard of share 0 is the anchor, whose log records the decision. Each
+/// other shard is a holder: a Prepare locks its keys and stores its share as a prepared write, called a part. One Decide at the anchor then
+/// executes the anchor's share and commits the transaction. Afterwards the parts are settled: committed or aborted.</para>
+/// <para>After a conflict, the coordinator makes a new attempt with a more careful <see cref="Locking"/>. It may then send a Reserve, which
+/// keeps other parts off the anchor's keys until the Decide. A Recall asks the anchor for the result of an earlier attempt.</para>
 /// </summary>
 /// <param name="cluster">Says which shard has a key.</param>
 /// <param name="book">Provides the session that identifies a Decide without an idempotency key.</param>
@@ -39,7 +44,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     /// <summary>Commits or aborts the prepared parts of transactions.</summary>
     public Settler Settler { get; } = new(book.Targets, runner);
 
-    // Attempts are numbered by a count of milliseconds. It jumps to each higher floor, so the counts of all gateways stay close.
+    // Attempts are numbered by a count of milliseconds. An anchor refuses numbers below its floor, and reports that floor in the conflict.
+    // The count then jumps to the floor, so the counts of all gateways stay close.
     private long CountMs => Machine.Current.NowMs + Volatile.Read(ref _aheadMs);
 
     /// <summary>Waits for its turn, and makes attempts until one has a result, a shard refuses, or the time is over.</summary>

@@ -1,13 +1,16 @@
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>How an attempt locks its keys. Each strategy takes more rounds than the one before, and meets fewer conflicts.</summary>
+/// <summary>
+/// How an attempt at a cross-shard transaction locks its keys. Each strategy takes more network round trips than the one before, and meets
+/// fewer conflicts.
+/// </summary>
 internal enum Locking
 {
     /// <summary>Prepares at all shards at once, and gives up where another transaction is ahead.</summary>
     AtOnce,
 
     /// <summary>
-    /// Waits for the first part, and then prepares the others at once. That is enough among transactions with the same keys.
+    /// Waits until one shard has prepared, and then prepares the others at once. That is enough among transactions with the same keys.
     /// </summary>
     FirstThenRest,
 

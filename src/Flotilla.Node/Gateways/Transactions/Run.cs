@@ -6,16 +6,23 @@ using Flotilla.Shards.Requests.Transactions;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>What the attempts of one request have in common.</summary>
+/// <summary>
+/// The state of one cross-shard transaction in the <see cref="Coordinator"/>, kept from one attempt at two-phase commit to the next.
+/// </summary>
 internal sealed record Run(Command Request, CallOptions Options, Instant Deadline)
 {
     private static readonly Outcome Conflicts =
         Outcome.Of(ResultCode.NoQuorum, $"time ran out; nothing was written: {StepCall.KeyIsLocked}");
 
+    /// <summary>When the request began. Its age gives it priority in conflicts with other transactions.</summary>
     public ClockReading Born { get; } = NodeClock.Read();
 
+    /// <summary>
+    /// A hash of the request, which detects the reuse of its idempotency key for another request; zero without such a key.
+    /// </summary>
     public UInt128 Digest { get; } = Request.WriteIdentity is null ? default : Request.Digest();
 
+    /// <summary>The timeout of the next attempt. It doubles after a slow attempt.</summary>
     public int TimeoutMs { get; set; } = TransactionAttempt.FirstTimeoutMs;
 
     /// <summary>Earlier writes of the same keys that commit with the request, oldest first.</summary>
@@ -24,6 +31,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>The request is an MSET that has waited in the queue, and may have shared its transaction with others.</summary>
     public bool WasMerged { get; set; }
 
+    /// <summary>How the next attempt locks its keys.</summary>
     public Locking Locking { get; set; }
 
     /// <summary>The attempt that is known to have committed; null for none.</summary>
@@ -35,11 +43,15 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>The refusal to return if the deadline passes.</summary>
     public Outcome Obstacle { get; set; } = Conflicts;
 
+    /// <summary>The outcome to give up with: the refusal, or indeterminate if an earlier attempt may have committed.</summary>
     public Outcome Refused(in Outcome refusal) => IsInDoubt
         ? Outcome.Of(ResultCode.Indeterminate, "an attempt at the transaction ended without an answer, and no later one got through")
         : refusal;
 
-    /// <summary>Returns the final outcome of the request after this answer to a Prepare; null if another attempt may do better.</summary>
+    /// <summary>
+    /// Takes a shard's answer to a Prepare, and updates <see cref="Obstacle"/>. Returns the final outcome of the request, or null if
+    /// another attempt may do better.
+    /// </summary>
     public Outcome? Judge(Outcome answer)
     {
         Obstacle = answer.Code switch
@@ -53,6 +65,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
 
         // A Prepare waits only for the timeout of its attempt, and the request may have more time.
         var hasWaited = Obstacle.Result.Reason is Reason.Busy(BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint);
-        return IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving ? null : Obstacle;
+        var mayRetry = IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving;
+        return mayRetry ? null : Obstacle;
     }
 }

@@ -5,15 +5,23 @@ using Flotilla.Shards.Requests.Transactions;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>Sends settlements. Any of them may fail, since the <see cref="TransactionSweeper"/> repeats what is left.</summary>
+/// <summary>
+/// The second phase of two-phase commit: tells shards to commit or abort their prepared writes (parts). Such a message is a settlement. The
+/// holder is the shard that has the part, and the anchor is the shard whose log records the decision. Any settlement may fail, since the
+/// <see cref="TransactionSweeper"/> repeats what is left.
+/// </summary>
 internal sealed class Settler(ITargets targets, CallRunner runner)
 {
-    /// <summary>Commits or aborts parts whose outcome is known. Returns true if the shard's log has done so.</summary>
+    /// <summary>
+    /// Commits or aborts parts whose outcome is known. Each attempt comes with the log index of its part to commit it, or with zero to
+    /// abort it. Returns true if the holder's log has done so.
+    /// </summary>
     public async Task<bool> FinishAsync(Party holder, IReadOnlyList<(UInt128 Id, LogIndex Committed)> attempts) =>
         (await SendAsync(holder, new Settlement.Finish(holder.Group, attempts))).Code == ResultCode.Ok;
 
     /// <summary>
-    /// Commits or aborts parts as their common anchor decides. The anchor aborts the attempts that it has not decided yet.
+    /// Settles parts whose outcome is not known. Their common anchor aborts the attempts that it has not decided yet, and answers with the
+    /// outcomes of all of them. That answer is passed on to the holder.
     /// </summary>
     public async Task ResolveAsync(Party holder, IReadOnlyList<TransactionAttempt> attempts)
     {
@@ -24,7 +32,9 @@ internal sealed class Settler(ITargets targets, CallRunner runner)
         }
     }
 
-    /// <summary>Brings a settlement into a shard's log, also while a register epoch runs.</summary>
+    /// <summary>
+    /// Brings a settlement into a shard's log, even while the shard's other writes bypass the log (modes quorum and async).
+    /// </summary>
     public async Task<CommandResult> SendAsync(Party shard, Settlement settlement)
     {
         var deadline = NodeClock.Now.PlusMs(TransactionAttempt.MaxTimeoutMs);

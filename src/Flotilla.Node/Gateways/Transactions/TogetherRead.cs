@@ -8,7 +8,11 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>Reads several keys at a single point in time. A round asks each of their shards for a page with only its keys.</summary>
+/// <summary>
+/// Reads several keys at a single point in time (a snapshot read), if possible without locks. In one round, each shard of the keys returns
+/// a page: the records of its keys. If two rounds in a row agree, the result is consistent. A pin is a short read lock, which keeps writers
+/// away from the keys. A share is the set of keys of one shard.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A page comes from one state after a read index, which serves all its slots, and has none of its keys locked. So one page is

@@ -6,13 +6,17 @@ using Flotilla.Shards.Requests.Transactions;
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Queues the transactions of one gateway by key, so that they do not conflict at the shards. Thread-safe.
+/// Queues the cross-shard transactions of one gateway by key, so that they do not conflict at the shards. It works like a table of
+/// reader-writer locks. Thread-safe.
+/// <para>A turn is one transaction in the queue, and has a place in the queue of each of its keys. A blind write is an MSET, which does not
+/// depend on the old values. A turn may take along the blind writes of the same keys behind it, and commit them with its own.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A turn joins the queues of all its keys atomically, and waits only for earlier turns. So there is no deadlock, and nobody
 /// starves.</item>
-/// <item>A key of the anchor is never locked. Turns that lock a key hold it exclusively, and the others share it.</item>
+/// <item>A transaction does not lock its keys at the shard that records its decision (the anchor), so turns share such keys. A turn
+/// that locks a key holds it exclusively.</item>
 /// <item>A transaction begins before its turn when a queue stalls, since the one ahead may wait for a key or a shard that it does
 /// not need. It keeps its places, so later turns still queue behind it.</item>
 /// <item>A waiting <see cref="BlindWrite"/> is either taken along by one turn, or withdrawn by its own, so it takes effect once.</item>
@@ -168,6 +172,7 @@ internal sealed class TransactionQueue
         return advice;
     }
 
+    /// <summary>Grants the key to a place, and to the places behind it for as long as they may share the key.</summary>
     private static void GrantFrom(LinkedListNode<Place>? place)
     {
         for (; place is { Value.IsGranted: false } && MayHaveKey(place); place = place.Next)

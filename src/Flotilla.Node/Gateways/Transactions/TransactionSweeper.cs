@@ -10,8 +10,10 @@ using Flotilla.Shards.State.Transactions;
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Cleans up what transactions have left at the shards that this node leads, so that nothing depends on a gateway. It asks the anchors for
-/// the outcome of overdue parts. It also repeats the Finish of overdue decisions, in batches, and then has the decisions forgotten.
+/// Finishes the two-phase commits that were left open at the shards that this node leads, so that nothing depends on the gateway that began
+/// them. A part is a prepared write, a holder is a shard that has one, and the anchor is the shard that records the decision.
+/// <para>For an overdue part, the sweeper asks the anchor for the outcome. For an overdue decision, it tells the holders the outcome again,
+/// in batches, and then lets the anchor forget the decision.</para>
 /// </summary>
 /// <remarks>Each pair of shards has its own task, so a shard that is down delays no other. A retired shard has nothing left.</remarks>
 internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, Settler settler) : PeriodicTask("the end of transactions")
@@ -60,6 +62,8 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     private void Sweep(Party own, Part[] parts, Decision[] decisions)
     {
         var retired = ShardLife.Gone(gossip.View);
+
+        // This shard as a holder. A retired anchor has no commit left to report, so its attempts are aborted (index zero).
         foreach (var attempts in parts.Select(static part => part.Attempt).GroupBy(static attempt => attempt.Anchor))
         {
             Begin((attempts.Key, own, IsOfParts: true), attempts, some => retired.Contains(attempts.Key.Group)
@@ -67,7 +71,8 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
                 : settler.ResolveAsync(own, some));
         }
 
-        // An aborted attempt has no part to finish, and so comes under no party.
+        // This shard as the anchor. An aborted attempt has no part to commit, so it is grouped under the default party, and is only
+        // forgotten.
         var committed = decisions.SelectMany(static one => one.Committed.DefaultIfEmpty(), static (one, part) => (one.Attempt.Id, part));
         foreach (var held in committed.GroupBy(static one => one.part.Party, static one => (one.Id, one.part.Index)))
         {
@@ -81,6 +86,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
         }
     }
 
+    /// <summary>Starts to settle attempts in batches, unless the same kind of work is still running for this pair of shards.</summary>
     private void Begin<T>((Party Anchor, Party Holder, bool IsOfParts) pair, IEnumerable<T> attempts, Func<T[], Task> settle)
     {
         if (!_running.ContainsKey(pair))

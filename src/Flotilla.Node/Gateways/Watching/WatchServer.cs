@@ -9,8 +9,9 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
-/// Answers requests of watches from a replica of this node. Leader and followers have the same events at the same positions. Each request
-/// ends within its timeout and leaves no state, so a watch that ends need not notify the server.
+/// Serves the change events of a local replica to watches, by long polling. An event's position is its place in the shard's log, so leader
+/// and followers have the same events at the same positions. Each request (a pull) ends within its timeout and leaves no state, so a watch
+/// that ends need not notify the server.
 /// </summary>
 internal sealed class WatchServer
 {
@@ -89,7 +90,7 @@ internal sealed class WatchServer
 
             if (at == log.End(applied))
             {
-                // In a register mode no more events come. When the mode ends, its changes are events for watches that continue then.
+                // The modes quorum and async bypass the log, so no more events come. Their changes become events when the mode ends.
                 if (inRegisters)
                 {
                     return WatchReply.Of(PullCode.InRegisters) with { Reached = at };
@@ -113,7 +114,7 @@ internal sealed class WatchServer
 
         var (log, applied) = local.Feed.Now;
 
-        // While a slot is frozen, the page is refused only after the read was confirmed, so the answer is as good.
+        // SlotMoving is as good as Ok here: a replica refuses a moving slot only after it has confirmed the linearizable read.
         return outcome.Code switch
         {
             ResultCode.UnsupportedInMode => WatchReply.Of(PullCode.InRegisters),
@@ -124,6 +125,10 @@ internal sealed class WatchServer
         };
     }
 
+    /// <summary>
+    /// Tells a watch whether it has passed the freeze of a slot move, which is the log entry at which this shard stopped writing the moved
+    /// slots. Only then may the watch go on with the events of the slots' new owner.
+    /// </summary>
     private static async ValueTask<WatchReply> FreezeAsync(HostedReplica local, WatchPull pull, Instant deadline)
     {
         // The move was accepted. If the replica no longer knows it, its slots were frozen, and the move has been closed since.

@@ -7,7 +7,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways.Watching;
 
-/// <summary>Asks any replica of a shard that can answer.</summary>
+/// <summary>Fetches the change events of a shard for a watch, from any replica that can answer.</summary>
 internal interface IWatchSources
 {
     /// <summary>
@@ -39,7 +39,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     /// </summary>
     private const double GoneAfterMs = 2000;
 
-    private static readonly Task<WatchReply> Nobody = Task.FromResult(WatchReply.Of(PullCode.NotServed));
+    private static readonly Task<WatchReply> Unreachable = Task.FromResult(WatchReply.Of(PullCode.NotServed));
 
     /// <inheritdoc/>
     public async ValueTask<WatchReply> RequestAsync(
@@ -62,7 +62,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             foreach (var node in candidates)
             {
                 var requesting = RequestAsync(node, route, pull, waitMs, cancellation);
-                if (requesting == Nobody)
+                if (requesting == Unreachable)
                 {
                     continue;
                 }
@@ -87,7 +87,8 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             // A replica that stays down does not count, because after a restart it has only the events after its snapshot, as the
             // others do.
             var now = NodeClock.Now;
-            goneSince = undecided == 0 && (compacted > 0 || isRetired) ? goneSince ?? now : null;
+            var seemsGone = undecided == 0 && (compacted > 0 || isRetired);
+            goneSince = seemsGone ? goneSince ?? now : null;
             if ((compacted > 0 && compacted == candidates.Count) || (goneSince is { } since && now.MsSince(since) >= GoneAfterMs))
             {
                 return WatchReply.Of(PullCode.Compacted);
@@ -141,11 +142,18 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
         return candidates;
     }
 
-    /// <summary>Asks one replica. Returns <see cref="Nobody"/> if it can't be reached.</summary>
-    private Task<WatchReply> RequestAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation) =>
-        node == cluster.Self
-            ? route.Hosted is { } local && here is not null ? here.AnswerAsync(route, local, pull, waitMs, cancellation) : Nobody
-            : cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session ? RequestAsync(session, route, pull, waitMs) : Nobody;
+    /// <summary>Asks one replica. Returns <see cref="Unreachable"/> if it can't be reached.</summary>
+    private Task<WatchReply> RequestAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation)
+    {
+        if (node == cluster.Self)
+        {
+            return route.Hosted is { } local && here is not null ? here.AnswerAsync(route, local, pull, waitMs, cancellation) : Unreachable;
+        }
+
+        return cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session
+            ? RequestAsync(session, route, pull, waitMs)
+            : Unreachable;
+    }
 
     private static async Task<WatchReply> RequestAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {

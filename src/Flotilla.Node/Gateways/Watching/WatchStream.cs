@@ -11,7 +11,11 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
-/// One watch. A task for each shard asks for events and adds them to one queue, from which the client's connection takes them.
+/// One watch: a client's stream of change events. A task for each shard asks for events and adds them to one queue, from which the client's
+/// connection takes them. A position is a place among the events of one shard. The cursor encodes the positions in all shards, so that the
+/// client can resume. A shard is over when it is retired and all its events have been passed on.
+/// <para>Slots move between shards in three log entries: the source stops writing them (Freeze), the target takes them (Accept), and the
+/// source drops them (Release). The Accept appears among the target's events as a notice of kind <c>Came</c>.</para>
 /// </summary>
 /// <remarks>
 /// <para><em>Memory.</em> A task asks for more events only when its last ones are in the queue, and the queue's capacity is one

@@ -8,14 +8,18 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways.Watching;
 
-/// <summary>Opens watches. It finds the end of each shard's events, or checks that the events after a cursor still exist.</summary>
+/// <summary>
+/// Opens watches, which stream the changes of keys to a client. A new watch starts at the present end of each shard's events. A watch that
+/// resumes brings a cursor, with its position among the events of each shard. This class then checks that all events after the cursor still
+/// exist. The position <c>Over</c> marks a retired shard whose events the client has seen completely.
+/// </summary>
 internal sealed class Watches(ClusterState cluster, IWatchSources sources, int maxWatches, TimeSpan timeout, ILogger log) : IWatches
 {
     /// <summary>How many retired shards a cursor keeps although it no longer needs them: the ones with the highest numbers.</summary>
-    private const int KeptOver = 16;
+    private const int MaxRetiredInCursor = 16;
 
     private const double UnheardPauseMs = 100;
-    private const string Fresh = " Read the records again, and watch without \"from\".";
+    private const string RestartAdvice = " Read the records again, and watch without \"from\".";
 
     private int _open;
 
@@ -80,7 +84,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
 
             if (of != table.ClusterId)
             {
-                return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor belongs to another cluster.{Fresh}");
+                return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor belongs to another cluster.{RestartAdvice}");
             }
         }
 
@@ -114,12 +118,12 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         if (table.Shards.FirstOrDefault(route => over.Contains(route.Shard) && cluster.ReusesNumber(route)) is { } other)
         {
             return new WatchOpening(WatchOutcome.Compacted, null, "The cursor belongs to another shard with the number "
-                + $"{other.Shard}.{Fresh}");
+                + $"{other.Shard}.{RestartAdvice}");
         }
 
         if (groups != 0 && groups != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
         {
-            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard that no longer exists.{Fresh}");
+            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard that no longer exists.{RestartAdvice}");
         }
 
         ShardRoute[] living = [.. table.Shards.Where(route => !over.Contains(route.Shard))];
@@ -141,26 +145,26 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             }
         }
 
-        var begins = living.Select((route, i) => (Route: route, At: ends[i].Reached)).ToList();
+        var starts = living.Select((route, i) => (Route: route, At: ends[i].Reached)).ToList();
         if (request.From is not null)
         {
             // Shards that have retired since still answer for a while.
             cursor = [.. cursor.Where(static c => c.At != EventPosition.Over)];
             var past = cursor.Where(c => table.Of(c.Shard) is null).Select(c => table.OfAny(c.Shard)).OfType<ShardRoute>();
-            begins = [.. living.Concat(past).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
+            starts = [.. living.Concat(past).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
             var ahead = new HashSet<ShardId>();
-            if (await LostAsync(table, cursor, begins, ends, over, ahead, request, deadline, cancellation) is { } lost)
+            if (await CheckCursorAsync(table, cursor, starts, ends, over, ahead, request, deadline, cancellation) is { } lost)
             {
                 return lost;
             }
 
-            // Before a shard retired, other shards had accepted its slots. If no notice of that is ahead, none will come, and the
-            // cursor need not name the shard. But another node may not have heard of the retirement, so the cursor keeps the newest
-            // ones.
-            over.IntersectWith(ahead.Concat(over.OrderDescending().Take(KeptOver)).ToHashSet());
+            // A cursor names a retired shard only so that the watch does not wait for that shard when it meets a notice that slots came
+            // from there. If no such notice is ahead, the cursor can drop the shard. But another node may not have heard of a recent
+            // retirement, so the cursor keeps the retired shards with the highest numbers.
+            over.IntersectWith(ahead.Concat(over.OrderDescending().Take(MaxRetiredInCursor)).ToHashSet());
         }
 
-        return new WatchOpening(WatchOutcome.Open, new WatchStream(cluster, sources, request, begins, over, Closed, log), null);
+        return new WatchOpening(WatchOutcome.Open, new WatchStream(cluster, sources, request, starts, over, Closed, log), null);
     }
 
     private async ValueTask<RoutingTable> TableAsync(Instant deadline, CancellationToken cancellation)
@@ -188,11 +192,14 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             route, pull, (int)Math.Clamp(deadline.MsSince(NodeClock.Now), 1, 1000), forward, deadline, cancellation).AsTask()));
     }
 
-    /// <summary>Returns why a watch can't continue from the cursor without a gap, or not now; null if it can.</summary>
-    private async ValueTask<WatchOpening?> LostAsync(
+    /// <summary>
+    /// Returns why a watch can't continue from the cursor without a gap, or not now; null if it can. Also adds to <c>ahead</c> each shard
+    /// that is the source of a slot move after the cursor.
+    /// </summary>
+    private async ValueTask<WatchOpening?> CheckCursorAsync(
         RoutingTable table,
         IReadOnlyList<(ShardId Shard, EventPosition At)> cursor,
-        List<(ShardRoute Route, EventPosition At)> begins,
+        List<(ShardRoute Route, EventPosition At)> starts,
         WatchReply[] ends,
         HashSet<ShardId> over,
         HashSet<ShardId> ahead,
@@ -210,15 +217,15 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
 
         for (var i = 0; i < ends.Length; i++)
         {
-            if (begins[i].At > ends[i].Reached)
+            if (starts[i].At > ends[i].Reached)
             {
                 return Compacted(
-                    $"The cursor is past the end of shard {begins[i].Route.Shard}'s log: this is not the data that was watched.");
+                    $"The cursor is past the end of shard {starts[i].Route.Shard}'s log: this is not the data that was watched.");
             }
         }
 
-        var batchBytes = WatchStream.BatchBytesOf(begins.Count);
-        var walks = await Task.WhenAll(begins.Select((begin, i) => WalkAsync(
+        var batchBytes = WatchStream.BatchBytesOf(starts.Count);
+        var walks = await Task.WhenAll(starts.Select((begin, i) => WalkAsync(
             begin.Route,
             new WatchPull(PullKind.Events, begin.At, request.Filter, batchBytes),
             i < ends.Length ? ends[i].Reached : begin.At,
@@ -227,12 +234,12 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             cancellation)));
         for (var i = 0; i < walks.Length; i++)
         {
-            var shard = begins[i].Route.Shard;
+            var shard = starts[i].Route.Shard;
             if (walks[i] is not (PullCode.Ok, var arrivals))
             {
                 return walks[i].Code == PullCode.Compacted
                     ? Compacted($"Shard {shard} no longer has all events after the cursor.")
-                    : Unserved(begins[i].Route, "no replica that confirmed that it has the events after the cursor");
+                    : Unserved(starts[i].Route, "no replica that confirmed that it has the events after the cursor");
             }
 
             foreach (var came in arrivals)
@@ -240,7 +247,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                 var source = came.Source;
                 ahead.Add(source);
                 if (!over.Contains(source)
-                    && !begins.Exists(begin => came.IsFrom(begin.Route.Shard, begin.Route.Group))
+                    && !starts.Exists(begin => came.IsFrom(begin.Route.Shard, begin.Route.Group))
                     && cluster.IsRetired(source))
                 {
                     return Compacted(
@@ -251,7 +258,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
 
         return null;
 
-        static WatchOpening Compacted(string why) => new(WatchOutcome.Compacted, null, why + Fresh);
+        static WatchOpening Compacted(string why) => new(WatchOutcome.Compacted, null, why + RestartAdvice);
     }
 
     private WatchOpening Unserved(ShardRoute route, string lacks) => new(

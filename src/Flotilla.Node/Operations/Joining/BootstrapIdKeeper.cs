@@ -8,12 +8,13 @@ using Flotilla.Primitives;
 namespace Flotilla.Node.Operations.Joining;
 
 /// <summary>
-/// Gives a cluster that an earlier release began a random bootstrap id, once its upgrade is finished. The id of such a cluster is only a
-/// hash of its flags, and can't change, since its Raft groups, backups and watch cursors contain it.
+/// Assigns a bootstrap id to a cluster that an earlier release created without one, once the upgrade is finished. A bootstrap id is a
+/// random number that tells apart two clusters that were started with the same flags. The cluster id of such an old cluster can't do that:
+/// it is only a hash of the flags, and can't change, since Raft groups, backups and watch cursors contain it.
 /// </summary>
 /// <remarks>
-/// The nodes agree on the id through the document of users, in which the first proposal wins. Each node then stores the id for ever.
-/// If a recovery loses the id in the document, the nodes propose the stored one again.
+/// The nodes agree on the id through the replicated document of users and permissions, in which the first proposal wins. Each node then
+/// stores the id for ever. If a recovery loses the id in the document, the nodes propose the stored id again. Zero means no id.
 /// </remarks>
 /// <param name="cluster">Has the format level.</param>
 /// <param name="access">Keeps the document.</param>

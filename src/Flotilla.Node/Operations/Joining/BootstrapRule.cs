@@ -34,7 +34,8 @@ internal enum ClusterMatch
 }
 
 /// <summary>
-/// Decides whether an empty first node joins a cluster, bootstraps one, or waits. It does no I/O.
+/// Decides whether an empty first node joins a cluster, bootstraps a new one, or waits. A first node is one that is named in
+/// <c>--initial-cluster</c>, and it is empty if its data directory belongs to no cluster yet. This class does no I/O.
 /// <list type="number">
 /// <item><b>A node that finds its cluster joins it</b>, and never bootstraps.</item>
 /// <item><b>A bootstrap needs every first node.</b> Each must be empty, have the same flags, and agree.</item>

@@ -18,14 +18,15 @@ namespace Flotilla.Node.Operations.Joining;
 public sealed record BootstrapDelay(string Reason, IReadOnlyList<NodeId> Missing);
 
 /// <summary>
-/// Finds the cluster of a first node whose data directory is empty. Such a node can't know whether it is new or has lost its disk. So it
-/// asks the other first nodes, and each node that dials it, for their cluster. <see cref="BootstrapRule"/> decides what follows. The node
-/// stores nothing and has no replicas until then. Thread-safe.
+/// Finds or creates the cluster of a first node (one named in <c>--initial-cluster</c>) whose data directory is empty. Such a node can't
+/// know whether it is new or has lost its disk. So it asks the other first nodes for their cluster, and also each caller, which is a node
+/// that has connected to it. <see cref="BootstrapRule"/> decides what follows. The node stores nothing and has no replicas until then.
+/// Thread-safe.
 /// </summary>
 public sealed class Bootstrapper
 {
     private const int PollMs = 1000;
-    private const int MostCallers = 64;
+    private const int MaxCallers = 64;
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>A first node that gets no invitation in this time finds the cluster by itself.</summary>
@@ -39,7 +40,7 @@ public sealed class Bootstrapper
     private readonly ILogger _log;
     private readonly SortedDictionary<NodeId, Caller> _callers = [];
     private readonly HashSet<ulong> _unrelatedClusters = [];
-    private TaskCompletionSource _news = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Instant _waitEndsAt = Instant.Never;
     private volatile BootstrapDelay? _delay;
 
@@ -127,7 +128,7 @@ public sealed class Bootstrapper
         BeginWait();
         while (true)
         {
-            var news = NextNews();
+            var news = NextWake();
             var hasWaited = WaitLeftMs() <= 0;
             var firstNodes = _flags.Members.Where(member => member.Node != _self.Node).ToList();
             var callers = Callers().Select(static caller => caller.Member).Except(firstNodes);
@@ -206,13 +207,13 @@ public sealed class Bootstrapper
                     Dismiss(cluster.ClusterId);
                     break;
                 case ProbeResult.InCluster:
-                    Explain(result.Member, "it began with other initial nodes, or another --shards, --replicas or --mode");
+                    RecordObstacle(result.Member, "it began with other initial nodes, or another --shards, --replicas or --mode");
                     break;
                 case ProbeResult.Empty:
                     Forget(result.Member);
                     break;
                 case ProbeResult.Failed { Reason: var reason }:
-                    Explain(result.Member, reason.TrimEnd('.'));
+                    RecordObstacle(result.Member, reason.TrimEnd('.'));
                     break;
             }
         }
@@ -297,7 +298,7 @@ public sealed class Bootstrapper
         lock (_gate)
         {
             var isKnown = _callers.TryGetValue(caller.Member.Node, out var known) && known.Member == caller.Member;
-            if (isKnown || _unrelatedClusters.Contains(caller.ClusterId) || _callers.Count >= MostCallers)
+            if (isKnown || _unrelatedClusters.Contains(caller.ClusterId) || _callers.Count >= MaxCallers)
             {
                 return false;
             }
@@ -307,7 +308,8 @@ public sealed class Bootstrapper
         }
     }
 
-    private void Explain(ClusterMember member, string obstacle)
+    /// <summary>Records why this node has not joined the cluster of a caller, for the message to the operator.</summary>
+    private void RecordObstacle(ClusterMember member, string obstacle)
     {
         lock (_gate)
         {
@@ -344,12 +346,12 @@ public sealed class Bootstrapper
     }
 
     /// <summary>A task that completes at the next <see cref="Wake"/>.</summary>
-    private Task NextNews()
+    private Task NextWake()
     {
         lock (_gate)
         {
-            _news = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            return _news.Task;
+            _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            return _woken.Task;
         }
     }
 
@@ -357,7 +359,7 @@ public sealed class Bootstrapper
     {
         lock (_gate)
         {
-            _news.TrySetResult();
+            _woken.TrySetResult();
         }
     }
 

@@ -44,7 +44,7 @@ public sealed class JoinRequester
     private readonly HostPort? _rpc;
     private readonly IReadOnlyList<HostPort> _http;
     private readonly Credentials? _credentials;
-    private string? _token;
+    private string? _tokenFile;
 
     private JoinRequester(HostPort? rpc, IReadOnlyList<HostPort> http, Credentials? credentials)
     {
@@ -63,8 +63,13 @@ public sealed class JoinRequester
     public static JoinRequester? Of(NodeOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
-        return options.Join is { } contact ? new JoinRequester(contact, [], options.Credentials) { _token = options.JoinTokenFile }
-            : options.Single is { IsFirst: true, Peers: { Count: > 0 } peers } ? new JoinRequester(null, peers, options.Credentials)
+        if (options.Join is { } contact)
+        {
+            return new JoinRequester(contact, [], options.Credentials) { _tokenFile = options.JoinTokenFile };
+        }
+
+        return options.Single is { IsFirst: true, Peers: { Count: > 0 } peers }
+            ? new JoinRequester(null, peers, options.Credentials)
             : null;
     }
 
@@ -142,7 +147,7 @@ public sealed class JoinRequester
     {
         if (_rpc is { } contact)
         {
-            return await RequestRpcAsync(contact, self, incarnation, _credentials, cancellation, _token);
+            return await RequestRpcAsync(contact, self, incarnation, _credentials, cancellation, _tokenFile);
         }
 
         var (reasons, isCertain, willAnswer) = (new List<string>(), true, false);
@@ -185,13 +190,19 @@ public sealed class JoinRequester
         {
             cancellation.ThrowIfCancellationRequested();
 
-            // A node that waits for a cluster itself has no other answer. Its message may be a reply to this very request.
-            var waits = e is RpcException { Status.FlotillaCode: "not_joined" };
-            var reason = waits ? $"{contact} is also waiting to join: name a member, or bootstrap a cluster"
-                : e is RpcException { Status.Message: { Length: > 0 } words } ? words
-                : e.Message;
+            // Only a node that is itself waiting for a cluster is certain to have none.
+            var isAlsoJoining = e is RpcException { Status.FlotillaCode: "not_joined" };
+            var reason = e switch
+            {
+                _ when isAlsoJoining => $"{contact} is also waiting to join: name a member, or bootstrap a cluster",
+                RpcException { Status.Message: { Length: > 0 } message } => message,
+                _ => e.Message,
+            };
             var isDenied = FinalRefusals.IsDenial(status: 0, (e as RpcException)?.Status.FlotillaCode);
-            return new JoinAttempt(null, reason, waits) { IsRefused = isDenied || FinalRefusals.HandshakeIn(e) is not null };
+            return new JoinAttempt(null, reason, IsCertain: isAlsoJoining)
+            {
+                IsRefused = isDenied || FinalRefusals.HandshakeIn(e) is not null,
+            };
         }
     }
 
@@ -208,9 +219,12 @@ public sealed class JoinRequester
                 // Only a node that waits for a cluster names itself. One that still reads its log may have a cluster. This
                 // node's own address may be among the peers, and it must not wait for itself.
                 var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, cancellation);
-                return problem?.Node is not null ? (null, "it waits for a cluster itself", true)
-                    : problem is { Code: "not_joined" } && problem.StartingNode != self.Value ? (null, Starts, false)
-                    : (null, "it does not serve yet", false);
+                return problem switch
+                {
+                    { Node: not null } => (null, "it waits for a cluster itself", true),
+                    { Code: "not_joined" } when problem.StartingNode != self.Value => (null, Starts, false),
+                    _ => (null, "it does not serve yet", false),
+                };
             }
 
             var status = await answer.EnsureSuccessStatusCode().Content

@@ -53,13 +53,30 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
         }
     }
 
-    private string? Refusal(JoinRequestMessage request) =>
-        request.Version != PeerFrame.ProtocolVersion
-            ? $"it speaks protocol version {PeerFrame.ProtocolVersion}, and this node {request.Version}: run the same release on both"
-        : request.Release.RefusalAt(cluster.Level) is { } refusal ? $"node {request.Node} {refusal}"
-        : request.Node == options.NodeId ? $"it calls itself {request.Node} too: give this node another --node-id"
-        : transport.LinkOf(request.Node)?.Session is { } stands && stands.Remote.Incarnation != request.Incarnation
-            ? $"another process is already running as {request.Node}, from another data directory: stop it, "
-                + "or give this node another --node-id"
-            : null;
+    /// <summary>Why the requesting node may not join; null if it may.</summary>
+    private string? Refusal(JoinRequestMessage request)
+    {
+        if (request.Version != PeerFrame.ProtocolVersion)
+        {
+            return $"it speaks protocol version {PeerFrame.ProtocolVersion}, and this node {request.Version}: run the same release on both";
+        }
+
+        if (request.Release.RefusalAt(cluster.Level) is { } refusal)
+        {
+            return $"node {request.Node} {refusal}";
+        }
+
+        if (request.Node == options.NodeId)
+        {
+            return $"it calls itself {request.Node} too: give this node another --node-id";
+        }
+
+        if (transport.LinkOf(request.Node)?.Session is { } connected && connected.Remote.Incarnation != request.Incarnation)
+        {
+            return $"another process is already running as {request.Node}, from another data directory: stop it, "
+                + "or give this node another --node-id";
+        }
+
+        return null;
+    }
 }

@@ -15,7 +15,7 @@ internal enum MoveReason
     /// <summary>This node is busy, and the shard's preferred node is not.</summary>
     Busy,
 
-    /// <summary>Some node keeps leaders spread.</summary>
+    /// <summary>Some node is set to keep leaders evenly spread over the nodes, whatever the load.</summary>
     Spread,
 }
 
@@ -35,8 +35,8 @@ internal sealed class HandoverSchedule
     public const double TimeoutMs = 3_000;
 
     /// <summary>
-    /// The pause after an attempt, before the same shard is handed over again. It doubles, until <see cref="MaxBackoffMs"/> have
-    /// passed after it without an attempt.
+    /// The pause after an attempt, before the same shard is handed over again. It doubles with each further attempt. It returns to this
+    /// value once the shard has had no attempt for its present pause plus <see cref="MaxBackoffMs"/>.
     /// </summary>
     public const double MinBackoffMs = 30_000;
 
@@ -61,9 +61,7 @@ internal sealed class HandoverSchedule
         var due = wanted.Where(move => IsDue(move, now)).Cast<LeaderMove?>().FirstOrDefault();
         IsMoving = due is not null;
 
-        // One handover at a time. The next begins when this one has succeeded or failed.
-        if (due is not { } next
-            || (_last is var (last, at) && now.MsSince(at) < Math.Max(gapMs, _wantedSince.ContainsKey(last) ? TimeoutMs : 0)))
+        if (due is not { } next || MustWaitForLast(gapMs, now))
         {
             return null;
         }
@@ -73,6 +71,18 @@ internal sealed class HandoverSchedule
         _attempts[next.Shard] = (now, isAgain ? Math.Min(attempt.BackoffMs * 2, MaxBackoffMs) : MinBackoffMs);
         _last = (next, now);
         return next;
+    }
+
+    /// <summary>Keeps handovers apart: the next begins after the gap, and only when the last one has succeeded or timed out.</summary>
+    private bool MustWaitForLast(double gapMs, Instant now)
+    {
+        if (_last is not var (lastMove, beganAt))
+        {
+            return false;
+        }
+
+        var isUnfinished = _wantedSince.ContainsKey(lastMove);
+        return now.MsSince(beganAt) < Math.Max(gapMs, isUnfinished ? TimeoutMs : 0);
     }
 
     private bool IsDue(LeaderMove move, Instant now) =>

@@ -7,7 +7,10 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Operations.Leading;
 
-/// <summary>Tells <see cref="LeaderRule"/> the load and the state of the cluster, and hands over the shards that it returns.</summary>
+/// <summary>
+/// Balances leadership. Once a second it gives <see cref="LeaderRule"/> this node's load and the state of the cluster. If the rule chooses
+/// a shard that should be led elsewhere, this task starts a Raft leadership transfer.
+/// </summary>
 internal sealed class LeaderMover : PeriodicTask
 {
     /// <summary>How many entries the next leader may lack. Under load it always lacks some.</summary>

@@ -4,14 +4,16 @@ using Flotilla.Topology.Gossip;
 namespace Flotilla.Node.Operations.Leading;
 
 /// <summary>
-/// Turns a node's measured load into the level that it publishes. The level changes rarely, because each change is gossip for all
-/// nodes. Reads no clock and has no side effects; one thread at a time.
+/// Turns a node's measured load (from 0 to 1) into the level that it publishes: light, moderate or busy. <see cref="LeaderRule"/> spreads
+/// leaders out from a busy node, and gathers them again when all nodes are light. The level has hysteresis: it becomes light only after a
+/// quiet time. So leaders do not move back and forth, and little gossip is needed. Reads no clock; one thread at a time.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A steady load does not undo a spread. Leaders cost no more together than apart, so three nodes below
-/// <see cref="LightShare"/> make one below <see cref="BusyShare"/>.</item>
-/// <item>A periodic load undoes it once. When a node is busy again, the next wait is twice the quiet time that was too short.</item>
+/// <item>Under a steady load, gathering the leaders does not make a node busy again. Leaders cost no more on one node than on several,
+/// so the loads of three nodes below <see cref="LightShare"/> add up to less than <see cref="BusyShare"/>.</item>
+/// <item>A periodic load causes only one needless gathering. When a node is busy again, the quiet time that is required next is twice
+/// the quiet time that has just proved too short.</item>
 /// </list>
 /// </remarks>
 internal sealed class LoadHistory
@@ -37,13 +39,13 @@ internal sealed class LoadHistory
     /// <summary>The quiet time if no node was busy since the load was last light.</summary>
     private const double ShortWaitMs = 10_000;
 
-    private readonly double[] _seconds = new double[5];
+    private readonly double[] _seconds = new double[5]; // A ring buffer with the loads of the last seconds.
     private int _oldest;
     private double _waitMs = FirstWaitMs;
-    private bool _waitsLong;
+    private bool _wasBusy; // This or another node was busy since the level was last light, so the long wait applies.
     private Instant _quietSince;
 
-    /// <summary>When the last long wait began; null before the first one has ended.</summary>
+    /// <summary>When the last completed long wait began; null until one has been completed.</summary>
     private Instant? _waitedFrom;
 
     /// <summary>The level to publish.</summary>
@@ -62,21 +64,31 @@ internal sealed class LoadHistory
         _oldest = (_oldest + 1) % _seconds.Length;
         Share = _seconds.Average();
         var isBusy = Share >= (Level == NodeLoad.Busy ? StillBusyShare : BusyShare);
-        if ((isBusy || isAnotherBusy) && !_waitsLong)
+        if ((isBusy || isAnotherBusy) && !_wasBusy)
         {
-            _waitsLong = true;
-            _waitMs = _waitedFrom is { } from && now.MsSince(from) < _waitMs + LongestWaitMs
-                ? Math.Min(2 * now.MsSince(from), LongestWaitMs)
-                : FirstWaitMs;
+            _wasBusy = true;
+            _waitMs = NextLongWaitMs(now);
         }
 
         if (Share >= LightShare || isAnotherBusy)
         {
-            (Level, _quietSince) = (isBusy ? NodeLoad.Busy : NodeLoad.Moderate, now);
+            Level = isBusy ? NodeLoad.Busy : NodeLoad.Moderate;
+            _quietSince = now;
         }
-        else if (Level != NodeLoad.Light && now.MsSince(_quietSince) >= (_waitsLong ? _waitMs : ShortWaitMs))
+        else if (Level != NodeLoad.Light && now.MsSince(_quietSince) >= (_wasBusy ? _waitMs : ShortWaitMs))
         {
-            (Level, _waitedFrom, _waitsLong) = (NodeLoad.Light, _waitsLong ? _quietSince : _waitedFrom, false);
+            Level = NodeLoad.Light;
+            if (_wasBusy)
+            {
+                _waitedFrom = _quietSince;
+                _wasBusy = false;
+            }
         }
     }
+
+    /// <summary>The quiet time to require now that a node is busy: twice the last quiet period, unless that was long ago.</summary>
+    private double NextLongWaitMs(Instant now) =>
+        _waitedFrom is { } from && now.MsSince(from) < _waitMs + LongestWaitMs
+            ? Math.Min(2 * now.MsSince(from), LongestWaitMs)
+            : FirstWaitMs;
 }

@@ -28,6 +28,12 @@ internal sealed class LoadMeter(IReadOnlyList<ShardLoop> loops)
         double[] usedMs = [(user + system).TotalMilliseconds / _cores, .. loops.Select(static loop => loop.WorkedMs)];
         var last = _last;
         _last = (now, usedMs);
-        return last is var (at, before) ? Math.Min(1, usedMs.Zip(before, static (to, from) => to - from).Max() / now.MsSince(at)) : null;
+        if (last is not var (lastAt, usedBeforeMs))
+        {
+            return null;
+        }
+
+        var busiestMs = usedMs.Zip(usedBeforeMs, static (after, before) => after - before).Max();
+        return Math.Min(1, busiestMs / now.MsSince(lastAt));
     }
 }

@@ -53,13 +53,13 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private readonly ShardHistory _history = new();
     private readonly LoadMeter _load = new(sources.Loops);
     private readonly StrainMonitor _strain = new();
-    private readonly List<NodeSample> _stretch = [];
+    private readonly List<NodeSample> _unmergedSamples = [];
     private readonly Queue<NodeSample> _past = [];
     private readonly Queue<Incident> _incidents = [];
     private Dictionary<HostedReplica, (long Reads, long Writes)> _answered = [];
     private NodeSample? _latest;
     private (long Hits, long Misses) _lookups;
-    private (long Busy, long All) _ticks;
+    private (long Busy, long All) _cpuTicks;
     private Latencies _waited;
     private volatile StatusProblem[] _strains = [];
     private IReadOnlyList<ReplicaSample> _replicas = [];
@@ -139,11 +139,13 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         {
             (_latest, _replicas, _problems) = (sample, replicas, status.Problems ?? []);
             _silent = [.. status.Silent];
-            _stretch.Add(sample);
-            if ((sample.Time + 1) % NodeSample.PastSeconds == 0 || _stretch.Count >= NodeSample.PastSeconds)
+
+            // The history keeps one merged sample for every few seconds, and drops the samples that are older than an hour.
+            _unmergedSamples.Add(sample);
+            if ((sample.Time + 1) % NodeSample.PastSeconds == 0 || _unmergedSamples.Count >= NodeSample.PastSeconds)
             {
-                _past.Enqueue(NodeSample.Of(_stretch));
-                _stretch.Clear();
+                _past.Enqueue(NodeSample.Of(_unmergedSamples));
+                _unmergedSamples.Clear();
                 while (_past.Count > NodeReport.MemorySeconds / NodeSample.PastSeconds)
                 {
                     _past.Dequeue();
@@ -173,10 +175,10 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
 
     private int MachineLoadPercent()
     {
-        var before = _ticks;
-        _ticks = Machine.Current.CpuTicks;
-        var all = _ticks.All - before.All;
-        return all <= 0 ? 0 : (int)Math.Clamp(100 * (_ticks.Busy - before.Busy) / all, 0, 100);
+        var before = _cpuTicks;
+        _cpuTicks = Machine.Current.CpuTicks;
+        var all = _cpuTicks.All - before.All;
+        return all <= 0 ? 0 : (int)Math.Clamp(100 * (_cpuTicks.Busy - before.Busy) / all, 0, 100);
     }
 
     private ReplicaSample[] Replicas()
@@ -191,7 +193,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     {
         var (reads, writes, errors, refused, late) = sources.Calls.Take();
         var inFlight = sources.InFlight();
-        (var before, _lookups) = (_lookups, status.Memory?.Lookups ?? default);
+        var before = _lookups;
+        _lookups = status.Memory?.Lookups ?? default;
         return new NodeSample(time, 1)
         {
             Reads = reads,
@@ -222,7 +225,9 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         };
     }
 
-    /// <summary>False if requests may wait for a majority or a leader instead of their turn.</summary>
+    /// <summary>
+    /// Whether every shard has a live leader, if it needs one, and a live majority. Only then do waiting requests indicate overload.
+    /// </summary>
     private static bool AllShardsServe(ClusterStatus status)
     {
         var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();

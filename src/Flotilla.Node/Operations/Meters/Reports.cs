@@ -71,6 +71,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         var reported = _reported ??= [];
         foreach (var link in links())
         {
+            // Ask only for the history after the last sample that is known here. Times are in seconds since 1970.
             var past = reported.GetValueOrDefault(link.Peer)?.Report.Past;
             link.Session?.RequestReport(past is [.., var last] ? last.Time + last.Seconds : 1);
         }
@@ -124,7 +125,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         _reported?.AddOrUpdate(
             from.Node,
             static (_, news) => news,
-            static (_, before, news) => news with { Report = Join(before.Report, news.Report) },
+            static (_, before, news) => news with { Report = MergeHistory(before.Report, news.Report) },
             new ReceivedReport(from.IsRouter, report, NodeClock.Now, (long)Math.Round(ahead / 1000.0)));
     }
 
@@ -138,7 +139,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         Incidents = [.. report.Incidents.Select(incident => incident with { TimeMs = incident.TimeMs - (seconds * 1000) })],
     };
 
-    private static NodeReport Join(NodeReport before, NodeReport news)
+    private static NodeReport MergeHistory(NodeReport before, NodeReport news)
     {
         var end = before.Past is [.., var last] ? last.Time + last.Seconds : 0;
         if (news.Latest.Time < end - NodeSample.PastSeconds)

@@ -11,8 +11,8 @@ namespace Flotilla.Node.Operations.Meters;
 /// </summary>
 internal sealed class StrainMonitor
 {
-    private const int Seconds = 10;
-    private const int MostSeconds = 8;
+    private const int WindowSeconds = 10;
+    private const int MinSlowSeconds = 8;
     private const int SaturatedPercent = 90;
     private const int SlowRequestMs = 50;
     private const int SlowSyncMs = 100;
@@ -26,7 +26,7 @@ internal sealed class StrainMonitor
     public void Add(NodeSample sample, Latencies atReplicas)
     {
         _recent.Enqueue((sample, atReplicas));
-        if (_recent.Count > Seconds)
+        if (_recent.Count > WindowSeconds)
         {
             _recent.Dequeue();
         }
@@ -35,15 +35,22 @@ internal sealed class StrainMonitor
     /// <summary>The warnings for the last seconds.</summary>
     /// <param name="who">The process.</param>
     public StatusProblem[] ProblemsOf(ReportingProcess who) =>
-        _recent.Count < Seconds ? [] : [.. new[] { SlowDisk(who), Overload(who) }.OfType<StatusProblem>()];
+        _recent.Count < WindowSeconds ? [] : [.. new[] { SlowDisk(who), Overload(who) }.OfType<StatusProblem>()];
 
     private StatusProblem? SlowDisk(ReportingProcess who)
     {
         // A sync is counted in the second in which it ends, so a long one stands for the seconds before it too.
         var slowMs = _recent.Select(static one => one.Sample.LongestSync / 1000).Where(static ms => ms >= SlowSyncMs).Order().ToList();
-        return slowMs.Sum(static ms => (ms + 999) / 1000) < MostSeconds ? null : new(
+        var slowSeconds = slowMs.Sum(static ms => (ms + 999) / 1000); // Each sync is rounded up to whole seconds.
+        if (slowSeconds < MinSlowSeconds)
+        {
+            return null;
+        }
+
+        var medianMs = slowMs[slowMs.Count / 2];
+        return new(
             StatusProblem.Warning,
-            $"the disk of {who} is slow: syncs take {slowMs[slowMs.Count / 2]} ms, and writes wait for them. "
+            $"the disk of {who} is slow: syncs take {medianMs} ms, and writes wait for them. "
                 + "Stop other load on that disk, or move the data directory to a faster one")
         { Kind = StatusKinds.SlowDisk, Node = who.Id.Value };
     }

@@ -17,7 +17,8 @@ namespace Flotilla.Node.Operations.Placement;
 /// </summary>
 /// <param name="cluster">Gets this node's <see cref="NodeTraits"/>.</param>
 /// <param name="replicas">The replicas and their disk.</param>
-/// <param name="removed">The replicas that will be deleted. They count as gone, or the node would shed ever more meanwhile.</param>
+/// <param name="removed">The replicas that will soon be deleted. Their bytes count as free already. Otherwise the node would stay crowded,
+/// and give away further replicas in the meantime.</param>
 /// <param name="directory">The size of the data directory.</param>
 /// <param name="log">The log.</param>
 internal sealed class DiskReport(
@@ -60,7 +61,11 @@ internal sealed class DiskReport(
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        _syncMs = replicas.SyncTimes.TakeMeanMs() is { } ms ? ((3 * _syncMs) + ms) / 4 : _syncMs;
+        if (replicas.SyncTimes.TakeMeanMs() is { } meanMs)
+        {
+            _syncMs = ((3 * _syncMs) + meanMs) / 4; // An exponential moving average.
+        }
+
         var reported = cluster.TraitsOf(cluster.Self) ?? default;
         reported = reported with { SyncMs = (int)Steady(reported.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
         reported = WithCacheLimit(reported);
@@ -71,6 +76,7 @@ internal sealed class DiskReport(
         return new(Period);
     }
 
+    /// <summary>Returns the value to publish: the reported one, unless the present value differs from it by more than an eighth.</summary>
     private static long Steady(long reported, long now) => Math.Abs(now - reported) > reported / 8 ? now : reported;
 
     private NodeTraits WithCacheLimit(NodeTraits reported)
@@ -91,11 +97,16 @@ internal sealed class DiskReport(
     {
         var (capacity, records) = (replicas.Disk.Capacity, replicas.Disk.RecordBytes);
 
-        // A copy also grows the log and the reserve for compactions, each by its size at most.
+        // A new replica also grows the log and the reserve for compactions, each by at most its own size. So as little as a third of the
+        // space below the limit may be available for its records.
         var below = (capacity / 100 * SparePercent) - records;
         var spare = Math.Max(below / 3, below - (2 * IRecordDisk.CompactionBytes));
         var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
-        _hadSpaceAt = staying < capacity / 100 * CrowdedPercent ? NodeClock.Now : _hadSpaceAt;
+        if (staying < capacity / 100 * CrowdedPercent)
+        {
+            _hadSpaceAt = NodeClock.Now;
+        }
+
         return reported with
         {
             IsCrowded = NodeClock.Now.MsSince(_hadSpaceAt) >= CrowdedAfterMs,
@@ -103,9 +114,14 @@ internal sealed class DiskReport(
         };
     }
 
+    /// <summary>Switches between slow and normal once the measurements have contradicted the present state for a while.</summary>
     private void FollowSpeed()
     {
-        _agreedAt = LooksSlow() == _isSlow ? NodeClock.Now : _agreedAt;
+        if (LooksSlow() == _isSlow)
+        {
+            _agreedAt = NodeClock.Now;
+        }
+
         if (NodeClock.Now.MsSince(_agreedAt) >= SlowAfterMs)
         {
             (_isSlow, _agreedAt) = (!_isSlow, NodeClock.Now);
@@ -126,7 +142,8 @@ internal sealed class DiskReport(
         }
     }
 
-    // The other voters of this node's shards get the same writes. Earlier releases don't say how long those take.
+    // Compares this disk's sync time with the median of the other voters of this node's shards, which get the same writes. Earlier releases
+    // do not publish their sync times.
     private bool LooksSlow()
     {
         if (_syncMs <= SlowMs || cluster.Level < FormatLevel.Placement)

@@ -9,8 +9,10 @@ using Flotilla.Shards.Drivers.Placement;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>
-/// Tells operators what <see cref="PlacementRule"/> does next, or why it can't. It applies the rule to all shards, with what this process
-/// knows. The leaders know more, and may choose other nodes.
+/// Explains to operators which replicas <see cref="PlacementRule"/> will move next, and what keeps it from repairing or balancing. It
+/// applies the rule to all shards, with what this process knows. The leaders know more, and may choose other nodes.
+/// <para>The fleet is the set of all nodes, with their zones and free space. A node is gone once it has been silent for so long that its
+/// replicas are replaced, and crowded if its records take most of its disk.</para>
 /// </summary>
 internal sealed class PlacementOutlook
 {
@@ -62,6 +64,7 @@ internal sealed class PlacementOutlook
         [.. Steps(), .. Waits()],
         [.. UnfinishedUpgrade(), .. Unadmitted(), .. Unreplaced(), .. Unrelieved(), .. Surplus(), .. Unspread(), .. Undersized()]);
 
+    /// <summary>The copies of replicas that are under way, and then those that will probably follow.</summary>
     private IEnumerable<string> Steps()
     {
         var underWay =
@@ -76,6 +79,7 @@ internal sealed class PlacementOutlook
         return all.Count <= MaxSteps ? all : [.. all.Take(MaxSteps), $"{all.Count - MaxSteps} more shards may follow."];
     }
 
+    /// <summary>The nodes for which placement waits, or which it leaves alone, each with the reason.</summary>
     private IEnumerable<string> Waits()
     {
         foreach (var node in _fleet.Nodes.OrderBy(static node => node.Id))
@@ -105,7 +109,9 @@ internal sealed class PlacementOutlook
         ? []
         : ["Zones have no effect before the upgrade is finished: flotilla upgrade finish"];
 
-    // A router does not know which nodes were the first ones.
+    /// <summary>
+    /// The nodes that run but have not been added to the cluster. A router reports none: it does not know the initial nodes.
+    /// </summary>
     private IEnumerable<string> Unadmitted() =>
         from node in _fleet.Nodes
         where node.Zone is not null && _cluster.FirstNodes.Count > 0 && _cluster.IsAlive(node.Id) && !_cluster.MayHoldReplicas(node.Id)
@@ -113,6 +119,7 @@ internal sealed class PlacementOutlook
         select $"{node.Id} gets no replicas before it is added: "
             + ShellLine.Flotilla("add-node", node.Id.Value, _cluster.Nodes[node.Id].Rpc ?? "HOST:RPC");
 
+    /// <summary>The nodes that are gone, but whose replicas can't be replaced.</summary>
     private IEnumerable<string> Unreplaced()
     {
         var stuck =
@@ -124,9 +131,10 @@ internal sealed class PlacementOutlook
         return stuck.Select(nodes => nodes.Key.IsAsync
             ? $"The replicas of {Names(nodes.Distinct())} are not replaced in mode async, since they may have writes that no other has. "
                 + "To give those up: flotilla mode raft --force"
-            : $"No node can take the replicas of {Names(nodes.Distinct())}. {Need(nodes.Key.Zone!)}");
+            : $"No node can take the replicas of {Names(nodes.Distinct())}. {Remedy(nodes.Key.Zone!)}");
     }
 
+    /// <summary>The crowded nodes from which no replica is moving or can move away.</summary>
     private IEnumerable<string> Unrelieved()
     {
         var relieved = _shards.SelectMany(static one => one.Shard.Moving.Append(one.Step?.From ?? default)).ToHashSet();
@@ -138,10 +146,13 @@ internal sealed class PlacementOutlook
         return unrelieved.GroupBy(static node => node.Zone!, static node => node.Id, StringComparer.Ordinal)
             .OrderBy(static zone => zone.Key, StringComparer.Ordinal)
             .Select(zone => $"The records of {Names(zone)} take over {DiskReport.CrowdedPercent} % of their capacity, "
-                + $"and no node can take a replica from there. {Need(zone.Key)} Or enlarge the disks.");
+                + $"and no node can take a replica from there. {Remedy(zone.Key)} Or enlarge the disks.");
     }
 
-    // The rule never lowers the number of voters. Of four in three zones, two are in one.
+    /// <summary>
+    /// The shards with too many voters. An operator must remove one, because the rule never lowers the number of voters. For example, with
+    /// four voters in three zones, the loss of the zone with two voters costs the majority.
+    /// </summary>
     private IEnumerable<string> Surplus() => (
         from one in _shards
         where _fleet.AutoBalances && one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } }
@@ -152,16 +163,17 @@ internal sealed class PlacementOutlook
         select $"Shard {one.Shard.Shard} has more than {_fleet.Replicas} voters, and too many of them in one zone: "
             + ShellLine.Flotilla($"remove-node --shard {one.Shard.Shard}", voter.Value)).Take(MaxSteps);
 
-    // Names the zones that a shard lacks, and in which no node has the capacity for it.
+    /// <summary>The zones in which a shard should have a voter, but in which no node has the capacity for it.</summary>
     private IEnumerable<string> Unspread() => (
         from one in _shards
         where _fleet is { AutoBalances: true, Zones.CanSurviveZone: true }
         where one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } } && !_fleet.SurvivesZone(one.Shard)
         from zone in _fleet.Zones.Names.Except(one.Shard.Voters.Select(ZoneOf), StringComparer.Ordinal)
         where _fleet.Nodes.All(node => node.Zone != zone || node.SpareBytes <= one.Shard.Bytes)
-        select $"Some shards would not survive the loss of a zone, since zone {zone} has no spare capacity for them. {Need(zone)}")
+        select $"Some shards would not survive the loss of a zone, since zone {zone} has no spare capacity for them. {Remedy(zone)}")
         .Distinct(StringComparer.Ordinal);
 
+    /// <summary>The zones that have too few nodes for their part of the replicas.</summary>
     private IEnumerable<string> Undersized() => _fleet.Nodes
         .Where(node => _fleet.Zones.IsUndersized(node.Zone) || _fleet.Zones.IsOverloaded(node.Zone))
         .Where(node => !_fleet.IsDrained(node.Id) && node.Answers)
@@ -172,7 +184,7 @@ internal sealed class PlacementOutlook
 
     private string? ZoneOf(NodeId node) => _fleet.Find(node)?.Zone;
 
-    private string Need(string zone)
+    private string Remedy(string zone)
     {
         var mib = (_shards.Max(static one => one.Shard.Bytes) >> 20) + 1;
         var others = _fleet.Nodes.Any(node => node.Zone != zone) ? " Nodes of other zones can't help if a shard would lose a zone." : "";

@@ -16,8 +16,12 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>
-/// Applies <see cref="PlacementRule"/> to the shards that this node leads (docs/internals/placement.md). It makes one copy at a time, so
-/// that clients keep most of the node. It remembers nothing that the next leader needs.
+/// Repairs and balances the replicas of the shards that this node leads, by the steps that <see cref="PlacementRule"/> chooses
+/// (docs/internals/placement.md). It makes one copy at a time, so that most of the node's capacity stays with the clients. It remembers
+/// nothing that the next leader needs.
+/// <para>A copy adds a learner on another node. In a swap, that learner then replaces a voter. Before a copy begins, the target node must
+/// agree to receive it, which is called a grant. A drained voter is one that an operator is removing, and that waits for a
+/// successor.</para>
 /// </summary>
 /// <param name="cluster">The nodes and shards.</param>
 /// <param name="gossip">Tells whether they are up to date.</param>
@@ -124,7 +128,8 @@ internal sealed class Placer(
         return mayCopy || (!shard.HasSwaps && step is { Reason: PlacementReason.Missing }) ? step : null;
     }
 
-    // Only a node with a replica confirms a table, and an only voter may have no such peer.
+    // Whether the routing table is known to be current. That takes a gossip exchange with another node that has a replica, and the only
+    // voter of a shard may have no such peer.
     private bool KnowsCluster(LedShard shard) => gossip.IsCompared || shard.Members.Voters.Count == 1;
 
     private async Task<bool> TryBeginAsync(LedShard shard, PlacementStep step, Fleet fleet)

@@ -13,8 +13,9 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>
-/// Deletes the replicas of shards that have gone on without this node. Gossip only says whom to ask: the shard's leader decides, and then
-/// the replica itself (<c>Raft.Tombstones.cs</c>).
+/// Deletes the local replicas of shards from which this node was removed. Gossip may be out of date, so it only selects the candidates. The
+/// shard's leader must confirm the removal, and the replica then checks that it may be deleted (<c>Raft.Tombstones.cs</c>). A replica stays
+/// if it may have writes that its shard lacks, or may belong to another cluster.
 /// </summary>
 /// <param name="cluster">The members of the shards.</param>
 /// <param name="survey">Tells which voters work.</param>

@@ -5,11 +5,13 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>
-/// Holds back a leader's voluntary moves while any shard of the cluster is being repaired, or could be. Otherwise these moves would take
-/// the grants and the bandwidth that other leaders need. One thread at a time.
+/// Gives repairs of lost replicas priority over voluntary moves, which only improve the balance. A leader's voluntary moves wait while any
+/// shard of the cluster is being repaired, or could be. Otherwise they would occupy the target nodes and the bandwidth that other leaders
+/// need for their repairs. One thread at a time.
 /// </summary>
 /// <param name="timeout">
-/// How long to wait for repairs of which none begins. Their leaders know more, and may have a reason not to make them.
+/// How long to wait for expected repairs if none of them begins. The leaders of those shards know more, and may have a reason not to
+/// repair.
 /// </param>
 internal sealed class RepairPriority(TimeSpan timeout)
 {

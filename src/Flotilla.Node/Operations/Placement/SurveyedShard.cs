@@ -5,9 +5,11 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Operations.Placement;
 
-/// <summary>A shard by the routing table, for which this process estimates what its leader will do.</summary>
+/// <summary>
+/// A shard as the routing table shows it. This process uses it to estimate which replica the shard's leader will move next.
+/// </summary>
 /// <param name="Shard">The shard's members and size.</param>
-/// <param name="IsAsync">The shard is in an epoch of mode async, which can end only if every voter answers.</param>
+/// <param name="IsAsync">The shard runs in mode async, where a change of members needs an answer from every voter.</param>
 internal sealed record SurveyedShard(ShardMembership Shard, bool IsAsync)
 {
     /// <summary>The shard can change its members now.</summary>

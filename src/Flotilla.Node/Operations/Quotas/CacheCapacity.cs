@@ -7,8 +7,9 @@ using Flotilla.Topology.Gossip;
 namespace Flotilla.Node.Operations.Quotas;
 
 /// <summary>
-/// How large the caches of a node may be, so that its disk does not become low. The answer is a level, and not an amount to
-/// remove. So a shortage evicts only once, although deletes free the disk only later.
+/// Computes how large the caches on a node may be, so that its disk does not run out of space. A cache here is a key prefix with a quota
+/// that evicts records. The result is a size limit, and not a number of bytes to remove. Deletes free disk space only after a compaction,
+/// so a number of bytes would be evicted again and again until then.
 /// </summary>
 internal static class CacheCapacity
 {
@@ -30,8 +31,9 @@ internal static class CacheCapacity
     private const int Checkpoints = 32;
 
     /// <summary>
-    /// Fits the checkpoints of a node with caches to its disk. Returns the most bytes for each replica of a cache, so the largest ones
-    /// shrink first; 0 for no limit.
+    /// Returns the size limit in bytes for each cache in each local replica, so that the largest caches shrink first; 0 for no limit. On a
+    /// node with caches, it also limits the size of checkpoints (the batches of changes that are written to the record files), and starts a
+    /// compaction if space is short.
     /// </summary>
     /// <param name="node">The replicas and their disk.</param>
     /// <param name="recordSpace">The disk space that the records and their compactions may share.</param>
@@ -56,13 +58,15 @@ internal static class CacheCapacity
             return 0; // A full disk can't store evictions either, so they would only empty the caches of the other nodes.
         }
 
+        // Quotas count the bytes of keys and values. On disk, each record also has an overhead.
         var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
-        var stored = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));
-        var others = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - stored;
+        var cachedWithOverhead = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));
+        var otherRecords = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - cachedWithOverhead;
 
-        // Other records may be compressed, so they take no more than the files do.
-        var freeSpace = ForCaches * ((Usable * capacity) - Math.Clamp(others, 0, node.Disk.RecordBytes));
-        return LevelOf(caches, cached > 0 && stored > 0 ? freeSpace * cached / stored : freeSpace);
+        // The other records may be compressed, so they take no more than the files do.
+        var freeSpace = ForCaches * ((Usable * capacity) - Math.Clamp(otherRecords, 0, node.Disk.RecordBytes));
+        var freeQuotaBytes = cached > 0 && cachedWithOverhead > 0 ? freeSpace * cached / cachedWithOverhead : freeSpace;
+        return DivideAmong(caches, freeQuotaBytes);
     }
 
     /// <summary>
@@ -80,8 +84,9 @@ internal static class CacheCapacity
         static long Limit(NodeTraits voter) => voter.CacheBytes > 0 ? voter.CacheBytes : long.MaxValue;
     }
 
-    // Small caches keep enough space to double, and the others get equal parts of the rest.
-    private static long LevelOf(List<QuotaUse> caches, double space)
+    // Returns the common size limit, or 0 if all caches fit at their full quotas. Each small cache keeps enough space to double, and the
+    // larger caches get equal parts of the rest.
+    private static long DivideAmong(List<QuotaUse> caches, double space)
     {
         if (caches.Sum(static cache => (double)cache.ShareBytes) <= space || caches.Count == 0)
         {

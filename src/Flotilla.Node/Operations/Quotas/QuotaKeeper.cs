@@ -12,8 +12,10 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Operations.Quotas;
 
 /// <summary>
-/// Gives the local replicas what their quotas need from the cluster: the newest table, its confirmation, the free space on the voters'
-/// disks, and the reads at the followers. The task is idle while there is no quota.
+/// Connects the quotas of the local replicas to the rest of the cluster. The task is idle while there is no quota.
+/// <para>It gives each replica the newest table of quotas, and the size limit that the voters' disks allow for caches. When a replica asks
+/// for it, the task confirms with the shard that stores the quotas that the table is current. It also sends the reads that a follower has
+/// served to the leader, which chooses the records to evict.</para>
 /// </summary>
 internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, AdminClient client, DiskMonitor disk)
     : PeriodicTask("the upkeep of quotas")
@@ -97,6 +99,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
             visit.Route.Hosted?.Tell((replica, _) => replica.Quotas.Confirm(visit.Unconfirmed!, table));
         }
 
+        // A shard's log may have a newer table than the cluster's document of users and quotas. The document then adopts that table.
         if (visits.Select(static visit => visit.Table).MaxBy(static known => known.Version) is { } newest && newest.Version > table.Version)
         {
             _ = await _document.AdoptQuotasAsync(newest, Timeout);
@@ -106,7 +109,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
     /// <summary>What a replica has reported about its quotas.</summary>
     /// <param name="Route">The replica's shard.</param>
     /// <param name="Table">The table in the replica's log.</param>
-    /// <param name="Unconfirmed">The replica's tenure, if it waits for a confirmation of the table.</param>
+    /// <param name="Unconfirmed">The replica's period as leader, if it waits for a confirmation that the table is current.</param>
     /// <param name="Reads">The reads that its leader should know of.</param>
     private sealed record Visit(ShardRoute Route, QuotaTable Table, Tenure? Unconfirmed, byte[] Reads);
 }

@@ -5,7 +5,10 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Node.Operations.Shards;
 
-/// <summary>Warns operators about two groups with one shard number. Thread-safe.</summary>
+/// <summary>
+/// Warns operators if two Raft groups have the same shard number, which can happen when two nodes create a shard at the same time.
+/// Thread-safe.
+/// </summary>
 internal static class DoubledShards
 {
     /// <summary>One or two sentences for each number.</summary>

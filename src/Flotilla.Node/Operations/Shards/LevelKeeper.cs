@@ -7,9 +7,10 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Operations.Shards;
 
 /// <summary>
-/// Raises shards led here to the highest format level of any shard, once a second. A shard may be lower because it was created
-/// later, or because an operator's request ended early. It also stores the level in the data directory, so that an older release
-/// refuses to start instead of failing at the log.
+/// Raises the shards led here to the highest format level of any shard, once a second. The format level says which kinds of log entries a
+/// shard may use, and rises when an upgrade is finished. A shard may be lower because it was created later, or because an operator's
+/// request ended early. The task also stores the level in the data directory, so that an older release refuses to start instead of failing
+/// at the log.
 /// </summary>
 internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, AdminServer admin)
     : PeriodicTask("the check of the format level")

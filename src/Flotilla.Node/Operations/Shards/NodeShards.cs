@@ -27,7 +27,7 @@ internal sealed class NodeShards(
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(500);
 
-    private string? _said;
+    private string? _loggedDetail;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -52,14 +52,14 @@ internal sealed class NodeShards(
         }
 
         var (code, detail) = await admin.HandleAsync(new ShardId(cluster.HighestShard.Value + 1), new CreateShard(cluster.Self), Period);
-        if (code != ChangeCode.Done && !string.Equals(_said, detail, StringComparison.Ordinal))
+        if (code != ChangeCode.Done && !string.Equals(_loggedDetail, detail, StringComparison.Ordinal))
         {
-            _said = detail;
+            _loggedDetail = detail;
             log.NodeGetsNoShard(detail ?? code.ToString());
         }
     }
 
     /// <summary>The shard retired because another group has its number.</summary>
     private bool IsReplaced(ShardId shard, GroupId group) =>
-        cluster.Table.Of(shard) is { } standing && standing.Group != group && cluster.IsRetired(new ShardKey(shard, group.Value));
+        cluster.Table.Of(shard) is { } current && current.Group != group && cluster.IsRetired(new ShardKey(shard, group.Value));
 }

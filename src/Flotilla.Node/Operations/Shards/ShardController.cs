@@ -16,8 +16,11 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Operations.Shards;
 
 /// <summary>
-/// Takes the shards led by this node through their states, by the rules of <see cref="ShardLife"/>. It only proposes steps, and the
-/// shard's log decides. So repeated proposals, or proposals from an old view, are harmless.
+/// Takes the shards led by this node through their states (joining, active, leaving, retired), and starts the moves of hash slots between
+/// shards, by the rules of <see cref="ShardLife"/>. The ring (consistent hashing) says which slots each shard should own. A shard is at
+/// home when it needs no further move for that.
+/// <para>The controller only proposes steps, and the shard's log decides. So repeated proposals, or proposals from an old view, are
+/// harmless.</para>
 /// </summary>
 /// <param name="cluster">The routing table.</param>
 /// <param name="gossip">The present and the intended owners of slots, as far as known here.</param>
@@ -30,10 +33,10 @@ internal sealed class ShardController(
     : PeriodicTask("the control of new and retiring shards")
 {
     private const int PeriodMs = 100;
-    private static readonly TimeSpan Pacing = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(10);
 
     /// <summary>The pause while every shard here has its slots. An idle node should need almost no CPU time.</summary>
-    private static readonly TimeSpan Resting = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan IdlePause = TimeSpan.FromMilliseconds(250);
 
     private static readonly MoveLimits Limits = new();
 
@@ -41,22 +44,22 @@ internal sealed class ShardController(
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _surplus = new();
     private Ring? _ring;
-    private IReadOnlyCollection<HostedReplica>? _reported;
+    private IReadOnlyCollection<HostedReplica>? _toldReplicas;
     private IReadOnlyList<ShardId> _doubled = [];
-    private Instant _next = NodeClock.Now;
-    private bool _rests;
+    private Instant _nextReconcileAt = NodeClock.Now;
+    private bool _isIdle;
 
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var moves = ThrottleMoves();
-        if (NodeClock.Now >= _next)
+        if (NodeClock.Now >= _nextReconcileAt)
         {
-            _next = NodeClock.Now.PlusMs(PeriodMs);
-            _rests = Reconcile() && !moves;
+            _nextReconcileAt = NodeClock.Now.PlusMs(PeriodMs);
+            _isIdle = Reconcile() && !moves;
         }
 
-        return new(_rests ? Resting : Pacing);
+        return new(_isIdle ? IdlePause : BusyPause);
     }
 
     /// <summary>Divides the bytes that this node may spend on moves among its shards. Returns true if slots are moving.</summary>
@@ -92,6 +95,7 @@ internal sealed class ShardController(
         return isSettled;
     }
 
+    /// <summary>Posts the next steps of one shard to its loop. Returns true if the shard needs none.</summary>
     private bool Reconcile(HostedReplica hosted, OwnershipView view, NodeId[] compared)
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
@@ -109,9 +113,10 @@ internal sealed class ShardController(
         var gone = ShardLife.Gone(view);
         hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
         {
-            foreach (var step in isSurplus && replica.Ownership.Slots.Count == 0
+            var steps = isSurplus && replica.Ownership.Slots.Count == 0
                 ? SurplusShards.Steps(replica.Ownership)
-                : Steps(replica, hosted, key, view, mayActivate))
+                : Steps(replica, hosted, key, view, mayActivate);
+            foreach (var step in steps)
             {
                 if (replica.Moves.Propose(step) && step is ShardLogEntry.SetState(var state))
                 {
@@ -125,9 +130,10 @@ internal sealed class ShardController(
                 }
             }
 
-            foreach (var step in isOverruled
+            var corrections = isOverruled
                 ? MissedMoves.Yield(replica.Ownership, view)
-                : MissedMoves.Unfreeze(replica.Ownership, view, replica.Moves.MoveStatus(), IsCurrent))
+                : MissedMoves.Unfreeze(replica.Ownership, view, replica.Moves.MoveStatus(), IsInSyncWithLeaderOf);
+            foreach (var step in corrections)
             {
                 if (replica.Moves.Propose(step) && step is ShardLogEntry.Yield { OwnerShard: var owner, Slots: var left })
                 {
@@ -142,11 +148,14 @@ internal sealed class ShardController(
         }));
         return false;
 
-        bool IsCurrent(ShardId shard) => cluster.Table.Of(shard)?.Leader.Leader is { } leader
+        bool IsInSyncWithLeaderOf(ShardId shard) => cluster.Table.Of(shard)?.Leader.Leader is { } leader
             && (leader == cluster.Self ? gossip.IsComparedOrAlone : compared.Contains(leader));
     }
 
-    /// <summary>Another shard has had some of its slots under a higher epoch for a while (<see cref="MissedMoves"/>).</summary>
+    /// <summary>
+    /// Whether another shard has for a while had a newer claim (a higher slot epoch) to some slots that this shard believes it owns. This
+    /// shard has then missed a move, and must give the slots up (<see cref="MissedMoves"/>).
+    /// </summary>
     private bool IsOverruled(ShardKey key)
     {
         if (cluster.Table.Of(key.Shard) is not { Facts.Overruled.IsEmpty: false })
@@ -161,9 +170,11 @@ internal sealed class ShardController(
 
     private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)
     {
+        // Writes in the modes quorum and async that are not in the log yet (the overlay) add to the size of a slot.
         var overlayPerSlot = MemoryMonitor.OverlayOf(hosted.Status) / Math.Max(1, hosted.Status.Slots);
 
-        // Without bookmarks, an election would lose all of a large move.
+        // Each move scans the shard, so a large shard makes few large moves. That needs bookmarks, from which a new leader resumes a move.
+        // Without them, an election would lose all progress of the move.
         var scansOnce = replica.Moves.IsCostlyToScan && replica.Raft.Level >= FormatLevel.Bookmarks;
         var sources = view.Shards.Count(static shard => shard.Slots.Count > 0);
         var limits = Limits with
@@ -214,12 +225,12 @@ internal sealed class ShardController(
     /// <summary>Tells every replica which slots its shard should own, because any of them may lead next.</summary>
     private void TellRing(OwnershipView view, IReadOnlyCollection<HostedReplica> all)
     {
-        if (ReferenceEquals(_ring, view.Ring) && ReferenceEquals(_reported, all) && _doubled.SequenceEqual(view.Doubled))
+        if (ReferenceEquals(_ring, view.Ring) && ReferenceEquals(_toldReplicas, all) && _doubled.SequenceEqual(view.Doubled))
         {
             return;
         }
 
-        (_ring, _reported, _doubled) = (view.Ring, all, view.Doubled);
+        (_ring, _toldReplicas, _doubled) = (view.Ring, all, view.Doubled);
         foreach (var hosted in all)
         {
             var desired = ShardLife.DesiredSlotsOf(hosted.Genesis.Shard, view);

@@ -6,8 +6,9 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Node.Operations.Shards;
 
 /// <summary>
-/// Decides between two groups with one shard number: two nodes have created it at the same time, or one has executed a request late.
-/// While both exist, no move to or from either begins. If both own slots, both continue, and operators are warned. One thread at a time.
+/// Decides between two Raft groups that have the same shard number. That happens when two nodes create a shard at the same time, or when a
+/// node executes a request to create one late. The group that loses is surplus, and retires. While both exist, no slots move to or from
+/// either. If both own slots, both continue, and operators are warned. One thread at a time.
 /// </summary>
 /// <remarks>
 /// 1. A group without slots is surplus if another one ranks higher: first by owning slots, then by having joined, then by a lower id.
@@ -51,6 +52,7 @@ internal sealed class SurplusShards
         _ => [],
     };
 
+    /// <summary>Ranks compare field by field, and true is higher. The id is inverted, so that the lower id ranks higher.</summary>
     private static (bool Owns, bool HasJoined, bool Lives, ulong Id) RankOf(ShardDescriptor group) =>
         (group.Slots.Count > 0, group.State != ShardState.Joining, group.State != ShardState.Retired, ~group.Key.Group);
 }

@@ -7,7 +7,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Guards against a full disk (hazard 16). Checks the free space once a second, and ten times as often when there is little.
+/// Guards against a full disk. Checks the free space once a second, and ten times as often when there is little. Registers store the writes
+/// of the modes quorum and async. A checkpoint writes changed records to the record files.
 /// - Below the reserve the disk is <em>low</em>. The node hands over leadership and accepts no new records. Its followers still
 ///   store entries of other leaders, and its registers still store writes of other nodes. This reserve includes space for the next
 ///   checkpoints, and for compactions of the record files, without which deletes would free nothing.
@@ -35,11 +36,11 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     private Action? _handOver;
     private Action? _prepareSpare;
     private Func<bool>? _logIsHalfWritten;
-    private volatile IOException? _noSpace;
+    private volatile IOException? _segmentFailure;
     private Instant _triedAt;
     private volatile Trouble? _trouble;
     private volatile bool _isFull;
-    private volatile bool _refused;
+    private volatile bool _logCannotGrow;
     private volatile bool _isGone;
     private long _unwrittenBytes;
     private long _compactingBytes;
@@ -77,7 +78,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.CompactionBytes);
 
     /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>
-    public long Capacity => _refused ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
+    public long Capacity => _logCannotGrow ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
 
     /// <summary>Called at each check, with whether the disk is low.</summary>
     public Action<bool> Tell { get; init; } = static _ => { };
@@ -86,7 +87,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     public bool IsLow => _trouble is not null;
 
     /// <summary>The disk is more than halfway from low to full, or the log can't grow.</summary>
-    public bool IsVeryLow => _refused || FreeBytes < (LowBytes + Floor) / 2;
+    public bool IsVeryLow => _logCannotGrow || FreeBytes < (LowBytes + Floor) / 2;
 
     /// <summary>The node stores no new entries, not even those of other leaders.</summary>
     public bool IsFull => _isFull;
@@ -116,18 +117,19 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
                 return new Stall("its data directory was deleted or replaced");
             }
 
-            return _noSpace is { } failure && !NoSpace.IsLackOfSpace(failure) ? Stall.Fails("extending the log", failure) : null;
+            return _segmentFailure is { } failure && !NoSpace.IsLackOfSpace(failure) ? Stall.Fails("extending the log", failure) : null;
         }
     }
 
+    /// <summary>The disk counts as full below this many free bytes.</summary>
     private long Floor => reserve / 2;
 
     // A running compaction may use the space that is reserved for it.
     private long LowBytes =>
         reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes) - _compactingBytes);
 
-    // The last check did not know yet whether the log can grow.
-    private bool IsNews => _noSpace is not null != _refused;
+    // Whether the log can grow has changed since the last check.
+    private bool HasUncheckedChange => (_segmentFailure is not null) != _logCannotGrow;
 
     /// <summary>Starts to check the disk.</summary>
     /// <param name="handOver">Hands over leadership, and shortens the log. Called at each check while the disk is low.</param>
@@ -147,8 +149,8 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>Reports that the log's next segment is ready (null), or that there was no space for it. Any thread.</summary>
     public void SpareTried(IOException? refusal)
     {
-        _noSpace = refusal;
-        if (IsNews)
+        _segmentFailure = refusal;
+        if (HasUncheckedChange)
         {
             Wake();
         }
@@ -158,7 +160,13 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         Check();
-        return new(TimeSpan.FromMilliseconds(IsNews ? 0 : _refused || UsableSpace < reserve ? PeriodWithLittleSpaceMs : PeriodMs));
+        if (HasUncheckedChange)
+        {
+            return new(TimeSpan.Zero);
+        }
+
+        var hasLittleSpace = _logCannotGrow || UsableSpace < reserve;
+        return new(TimeSpan.FromMilliseconds(hasLittleSpace ? PeriodWithLittleSpaceMs : PeriodMs));
     }
 
     private void Check()
@@ -181,10 +189,10 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         // The limits for leaving a state are higher, so that the state does not flap.
         var wasLow = IsLow;
         var wasFull = _isFull;
-        var refusal = _noSpace is { } failure ? NoSpace.ReasonOf(failure) : null;
+        var refusal = _segmentFailure is { } failure ? NoSpace.ReasonOf(failure) : null;
         var isLow = refusal is not null || free < (wasLow ? LowBytes + (reserve / 4) : LowBytes);
         var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < (wasFull ? Floor + (Floor / 4) : Floor);
-        if (refusal is not null && !_refused)
+        if (refusal is not null && !_logCannotGrow)
         {
             log.LogCannotGrow(free, refusal);
         }
@@ -198,7 +206,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             log.DiskFull(free, Floor);
         }
 
-        if (refusal is null && _refused)
+        if (refusal is null && _logCannotGrow)
         {
             log.LogGrowsAgain();
         }
@@ -214,7 +222,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         }
 
         // Set the text before the flag, because readers of IsFull use both.
-        _refused = refusal is not null;
+        _logCannotGrow = refusal is not null;
         _trouble = isLow ? Describe(refusal, isFull) : null;
         _isFull = isFull;
         Tell(isLow);
@@ -226,7 +234,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             _handOver?.Invoke();
         }
 
-        if (_refused && NodeClock.Now.MsSince(_triedAt) >= PeriodMs)
+        if (_logCannotGrow && NodeClock.Now.MsSince(_triedAt) >= PeriodMs)
         {
             _triedAt = NodeClock.Now;
             _prepareSpare?.Invoke();

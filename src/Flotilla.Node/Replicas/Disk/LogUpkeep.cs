@@ -3,19 +3,22 @@ using Flotilla.Storage.Segments;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>How a group frees the log's oldest segment.</summary>
+/// <summary>How a Raft group stops needing the oldest segment of the write-ahead log, so that the segment can be reused.</summary>
 internal enum Relief
 {
-    /// <summary>The group writes a snapshot for its entries, and a checkpoint for its register records.</summary>
+    /// <summary>
+    /// The group saves its state elsewhere: a snapshot replaces its entries, and a checkpoint its writes in mode quorum or async.
+    /// </summary>
     Release,
 
-    /// <summary>The group's entries are appended again.</summary>
+    /// <summary>The group's old entries are copied to the end of the log.</summary>
     Rewrite,
 }
 
 /// <summary>
-/// Decides when a group should free the log's oldest segment, and which group is next. All writes use the same disk, so this work
-/// is spread:
+/// Keeps the node's write-ahead log from growing for ever. All Raft groups share this log, and its oldest segment file can be reused only
+/// when no group has needed data there (a pin). This class decides when a group should free that segment, and which group is next. All
+/// writes use the same disk, so this work is spread:
 /// <list type="number">
 /// <item>The log may be <see cref="TargetBytes"/> long. From half of that on, the groups in the oldest segment get their turns one
 /// by one, so that all have had theirs when the log reaches that length. Progress is measured by the log itself: without writes
@@ -47,8 +50,8 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
     private const int BaseSegments = 8;
 
     private readonly Dictionary<GroupId, Turn> _turns = [];
-    private long _nextAt;
-    private ulong _oldest;
+    private long _nextCheckAtBytes;
+    private ulong _oldestSegment;
     private GroupId? _releasing;
 
     /// <summary>How long the log may be.</summary>
@@ -63,7 +66,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
     /// <param name="length">Bytes from the oldest segment's beginning to the log's end.</param>
     /// <param name="written">Bytes written to the log so far.</param>
     /// <param name="groups">Groups in the log.</param>
-    public bool IsDue(long length, long written, int groups) => written >= _nextAt && length > TargetBytes(groups) / 2;
+    public bool IsDue(long length, long written, int groups) => written >= _nextCheckAtBytes && length > TargetBytes(groups) / 2;
 
     /// <summary>Returns the next group and how it frees the segment; null if there is nothing to do now.</summary>
     /// <param name="pins">The groups in the oldest segment.</param>
@@ -73,14 +76,15 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
     /// <param name="now">The time.</param>
     public (SegmentPin Pin, Relief How)? Next(IReadOnlyList<SegmentPin> pins, long space, long written, bool isWriting, Instant now)
     {
-        _nextAt = written + MinSpacingBytes;
-        if (pins.Count > 0 && pins[0].Segment != _oldest)
+        _nextCheckAtBytes = written + MinSpacingBytes;
+        if (pins.Count > 0 && pins[0].Segment != _oldestSegment)
         {
-            _oldest = pins[0].Segment;
+            _oldestSegment = pins[0].Segment;
             _turns.Clear();
             _releasing = null;
         }
 
+        // The releasing group is done when it has left the segment. It also loses its turn if it has timed out and writes nothing.
         if (_releasing is { } group && (pins.All(pin => pin.Group != group) || (!isWriting && !IsWithinTimeout(_turns[group], now))))
         {
             _releasing = null;
@@ -97,8 +101,12 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
             }
 
             _turns[pin.Group] = turn with { At = now };
-            _releasing = how == Relief.Release ? pin.Group : _releasing;
-            _nextAt = written + Math.Max(MinSpacingBytes, space / pins.Count);
+            if (how == Relief.Release)
+            {
+                _releasing = pin.Group;
+            }
+
+            _nextCheckAtBytes = written + Math.Max(MinSpacingBytes, space / pins.Count);
             return (pin, how);
         }
 
@@ -113,7 +121,10 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
             _turns[group] = turn with { Refusals = turn.Refusals + 1 };
         }
 
-        _releasing = _releasing == group ? null : _releasing;
+        if (_releasing == group)
+        {
+            _releasing = null;
+        }
     }
 
     /// <summary>The group's entries could not be appended again. After the first time it does not wait for its next turn.</summary>
@@ -127,5 +138,9 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
 
     private static bool IsWithinTimeout(in Turn turn, Instant now) => turn.At is { } at && now.MsSince(at) < TimeoutMs;
 
+    /// <summary>
+    /// A group's attempts to free the oldest segment: when it was last asked, how often it could not take a snapshot, and whether copying
+    /// its entries has failed.
+    /// </summary>
     private readonly record struct Turn(Instant? At, int Refusals, bool HasMissed);
 }

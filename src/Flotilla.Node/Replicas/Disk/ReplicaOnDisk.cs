@@ -3,7 +3,10 @@ using Flotilla.Registers;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>Tracks which writes of a replica have reached the disk. Only the log's writer uses it.</summary>
+/// <summary>
+/// Tracks which writes of a replica have reached the disk. A persist is one numbered request of the replica to write to the log. Only the
+/// log's writer uses this class.
+/// </summary>
 internal sealed class ReplicaOnDisk
 {
     /// <summary>The newest persist appended.</summary>
@@ -19,7 +22,11 @@ internal sealed class ReplicaOnDisk
     public RegistersOnDisk Registers { get; } = new();
 }
 
-/// <summary>The state of one replica's registers on disk. Only the log's writer uses it, except for <see cref="OverlayBytes"/>.</summary>
+/// <summary>
+/// Tracks which writes in the modes quorum and async have reached the disk. In these modes a replica stores writes in registers instead of
+/// Raft entries, and keeps them in a table in memory, the overlay. A checkpoint saves that table to a file. Only the log's writer uses this
+/// class, except for <see cref="OverlayBytes"/>.
+/// </summary>
 internal sealed class RegistersOnDisk
 {
     private long _overlayBytes;

@@ -5,8 +5,9 @@ using Flotilla.Storage.Segments;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Asks groups to free the oldest segment, one at a time as <see cref="LogUpkeep"/> decides. It only asks. Other threads take and write
-/// snapshots. The thread pool reads the entries that are appended again, for one group at a time.
+/// Frees the oldest segment file of the write-ahead log, which all Raft groups share. It asks the groups that still need the segment, one
+/// at a time as <see cref="LogUpkeep"/> decides. A group either takes a snapshot, which other threads write, or has its old entries copied
+/// to the end of the log. The thread pool reads those entries, for one group at a time.
 /// </summary>
 /// <param name="wal">The log.</param>
 /// <param name="upkeep">Decides which group frees old segments, and when.</param>
@@ -15,8 +16,8 @@ namespace Flotilla.Node.Replicas.Disk;
 internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob> submit, Action<Exception> fail)
 {
     private volatile bool _isTooLong;
-    private long _longest;
-    private long _checkAt;
+    private long _longestBytes;
+    private long _nextCheckAtBytes;
     private volatile bool _isReadingAgain;
 
     /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
@@ -49,23 +50,21 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     {
         var (length, written, groups) = (wal.LengthBytes, wal.WrittenBytes, wal.GroupCount);
         var isUrgent = shortens && length > upkeep.TargetBytes(groups);
-        if (written < _checkAt && !isUrgent)
+        if (written < _nextCheckAtBytes && !isUrgent)
         {
             return;
         }
 
-        _checkAt = written + LogUpkeep.MinSpacingBytes;
+        _nextCheckAtBytes = written + LogUpkeep.MinSpacingBytes;
         _isTooLong = length > upkeep.TargetBytes(groups);
-        _longest = Math.Max(_longest, length);
-        GrowthBytes = Math.Max(0, (upkeep.TargetBytes(groups) / 2) - _longest);
-        if (_isReadingAgain
-            || !(isUrgent || upkeep.IsDue(length, written, groups))
-            || upkeep.Next(
-                wal.OldestPins(),
-                upkeep.TargetBytes(groups) - length,
-                written,
-                relief.IsWriting(),
-                NodeClock.Now) is not { } next)
+        _longestBytes = Math.Max(_longestBytes, length);
+        GrowthBytes = Math.Max(0, (upkeep.TargetBytes(groups) / 2) - _longestBytes);
+        if (_isReadingAgain || !(isUrgent || upkeep.IsDue(length, written, groups)))
+        {
+            return;
+        }
+
+        if (upkeep.Next(wal.OldestPins(), upkeep.TargetBytes(groups) - length, written, relief.IsWriting(), NodeClock.Now) is not { } next)
         {
             return;
         }

@@ -19,9 +19,11 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Handles the snapshot files of groups that can't stream yet: writes images, reads and stores chunks, and imports complete files. It also
-/// writes checkpoints of registers to their own files. It has three threads, so that transfers wait for neither images nor imports. Each
-/// result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
+/// Does the disk work for snapshots that travel as files, in Raft groups that can't stream them yet. It writes images (a replica's state at
+/// one log index) to files, reads and stores the chunks of transfers, and imports complete files. It also writes the checkpoints of
+/// registers, which hold the writes of the modes quorum and async.
+/// <para>It has three threads, so that transfers wait for neither images nor imports. Each result goes to the replica's loop as an input.
+/// If the disk fails here, only a snapshot is lost.</para>
 /// </summary>
 internal sealed class SnapshotWorker : IAsyncDisposable
 {
@@ -286,7 +288,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         return IsLogTooLong() ? Task.CompletedTask : Throttle.PayAsync(bytes, lane.PauseAsync);
     }
 
-    // The replica goes on with its old state meanwhile.
+    // Imports a completely received file in the background. The replica goes on with its old state meanwhile.
     private void Import(HostedReplica hosted, SnapshotReceiver receiver)
     {
         var info = receiver.Complete();
@@ -316,10 +318,10 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<LoadedState> ImportAsync(HostedReplica hosted, SnapshotInfo info)
     {
         using var import = new SnapshotImport(Records.Stores, _store, info, MemoryBudget.OfProcess.CheckpointBytes);
-        for (var paid = 0L; !import.IsDone; import.Continue())
+        for (var throttledBytes = 0L; !import.IsDone; import.Continue())
         {
-            await ThrottleAsync(_imports, import.Bytes - paid);
-            paid = import.Bytes;
+            await ThrottleAsync(_imports, import.Bytes - throttledBytes);
+            throttledBytes = import.Bytes;
             await _compactions.WaitAsync(Records.Stores.Disk, Records.Space, _imports, NodeClock.Now);
             hosted.Progress.SnapshotImport.Continue();
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
@@ -342,6 +344,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _log.SnapshotReceived(hosted.Genesis.Shard, loaded.Meta.Index.Value, loaded.Meta.Bytes);
         _failure = null;
         hosted.Progress.SnapshotImport.End();
+
+        // One record store is left over: the new one if the replica declines the snapshot, and otherwise the replica's old one.
         var unused = loaded.Store;
         hosted.Tell((replica, clock) =>
         {

@@ -1,22 +1,25 @@
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Decides whether the disk is quick enough for a loop to wait for it. Reads and heartbeats wait meanwhile, so most of the last writes
-/// must have been quick, and none of them very slow. Not thread-safe.
+/// Decides whether an event loop may write and sync the log itself, which saves a switch of threads. Reads and heartbeats wait meanwhile,
+/// so most of the last writes must have been quick, and none of them very slow. Not thread-safe.
 /// </summary>
 internal sealed class SyncLatency
 {
-    private const int Memory = 16;
+    private const int MaxBalance = 16;
     private static readonly TimeSpan Quick = TimeSpan.FromMilliseconds(1);
     private static readonly TimeSpan VerySlow = TimeSpan.FromMilliseconds(10);
 
     // The number of quick writes minus the number of slow ones. It starts below zero, since nothing is known about the disk yet.
-    private int _balance = -Memory;
+    private int _balance = -MaxBalance;
 
     /// <summary>A loop should write the next batch itself.</summary>
     public bool IsQuick => _balance > 0;
 
     /// <summary>Records the duration of a write, including its sync.</summary>
-    public void Note(TimeSpan took) =>
-        _balance = took > VerySlow ? -Memory : Math.Clamp(_balance + (took <= Quick ? 1 : -1), -Memory, Memory);
+    public void Note(TimeSpan took)
+    {
+        var change = took <= Quick ? 1 : -1;
+        _balance = took > VerySlow ? -MaxBalance : Math.Clamp(_balance + change, -MaxBalance, MaxBalance);
+    }
 }

@@ -21,6 +21,9 @@ internal sealed class SyncTimes
     /// <summary>
     /// Returns the mean duration of writes since the last call, in milliseconds; null without writes. For a single caller.
     /// </summary>
-    public double? TakeMeanMs() =>
-        Interlocked.Exchange(ref _count, 0) is > 0 and var count ? Interlocked.Exchange(ref _sumUs, 0) / 1000.0 / count : null;
+    public double? TakeMeanMs()
+    {
+        var count = Interlocked.Exchange(ref _count, 0);
+        return count > 0 ? Interlocked.Exchange(ref _sumUs, 0) / 1000.0 / count : null;
+    }
 }

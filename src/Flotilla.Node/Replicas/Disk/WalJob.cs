@@ -7,7 +7,12 @@ using Flotilla.Storage.Segments;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>One batch of a loop for the log: the writes, and the messages to send once they are durable. Pooled.</summary>
+/// <summary>
+/// One batch of work that an event loop gives to the writer of the write-ahead log: the writes, and the messages to send once they are
+/// durable. Pooled.
+/// <para>Besides Raft's writes, the log stores those of the modes quorum and async, called register records. A checkpoint is a file with
+/// all registers of a replica, which makes its earlier register records unnecessary.</para>
+/// </summary>
 internal sealed class WalJob
 {
     private static readonly ObjectPool<WalJob> Pool = new(static () => new WalJob(), 64);

@@ -4,7 +4,11 @@ using Flotilla.Registers;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>Frees segments of the log that a group still needs. The log's writer calls all delegates, so they must not block.</summary>
+/// <summary>
+/// The callbacks with which the writer of the write-ahead log gets replicas to free old segments. Raft entries are freed by a snapshot.
+/// Register records (the writes of the modes quorum and async) are freed by a checkpoint. The callbacks run on the writing thread, so they
+/// must not block.
+/// </summary>
 /// <param name="LetGo">Asks a group's replica to free all entries up to the first index, and up to the second one as far as a
 /// snapshot contains them. The replica may answer with <see cref="SegmentReclaimer.Refuse"/>.</param>
 /// <param name="RequestCheckpoint">Asks a group's replica for a checkpoint of its registers.</param>

@@ -4,10 +4,9 @@ using Flotilla.Registers;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <content>
-/// Records of registers, and the checkpoints that replace them. A checkpoint contains a replica's registers after a flush, and is
-/// queued behind the writes of that flush. The writer then knows the number of the last record that the checkpoint includes, and
-/// makes that record durable before it passes the checkpoint on. So after any crash a checkpoint contains nothing that the log has
-/// not stored.
+/// Register records (the writes of the modes quorum and async), and the checkpoint files that replace them. A checkpoint is queued
+/// behind the writes that it contains. So the writer knows the number of the checkpoint's last record, and makes that record durable
+/// before it passes the checkpoint on. After any crash, a checkpoint therefore contains nothing that the log has not stored.
 /// </content>
 internal sealed partial class WalWriter
 {
@@ -81,7 +80,7 @@ internal sealed partial class WalWriter
         registers.Reported = registers.Appended;
         _reports.Add(LoopInput.ForRegistersPersisted(hosted, registers.Appended));
 
-        // Shards with equal load take turns. A shard that never gets its turn holds the log's oldest segment in the end, and is then asked.
+        // One checkpoint is written at a time. A shard that never gets its turn is asked once it holds the log's oldest segment.
         if (!registers.CheckpointRequested
             && !_relief.IsWriting()
             && _wal.RegisterBytes(hosted.Genesis.Group) > Math.Max(MaxRegisterBytes, 2 * registers.OverlayBytes))

@@ -29,7 +29,10 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
     /// <summary>A work item runs or waits.</summary>
     public bool IsBusy => !Volatile.Read(ref _last).IsCompleted;
 
-    /// <summary>The present step of a work item takes much longer than any working disk needs. A wait or a pause ends a step.</summary>
+    /// <summary>
+    /// Whether the present step of a work item takes much longer than any working disk needs. Work items announce their steps with
+    /// <see cref="BeginStep"/>, so that a hanging disk is detected. The time in a wait or a pause does not count.
+    /// </summary>
     public bool Hangs => NodeClock.Now.Microseconds > Volatile.Read(ref _overdueAtUs);
 
     /// <summary>A work item begins a step that reads or writes about so many bytes.</summary>

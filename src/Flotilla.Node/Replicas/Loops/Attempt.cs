@@ -7,16 +7,27 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <summary>An attempt that waits for a replica, and where its outcome goes. The loop that takes it completes it exactly once.</summary>
+/// <summary>
+/// One try of a client's request at a local replica, together with the place where its outcome goes. Retries are new attempts. The event
+/// loop that takes an attempt completes it exactly once.
+/// </summary>
 internal abstract class Attempt(in ReplicaRequest request)
 {
+    /// <summary>About the memory that a request takes besides its key and value.</summary>
+    private const int OverheadBytes = 128;
+
     private readonly ReplicaRequest _request = request;
 
     /// <summary>The request.</summary>
     public ref readonly ReplicaRequest Request => ref _request;
 
     /// <summary>The kind of request.</summary>
-    public CallKind Kind { get; } = request.Page.HasValue ? CallKind.Scan : request.IsWrite ? CallKind.Command : CallKind.Get;
+    public CallKind Kind { get; } = request switch
+    {
+        { Page: not null } => CallKind.Scan,
+        { IsWrite: true } => CallKind.Command,
+        _ => CallKind.Get,
+    };
 
     /// <summary>Redis commands of this process that only read, in place of the request's command.</summary>
     public RedisRead? Commands { get; init; }
@@ -39,7 +50,7 @@ internal abstract class Attempt(in ReplicaRequest request)
             for (var position = 0; position < Count; position++)
             {
                 var command = CommandAt(position);
-                bytes += 128 + command.Key.Length + command.Value.Length;
+                bytes += OverheadBytes + command.Key.Length + command.Value.Length;
             }
 
             return bytes;
@@ -92,8 +103,15 @@ internal sealed class LocalAttempt(in ReplicaRequest request, NodeId leader = de
     public ValueTask<Outcome> Outcome => _outcome.Result;
 
     /// <inheritdoc/>
-    public override void Complete(in Outcome outcome) => _outcome.Set(
-        Kind == CallKind.Get && outcome.OwnsValue && Request.TryHold?.Invoke(outcome.Result.Value.Length) == false
-            ? Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader)
-            : outcome with { Leader = leader, Detail = outcome.Detail ?? DetailOf(outcome.Result.Code) });
+    public override void Complete(in Outcome outcome)
+    {
+        // A value that was copied for this get must fit into the memory limit of the get's batch.
+        if (Kind == CallKind.Get && outcome.OwnsValue && Request.TryHold?.Invoke(outcome.Result.Value.Length) == false)
+        {
+            _outcome.Set(Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader));
+            return;
+        }
+
+        _outcome.Set(outcome with { Leader = leader, Detail = outcome.Detail ?? DetailOf(outcome.Result.Code) });
+    }
 }

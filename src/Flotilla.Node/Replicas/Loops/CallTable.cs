@@ -6,18 +6,19 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// The requests that one replica has not answered yet. A <see cref="RequestId"/> consists of an array index and the generation of
-/// that place. So lookups are fast, and the id of an answered request finds nothing. Only the loop's thread uses it.
+/// The requests that one replica has not answered yet. A <see cref="RequestId"/> has an array index in its low 32 bits, and a generation in
+/// its high 32 bits. The generation of an index rises whenever its request is removed. So lookups are fast, and the id of an answered
+/// request finds nothing even after its index was reused. Only the loop's thread uses this class.
 /// </summary>
 internal sealed class CallTable
 {
     // The arrays are empty before the first request. Most replicas of a node with hundreds never get one.
-    private const int Smallest = 64;
+    private const int MinCapacity = 64;
 
     private Attempt?[] _calls = [];
-    private int[] _positions = [];
+    private int[] _positions = []; // The place of each request within its attempt, which may be a batch.
     private uint[] _generations = [];
-    private int[] _free = [];
+    private int[] _freeIndexes = [];
     private int _freeCount;
     private int _used;
     private long _reads;
@@ -35,17 +36,17 @@ internal sealed class CallTable
         int index;
         if (_freeCount > 0)
         {
-            index = _free[--_freeCount];
+            index = _freeIndexes[--_freeCount];
         }
         else
         {
             if (_used == _calls.Length)
             {
-                var space = Math.Max(Smallest, _used * 2);
+                var space = Math.Max(MinCapacity, _used * 2);
                 Array.Resize(ref _calls, space);
                 Array.Resize(ref _positions, space);
                 Array.Resize(ref _generations, space);
-                Array.Resize(ref _free, space);
+                Array.Resize(ref _freeIndexes, space);
             }
 
             index = _used++;
@@ -76,7 +77,7 @@ internal sealed class CallTable
 
         _calls[index] = null;
         _generations[index]++;
-        _free[_freeCount++] = index;
+        _freeIndexes[_freeCount++] = index;
         ref var answered = ref call.Kind == CallKind.Command ? ref _writes : ref _reads;
         Volatile.Write(ref answered, answered + 1);
         return call;
@@ -93,7 +94,7 @@ internal sealed class CallTable
                 all.Add(call);
                 _calls[index] = null;
                 _generations[index]++;
-                _free[_freeCount++] = index;
+                _freeIndexes[_freeCount++] = index;
             }
         }
 

@@ -7,9 +7,9 @@ namespace Flotilla.Node.Replicas.Loops;
 /// loop uses it.
 /// </summary>
 /// <remarks>
-/// Most deadlines move to a later time before they are reached. The replica then keeps its place in the heap, and gets a later one only
-/// when it reaches the top. A new entry is added only for an earlier deadline. <see cref="HostedReplica.ComesUp"/> tells which entry
-/// counts.
+/// Most deadlines move to a later time before they are reached, so the heap is updated lazily. The replica keeps its old entry, and gets a
+/// later one only when that entry reaches the top. Only an earlier deadline adds an entry at once. A replica may therefore have several
+/// entries, of which only the one at <see cref="HostedReplica.ComesUp"/> is valid.
 /// </remarks>
 internal sealed class Deadlines
 {
@@ -45,14 +45,14 @@ internal sealed class Deadlines
     {
         while (_heap.TryPeek(out var hosted, out var at))
         {
-            var counts = hosted.ComesUp == at && !hosted.IsGone;
-            if (counts && hosted.Deadline <= at)
+            var isValid = hosted.ComesUp == at && !hosted.IsGone;
+            if (isValid && hosted.Deadline <= at)
             {
                 return hosted;
             }
 
             _heap.Dequeue();
-            if (counts)
+            if (isValid)
             {
                 hosted.CameUp();
                 Set(hosted, hosted.Deadline);

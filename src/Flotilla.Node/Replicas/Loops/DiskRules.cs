@@ -4,7 +4,10 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <summary>The requests that a shard with a log refuses because a disk is full or stalls.</summary>
+/// <summary>
+/// Decides which requests a replica refuses because a disk is full or does not answer, and with which error. These rules are for the modes
+/// in which writes go through the Raft log.
+/// </summary>
 internal static class DiskRules
 {
     /// <summary>

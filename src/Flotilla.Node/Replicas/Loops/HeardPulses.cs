@@ -6,8 +6,9 @@ using Flotilla.Raft.Quiet;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// The times of the last heartbeats from other nodes' loops. The streams write them, and the loops read them when necessary. So a
-/// heartbeat wakes no thread. Thread-safe.
+/// The times of the last heartbeats from other nodes' event loops. Idle Raft groups send no heartbeats of their own, and rely on one
+/// heartbeat for their whole loop. A <see cref="Pulse"/> names that loop and its process. The network streams write the times, and the
+/// loops read them when necessary, so a heartbeat wakes no thread. Thread-safe.
 /// </summary>
 internal sealed class HeardPulses
 {

@@ -2,7 +2,7 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <content>What the loop remembers of the replica, and the only ways to change it.</content>
+/// <content>The replica's place in the work of its event loop. A pass of the loop gives inputs to replicas, then flushes each.</content>
 internal sealed partial class HostedReplica
 {
     private volatile Life _life = Life.New;
@@ -25,7 +25,7 @@ internal sealed partial class HostedReplica
         Gone,
     }
 
-    /// <summary>The checkpoints of the registers. Only one is written at a time.</summary>
+    /// <summary>The state of the checkpoint that saves the writes of the modes quorum and async. Only one is written at a time.</summary>
     private enum Checkpoint
     {
         None,
@@ -76,7 +76,7 @@ internal sealed partial class HostedReplica
     /// <summary>The timer for <see cref="ComesUp"/> was removed.</summary>
     public void CameUp() => ComesUp = Instant.Never;
 
-    /// <summary>Notes a persist that goes to the log.</summary>
+    /// <summary>Notes a persist (a numbered write to the log), to remember the last one that requests a sync.</summary>
     public void NotePersist(Effect.Persist persist) => _lastSync = persist.MustSync ? persist.Sequence : _lastSync;
 
     /// <summary>Whether a send that waits for this persist must request a sync of its own, because no persist since has one.</summary>

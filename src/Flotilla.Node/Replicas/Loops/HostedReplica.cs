@@ -16,8 +16,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// One replica on this node, and what the node stores beside it. Only the thread of its loop may use it, except where a member says
-/// otherwise.
+/// One replica on this node, with the state that the node keeps beside it: waiting requests, a status for other threads, and gauges. Only
+/// the thread of its event loop may use it, except where a member says otherwise. In each pass, the loop gives the replica its inputs, and
+/// then flushes it: collects the messages, writes and answers that result.
 /// </summary>
 internal sealed partial class HostedReplica : ILocalReplica
 {
@@ -106,7 +107,8 @@ internal sealed partial class HostedReplica : ILocalReplica
 
         ShowEvents();
         var mode = Replica.Ownership.Mode;
-        (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);
+        AnswersIn = _mode == ShardMode.Async ? ShardMode.Async : mode;
+        _mode = mode;
         Cache.Note(Replica, clock.Now);
         Progress.Note(Replica);
         _hasTransactions = !Replica.Transactions.IsEmpty;
@@ -117,7 +119,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>See <see cref="Shards.Drivers.ReplicaClocks.SkewMs"/>. Any thread.</summary>
     public long SkewMs => Volatile.Read(ref _skewMs);
 
-    /// <summary>Whether the replica held parts or decisions of transactions after its last flush. Any thread.</summary>
+    /// <summary>Whether the replica held prepared writes or decisions of two-phase commits after its last flush. Any thread.</summary>
     public bool HasTransactions => _hasTransactions;
 
     /// <summary>
@@ -182,8 +184,8 @@ internal sealed partial class HostedReplica : ILocalReplica
         (Volatile.Read(ref _keys) + (_status.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring), _databases);
 
     /// <summary>
-    /// How many entries another voter lacked recently, if this replica leads. The first call for a voter returns the highest
-    /// number. Any thread, but one at a time.
+    /// How many entries another voter lacked recently, if this replica leads. Only one voter is tracked at a time. A call for another voter
+    /// starts to track that one, and returns <c>ulong.MaxValue</c>. Any thread, but one at a time.
     /// </summary>
     public ulong LagOf(NodeId voter)
     {

@@ -5,8 +5,8 @@ namespace Flotilla.Node.Replicas.Loops;
 /// it for an empty one. So a batch costs the reader one lock, whatever its size.
 /// </summary>
 /// <remarks>
-/// Requests, Raft messages and register messages have separate limits. Otherwise an overload of clients could displace Raft
-/// messages, and the shard would lose its leader.
+/// Client requests, Raft messages and register messages (the replication of the modes quorum and async) have separate limits. Otherwise an
+/// overload of clients could displace Raft messages, and the shard would lose its leader.
 /// </remarks>
 /// <param name="calls">The limit for client requests.</param>
 /// <param name="messages">The limit for Raft messages.</param>

@@ -51,7 +51,11 @@ internal enum LoopInputKind : byte
     RegistersPersisted,
 }
 
-/// <summary>One input of a shard loop. There are very many, so it is one tagged struct.</summary>
+/// <summary>
+/// One input of the event loop that runs the shards. There are very many, so it is one tagged struct instead of a class for each kind.
+/// <para>A persist is a numbered write of a replica to the log. Registers replace the Raft log in the modes quorum and async, and have
+/// messages and persists of their own. An incarnation is the id of a node's data directory.</para>
+/// </summary>
 /// <param name="Kind">The kind of input.</param>
 /// <param name="Target">Its replica; null for all of the loop.</param>
 /// <param name="Payload">Depends on the kind.</param>

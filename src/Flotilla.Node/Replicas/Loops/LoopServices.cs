@@ -14,7 +14,7 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
     /// <summary>
     /// Enough requests for bursts of small commands, but few enough to answer "overloaded" before they need much memory. Raft's
     /// windows already limit its messages (8 MiB a follower), so their limit only guards against a faulty peer. Register messages
-    /// come from as many coordinators as there are voters, a few for each request that one has under way.
+    /// (the replication of the modes quorum and async) come from every voter, a few for each request that the voter has under way.
     /// </summary>
     public static LoopLimits Default => new(new(32_768, 64L << 20), new(32_768, 128L << 20), new(131_072, 128L << 20));
 

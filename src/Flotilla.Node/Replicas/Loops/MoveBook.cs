@@ -9,17 +9,19 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// Statistics about the moves of one shard, from its replica here: when they began, how long slots were frozen, how they ended.
-/// They are only for users and metrics. Every replica keeps them, so that the next leader knows when moves began, but only the
+/// Statistics about the moves of hash slots from and to one shard: when they began, how long writes to the slots were frozen, and how they
+/// ended. They are only for users and metrics. Every replica keeps them, so that the next leader knows when moves began, but only the
 /// leader publishes them. On the loop's thread.
 /// </summary>
 internal sealed class MoveBook
 {
-    private readonly Dictionary<MoveId, Seen> _seen = [];
+    private readonly Dictionary<MoveId, MoveStatistics> _seen = [];
     private readonly List<MoveId> _gone = [];
     private ulong _round;
 
-    /// <summary>A number that changes whenever a move begins, takes a step or ends; 0 if there is none.</summary>
+    /// <summary>
+    /// A hash of the open moves and their phases, which changes whenever a move begins, takes a step or ends; 0 without moves.
+    /// </summary>
     public static ulong SignOf(Ownership ownership)
     {
         if (ownership.IsSettled)
@@ -53,15 +55,16 @@ internal sealed class MoveBook
             return;
         }
 
+        // Each move that still exists gets the new round number. The moves that keep an old number are then forgotten.
         _round++;
         foreach (var move in ownership.Outgoing)
         {
-            Note(SeenOf(new MoveId(ownership.Group, move.Begin), ownership.Time.ToWall(replica.LogTimeMs)), move.Phase, leads, now);
+            Note(MarkAsSeen(new MoveId(ownership.Group, move.Begin), ownership.Time.ToWall(replica.LogTimeMs)), move.Phase, leads, now);
         }
 
         foreach (var move in ownership.Incoming)
         {
-            var seen = SeenOf(move.Id, ownership.Time.ToWall(replica.LogTimeMs));
+            var seen = MarkAsSeen(move.Id, ownership.Time.ToWall(replica.LogTimeMs));
             if (leads && move.StagedRecords > seen.Staged)
             {
                 NodeMetrics.MovedRecords.Add(move.StagedRecords - seen.Staged);
@@ -148,7 +151,7 @@ internal sealed class MoveBook
         _ => MovePhase.Ending,
     };
 
-    private static void Note(Seen seen, OutgoingPhase phase, bool leads, Instant now)
+    private static void Note(MoveStatistics seen, OutgoingPhase phase, bool leads, Instant now)
     {
         var before = seen.Phase;
         if (phase == before)
@@ -168,7 +171,12 @@ internal sealed class MoveBook
             return;
         }
 
-        NodeMetrics.MoveEnded(phase == OutgoingPhase.Released ? "done" : before == OutgoingPhase.Frozen ? "aborted" : "cancelled");
+        NodeMetrics.MoveEnded((phase, before) switch
+        {
+            (OutgoingPhase.Released, _) => "done",
+            (_, OutgoingPhase.Frozen) => "aborted",
+            _ => "cancelled",
+        });
         if (before == OutgoingPhase.Frozen)
         {
             NodeMetrics.MoveFrozenSeconds.Record(now.MsSince(seen.FrozenAt) / 1000);
@@ -177,11 +185,11 @@ internal sealed class MoveBook
 
     private ulong BeganMs(MoveId id) => _seen.TryGetValue(id, out var seen) ? (ulong)Math.Max(0, seen.BeganMs) : 0;
 
-    private Seen SeenOf(MoveId id, long logTimeMs)
+    private MoveStatistics MarkAsSeen(MoveId id, long logTimeMs)
     {
         if (!_seen.TryGetValue(id, out var seen))
         {
-            seen = new Seen(logTimeMs);
+            seen = new MoveStatistics(logTimeMs);
             _seen.Add(id, seen);
         }
 
@@ -189,7 +197,7 @@ internal sealed class MoveBook
         return seen;
     }
 
-    private sealed class Seen(long beganMs)
+    private sealed class MoveStatistics(long beganMs)
     {
         public long BeganMs { get; } = beganMs;
 

@@ -15,24 +15,25 @@ internal sealed class PauseLog(ILogger log)
     private const int QuietMs = 10_000;
 
     private readonly Machine _machine = Machine.Current;
-    private TimeSpan _collected;
+    private TimeSpan _earlierGcPauses;
     private Instant _quietUntil;
     private double _loggedMs;
 
     /// <summary>A loop has not reacted for this time. Call it after each pass.</summary>
     public void Note(double ms, Instant now)
     {
-        var collected = _machine.CollectionPauses;
-        if (ms >= (now < _quietUntil ? 1.25 * _loggedMs : LongMs))
+        var gcPauses = _machine.CollectionPauses;
+        var thresholdMs = now < _quietUntil ? 1.25 * _loggedMs : LongMs;
+        if (ms >= thresholdMs)
         {
             // A garbage collection may also have run before the pause, while the loop was idle.
             var pauseMs = (long)ms;
-            var collectionMs = Math.Min(pauseMs, (long)(collected - _collected).TotalMilliseconds);
+            var collectionMs = Math.Min(pauseMs, (long)(gcPauses - _earlierGcPauses).TotalMilliseconds);
             log.Paused(pauseMs, collectionMs);
             _quietUntil = now.PlusMs(QuietMs);
             _loggedMs = ms;
         }
 
-        _collected = collected;
+        _earlierGcPauses = gcPauses;
     }
 }

@@ -6,8 +6,10 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// The quiet replicas of one shard loop, on its thread. It sends the heartbeats that replace theirs. It wakes followers when their
-/// leader's heartbeats are missing, and leaders when those of a majority are. <see cref="QuietGroups{T}"/> has the rules.
+/// Watches over the quiet replicas of one shard loop, on its thread. An idle Raft group becomes quiet: it stops its own heartbeats and
+/// timers, so that many idle shards cost almost nothing.
+/// <para>This class sends one heartbeat for the whole loop instead. It wakes quiet followers when the heartbeats of their leader's loop are
+/// missing, and quiet leaders when those of a majority are. <see cref="QuietGroups{T}"/> has the rules.</para>
 /// </summary>
 /// <param name="self">This node.</param>
 /// <param name="options">The times of the groups.</param>
@@ -17,7 +19,7 @@ namespace Flotilla.Node.Replicas.Loops;
 internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, HeardPulses heard, Action<IReadOnlyList<NodeId>, uint> beat)
 {
     private readonly QuietGroups<HostedReplica> _groups = new(self, options);
-    private readonly List<NodeId> _to = [];
+    private readonly List<NodeId> _recipients = [];
 
     /// <summary>The time of the next <see cref="Tick"/>.</summary>
     public Instant NextDeadline => _groups.NextDeadline;
@@ -48,7 +50,7 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
             hosted.News.WasLedAt(LedUntil(hosted.Replica.Raft, now));
         }
 
-        Show(before);
+        UpdateMetric(before);
     }
 
     /// <summary>A replica was deleted because its shard is retired, so its leader need not be watched.</summary>
@@ -56,7 +58,7 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
     {
         var before = _groups.Count;
         _groups.Forget(hosted);
-        Show(before);
+        UpdateMetric(before);
     }
 
     /// <summary>Sends heartbeats, and wakes the replicas whose leader is silent. Calls <paramref name="touch"/> for each of them.</summary>
@@ -67,10 +69,10 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
             return;
         }
 
-        _to.Clear();
-        if (_groups.TakeBeat(now, someAreAwake: _groups.Count < replicas, _to))
+        _recipients.Clear();
+        if (_groups.TakeBeat(now, someAreAwake: _groups.Count < replicas, _recipients))
         {
-            beat(_to, loop);
+            beat(_recipients, loop);
         }
 
         foreach (var (node, pulse) in _groups.Sources)
@@ -114,7 +116,7 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
         static Instant At(Instant? time) => time ?? new Instant(long.MinValue / 2);
     }
 
-    private void Show(int before)
+    private void UpdateMetric(int before)
     {
         if (_groups.Count != before)
         {

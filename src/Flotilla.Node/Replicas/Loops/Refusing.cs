@@ -3,8 +3,8 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// A period in which a shard refuses writes. Healthy replicas may be briefly late too, so the result names the replica that was silent
-/// longest.
+/// Measures a period in which a shard refuses writes, because its mode (sync or chain) needs an answer from a replica that is silent.
+/// Healthy replicas may be briefly late too, so the result names the replica that was silent longest.
 /// </summary>
 /// <param name="since">When the period began.</param>
 internal sealed class Refusing(Instant since)

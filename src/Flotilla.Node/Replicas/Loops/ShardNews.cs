@@ -9,8 +9,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// What this node reports about a shard, based on its local replica: the descriptor for gossip, and who led until when. Only for the thread
-/// of the replica's loop, except where a member says otherwise.
+/// Detects the changes of a local replica that the rest of the cluster must learn: its shard's members, slots, mode and leader. Gossip
+/// spreads them as the shard's descriptor. The class also tracks until when the shard had a leader, to report how long a failover took.
+/// Only for the thread of the replica's loop, except where a member says otherwise.
 /// </summary>
 /// <param name="genesis">The shard as it began.</param>
 /// <param name="replica">The replica.</param>
@@ -22,11 +23,11 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private readonly MoveBook _moves = new();
     private volatile ShardState _state = replica.Ownership.State;
     private volatile bool _needsAllowance;
-    private ulong _home; // The digest of the ring under which no slots have to move; 0 for none. One writer.
+    private ulong _homeRingDigest; // The digest of the ring under which no slots have to move; 0 for none. One writer.
     private LogIndex _reportedCommitted;
     private Announcement? _reported;
-    private LogIndex? _tellBeyond;
-    private bool _tellsUrgently;
+    private LogIndex? _republishAfter;
+    private bool _isRepublishUrgent;
     private Instant _ledUntil = LongAgo;
     private Instant _ledNotedAt = LongAgo;
 
@@ -44,11 +45,14 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     /// </summary>
     public bool NeedsAllowance => _needsAllowance;
 
-    /// <summary>Whether no slots have to move under this ring, and nothing has changed since that was checked. Any thread.</summary>
-    public bool IsAtHome(Ring ring) => Volatile.Read(ref _home) == ring.Digest && ring.Shards.Count > 0;
+    /// <summary>
+    /// Whether the shard needs no slot moves under this ring (the intended owners of all slots), and nothing has changed since that was
+    /// checked. Any thread.
+    /// </summary>
+    public bool IsAtHome(Ring ring) => Volatile.Read(ref _homeRingDigest) == ring.Digest && ring.Shards.Count > 0;
 
     /// <summary>Stores whether no slots have to move under this ring, for <c>IsAtHome</c>. On the loop's thread.</summary>
-    public void NoteHome(Ring ring, bool isHome) => Volatile.Write(ref _home, isHome ? ring.Digest : 0);
+    public void NoteHome(Ring ring, bool isHome) => Volatile.Write(ref _homeRingDigest, isHome ? ring.Digest : 0);
 
     /// <summary>Whether a new configuration is in force and the node has not been notified yet.</summary>
     public bool Reconfigured { get; set; }
@@ -79,25 +83,26 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             MoveBook.SignOf(ownership), ownership.Mode,
             ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.Registers.EpochVoters,
             (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion, Meter.Transfers.Length);
-        if (reported == _reported && !(leads && _tellBeyond is { } index && replica.LastApplied > index))
+        var mustRepublish = leads && _republishAfter is { } index && replica.LastApplied > index;
+        if (reported == _reported && !mustRepublish)
         {
             return null;
         }
 
-        var isUrgent = reported != _reported || _tellsUrgently;
-        var begins = leads && _reported?.Term != reported.Term;
-        (_reported, _tellBeyond, _tellsUrgently) = (reported, null, false);
-        Volatile.Write(ref _home, 0);
+        var isUrgent = reported != _reported || _isRepublishUrgent;
+        var hasTakenOver = leads && _reported?.Term != reported.Term;
+        (_reported, _republishAfter, _isRepublishUrgent) = (reported, null, false);
+        Volatile.Write(ref _homeRingDigest, 0);
         _state = ownership.State;
-        return Applied() with
+        TakenOver? takenOver = null;
+        if (hasTakenOver)
         {
-            IsUrgent = isUrgent,
+            // In the modes quorum and async, writes need no leader, so the change of leader was no pause.
+            var hasNoKnownPause = ledUntil <= LongAgo || replica.Registers.ServesByRegisters;
+            takenOver = new TakenOver(hasNoKnownPause ? null : now.MsSince(ledUntil));
+        }
 
-            // Registers take writes without a leader.
-            TakenOver = begins
-                ? new TakenOver(ledUntil <= LongAgo || replica.Registers.ServesByRegisters ? null : now.MsSince(ledUntil))
-                : null,
-        };
+        return Applied() with { IsUrgent = isUrgent, TakenOver = takenOver };
     }
 
     /// <summary>Records that at this time the shard had a leader in contact with a majority.</summary>
@@ -154,8 +159,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             return;
         }
 
-        _tellBeyond = new LogIndex(version.Index);
-        _tellsUrgently |= isUrgent;
+        _republishAfter = new LogIndex(version.Index);
+        _isRepublishUrgent |= isUrgent;
         if (replica.Raft.Log.LastIndex.Value <= version.Index)
         {
             replica.ProposeTime(clock);

@@ -3,7 +3,10 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <summary>Hands what a replica wants for streams and snapshot files to their threads. On the replica's loop.</summary>
+/// <summary>
+/// Passes a replica's requests for snapshot work to the threads that do it. A snapshot is sent either as a stream, read directly from the
+/// records, or as a file. Called on the replica's loop.
+/// </summary>
 internal static class SnapshotEffects
 {
     /// <summary>Carries out an effect. False if it is not about a snapshot.</summary>

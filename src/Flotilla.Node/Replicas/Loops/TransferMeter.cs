@@ -14,7 +14,7 @@ internal sealed class TransferMeter
     private Dictionary<TransferTarget, List<(Instant At, long Bytes)>> _samples = [];
     private Instant _sampledAt;
 
-    /// <summary>The transfers that two samples have seen.</summary>
+    /// <summary>The running transfers with their rates. A transfer appears from its second sample on, since a rate needs two.</summary>
     public ImmutableArray<TransferProgress> Transfers { get; private set; } = [];
 
     /// <summary>All transfers in words, to end a sentence with; empty if there are none.</summary>

@@ -4,8 +4,8 @@ using Flotilla.Shards.State.Watching;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// Publishes a replica's events to watches, and wakes them. Without a watch it costs the loop one comparison for each flush, and
-/// one write and a fence if something was applied.
+/// Publishes a replica's change events to the watches of clients, which run on other threads, and wakes them. Without a watch it costs the
+/// replica's loop one comparison for each flush, and one write and a memory fence if something was applied.
 /// </summary>
 internal sealed class WatchFeed
 {
@@ -17,13 +17,14 @@ internal sealed class WatchFeed
     public WatchFeed(EventLog events, LogIndex applied) => _shown = new Shown(events, applied);
 
     /// <summary>
-    /// The shard is in a register mode, so its log has no events for new writes. This is set before the applied index, so that a
-    /// reader of all events sees it.
+    /// The shard is in mode quorum or async, where writes bypass the log and make no events. This is set before the applied index, so that
+    /// a reader who has read all events sees it.
     /// </summary>
     public bool IsInRegisters => Volatile.Read(ref _inRegisters);
 
     /// <summary>
-    /// The events, and the last index that may be read. They must be read together, because another log may have other entries.
+    /// The events, and the last index that may be read. They are returned as a pair, because the replica may replace its event log, and an
+    /// index is only valid for the log with which it was published.
     /// </summary>
     public (EventLog Events, LogIndex Applied) Now
     {

@@ -3,14 +3,17 @@ using Flotilla.Node.Replicas.Records;
 
 namespace Flotilla.Node.Replicas.Memory;
 
-/// <summary>Divides a node's cache among its replicas: in equal shares, but what a small one does not need goes to the others.</summary>
+/// <summary>
+/// Divides a node's memory for cached records among its replicas. Each gets an equal share, but what a small replica does not need goes to
+/// the others (max-min fairness). Long values have a second limit, which is divided in the same way.
+/// </summary>
 internal sealed class CacheShares
 {
     /// <summary>The most bytes that one redistribution evicts, because all replicas evict in the same pass of their loop.</summary>
     private const long MaxEvictedBytes = 16 << 20;
 
     /// <summary>Even an empty replica gets 1/32 of an equal share, for the records that arrive before the next redistribution.</summary>
-    private const int LeastPart = 32;
+    private const int MinShareDivisor = 32;
 
     /// <summary>Whether a cache still holds more than its share, so that the next redistribution must follow soon.</summary>
     public bool AreShrinking { get; private set; }
@@ -21,9 +24,10 @@ internal sealed class CacheShares
     /// <param name="longBytes">The limit of their long values.</param>
     public void Assign(HostedReplica[] replicas, long bytes, long longBytes)
     {
-        var needs = Array.ConvertAll(replicas, hosted => Math.Max(NeedOf(hosted.Cache), bytes / replicas.Length / LeastPart));
+        var needs = Array.ConvertAll(replicas, hosted => Math.Max(NeedOf(hosted.Cache), bytes / replicas.Length / MinShareDivisor));
         var (shares, spare) = Divide(bytes, needs);
-        var (longShares, longSpare) = Divide(longBytes, Array.ConvertAll(replicas, static hosted => hosted.Cache.LongBytes / 8 * 9));
+        var longNeeds = Array.ConvertAll(replicas, static hosted => WithHeadroom(hosted.Cache.LongBytes));
+        var (longShares, longSpare) = Divide(longBytes, longNeeds);
         var goals = Array.ConvertAll(shares, share => share + (spare / replicas.Length));
         var shrinking = replicas.Where((hosted, i) => hosted.Cache.CachedBytes > goals[i]).Count();
         var step = MaxEvictedBytes / Math.Max(1, shrinking);
@@ -31,13 +35,16 @@ internal sealed class CacheShares
         for (var i = 0; i < replicas.Length; i++)
         {
             var cache = replicas[i].Cache;
+
+            // A cache that is over its goal shrinks by one step at a time.
             cache.MaxBytes = Math.Max(goals[i], Math.Min(cache.MaxBytes, cache.CachedBytes) - step);
             AreShrinking |= cache.MaxBytes > goals[i];
 
             // Nobody knows which replica has long values on its disk. So each may take all that is spare until the next division.
             cache.MaxLongBytes = Math.Max(longShares[i] + longSpare, longBytes / replicas.Length);
             var mustEvict = cache.CachedBytes > cache.MaxBytes || cache.LongBytes > cache.MaxLongBytes;
-            if (mustEvict || (shares[i] == needs[i] && !cache.IsWarm && !IsAtLongLimit(cache)))
+            var canWarmUp = shares[i] == needs[i] && !cache.IsWarm && !IsAtLongLimit(cache);
+            if (mustEvict || canWarmUp)
             {
                 replicas[i].Loop.Inbox.Post(LoopInput.ForHost(replicas[i]));
             }
@@ -46,10 +53,15 @@ internal sealed class CacheShares
 
     // Long values beyond their limit can't be cached, so such a replica asks only for a little more than it has.
     private static long NeedOf(CacheGauge cache) =>
-        Math.Max(IsAtLongLimit(cache) ? 0 : cache.WholeBytes, cache.CachedBytes) / 8 * 9;
+        WithHeadroom(Math.Max(IsAtLongLimit(cache) ? 0 : cache.WholeBytes, cache.CachedBytes));
 
+    /// <summary>Adds an eighth, so that a cache can grow until the next redistribution.</summary>
+    private static long WithHeadroom(long bytes) => bytes / 8 * 9;
+
+    /// <summary>Whether the long values take more than seven eighths of their limit.</summary>
     private static bool IsAtLongLimit(CacheGauge cache) => cache.LongBytes > cache.MaxLongBytes / 8 * 7;
 
+    /// <summary>Serves the smallest needs first, each with at most an equal part of what is left. Returns the rest as spare.</summary>
     private static (long[] Shares, long Spare) Divide(long bytes, long[] needs)
     {
         var shares = new long[needs.Length];

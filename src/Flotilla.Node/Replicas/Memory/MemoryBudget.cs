@@ -4,7 +4,10 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Node.Replicas.Memory;
 
-/// <summary>The node's memory limits, computed from the limit of its heap (docs/operate/plan.md).</summary>
+/// <summary>
+/// The node's memory limits, computed from the limit of its heap (docs/operate/plan.md). Most limits have a default for large nodes, and
+/// shrink to a fixed fraction of the heap on small ones. The reserve is the part of the heap beyond <see cref="DataBytes"/>.
+/// </summary>
 /// <param name="HeapBytes">The limit of the heap.</param>
 public sealed record MemoryBudget(long HeapBytes)
 {
@@ -23,7 +26,7 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The limit for live data. The rest is for garbage, requests under way, snapshots and the next start.</summary>
     public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
 
-    /// <summary>The most changes of all replicas before their checkpoints are due.</summary>
+    /// <summary>How many bytes of changed records all replicas may keep in memory before a checkpoint must write them to disk.</summary>
     public long CheckpointBytes => AtMost(256L << 20, 24);
 
     /// <summary>The limit for requests and answers under way with clients.</summary>
@@ -92,7 +95,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// </summary>
     internal long IdempotencyBytes(int shards) => HeapBytes / (8 * shards);
 
-    /// <summary>The limit for overlays in the modes quorum and async: the wanted one, or less on a small heap.</summary>
+    /// <summary>
+    /// The limit for writes in the modes quorum and async that are not in a log yet: the wanted one, or less on a small heap.
+    /// </summary>
     internal long OverlayBytes(long wanted) => AtMost(wanted, 4);
 
     /// <summary>Reduces a replica's options for a small heap.</summary>
@@ -113,6 +118,6 @@ public sealed record MemoryBudget(long HeapBytes)
             },
         };
 
-    // The defaults are for large nodes.
-    private long AtMost(long bytes, int share) => Math.Min(bytes, HeapBytes / share);
+    /// <summary>A default limit, or the heap divided by <paramref name="heapDivisor"/> if that is less.</summary>
+    private long AtMost(long bytes, int heapDivisor) => Math.Min(bytes, HeapBytes / heapDivisor);
 }

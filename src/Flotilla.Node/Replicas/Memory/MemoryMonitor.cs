@@ -137,10 +137,10 @@ internal sealed class MemoryMonitor : PeriodicTask
         return ValueTask.FromResult<TimeSpan?>(hasLittleSpace ? PauseWithLittleSpace : Pause);
     }
 
-    /// <summary>The approximate bytes of a replica's records, including the overlay of a register epoch.</summary>
+    /// <summary>The approximate bytes of a replica's records, including its overlay (see <see cref="OverlayOf"/>).</summary>
     public static long BytesOf(ReplicaStatus replica) => RecordMemory.Of(replica.Bytes, replica.Keys) + OverlayOf(replica);
 
-    /// <summary>The approximate bytes of a replica's overlay in a register epoch.</summary>
+    /// <summary>The approximate bytes of a replica's overlay: its writes in mode quorum or async that are not in the log yet.</summary>
     public static long OverlayOf(ReplicaStatus replica) =>
         replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
 

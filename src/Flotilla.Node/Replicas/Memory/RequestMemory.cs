@@ -52,6 +52,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
             return new Page(_pages);
         }
 
+        // The wait can't be cancelled, so its turn will still come. That turn must then be given back.
         _ = PassOnAsync();
         cancellation.ThrowIfCancellationRequested();
         return null;

@@ -2,7 +2,11 @@ using Flotilla.Shards.Hosting.Memory;
 
 namespace Flotilla.Node.Replicas.Memory;
 
-/// <summary>Makes replicas with long commands take turns, in order of arrival, once they hold too much memory together.</summary>
+/// <summary>
+/// Limits the memory that the long-running commands of all replicas hold together. Below the limit, all run at once. A replica that holds
+/// memory while the limit is exceeded must queue, and only the first in the queue may go on. Above twice the limit the memory is overdrawn,
+/// and every replica that asks must queue. Thread-safe.
+/// </summary>
 /// <param name="sharedBytes">The bytes that all replicas together may hold, not counting the one whose turn it is.</param>
 internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
 {
@@ -15,13 +19,17 @@ internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
 
     public bool IsOverdrawn => _isOverdrawn;
 
+    /// <summary>The bytes held by all except the holder whose turn it is.</summary>
+    private long BytesOutsideTurn => _bytes - (_queue.Count > 0 ? _held[_queue[0]] : 0);
+
     public MemoryGrant Hold(object holder, long bytes)
     {
         lock (_gate)
         {
             _bytes += bytes - _held.GetValueOrDefault(holder);
             _held[holder] = bytes;
-            if (Measure() > sharedBytes && bytes > 0)
+            UpdateOverdrawn();
+            if (BytesOutsideTurn > sharedBytes && bytes > 0)
             {
                 _needTurn.Add(holder);
             }
@@ -35,7 +43,7 @@ internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
             if (!_queue.Contains(holder))
             {
                 _queue.Add(holder);
-                _ = Measure();
+                UpdateOverdrawn();
             }
 
             return _queue[0] == holder ? MemoryGrant.Turn : MemoryGrant.None;
@@ -46,18 +54,16 @@ internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
     {
         lock (_gate)
         {
-            _bytes -= _held.Remove(holder, out var bytes) ? bytes : 0;
+            if (_held.Remove(holder, out var bytes))
+            {
+                _bytes -= bytes;
+            }
+
             _queue.Remove(holder);
             _needTurn.Remove(holder);
-            _ = Measure();
+            UpdateOverdrawn();
         }
     }
 
-    // Returns the bytes held by all except the holder whose turn it is.
-    private long Measure()
-    {
-        var bytes = _bytes - (_queue.Count > 0 ? _held[_queue[0]] : 0);
-        _isOverdrawn = bytes > 2 * sharedBytes;
-        return bytes;
-    }
+    private void UpdateOverdrawn() => _isOverdrawn = BytesOutsideTurn > 2 * sharedBytes;
 }

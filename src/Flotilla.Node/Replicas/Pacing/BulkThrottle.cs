@@ -3,8 +3,9 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Pacing;
 
 /// <summary>
-/// Shares one rate (<see cref="ThrottleRule"/>) among all bulk work of a node: snapshots, moves, purges and backups. Each worker pays for
-/// what it has done, and then waits behind those that paid before. Thread-safe.
+/// A rate limiter for all bulk work of a node: snapshots, slot moves, purges and backups. <see cref="ThrottleRule"/> sets the rate. A
+/// worker pays by reporting the bytes that it has processed. Each payment books the time that those bytes take at the present rate, and the
+/// worker waits until all time booked so far has passed. Thread-safe.
 /// </summary>
 internal sealed class BulkThrottle
 {

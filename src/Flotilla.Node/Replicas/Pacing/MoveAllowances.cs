@@ -4,8 +4,9 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Pacing;
 
 /// <summary>
-/// Throttles moves and purges. They run on the loops, which must not block, so this class waits for the throttle on their behalf. One
-/// thread at a time.
+/// Throttles slot moves and purges (deletions of the records that have moved away). They run on the event loops, which must not block. So
+/// this class gives each replica an allowance of bytes, charges the <see cref="BulkThrottle"/> for what was spent, and gives the next
+/// allowance only when the throttle permits. One thread at a time.
 /// </summary>
 internal sealed class MoveAllowances(BulkThrottle throttle)
 {
@@ -31,7 +32,7 @@ internal sealed class MoveAllowances(BulkThrottle throttle)
         var step = (long)(throttle.Rate * Math.Min(now.MsSince(_last), MaxStepMs) / 1000 / Weight);
         _last = now;
 
-        // A replica that has spent more than a step waits for its debt itself, so the rest is paid with the next steps.
+        // Charge at most one step now, and the rest with the next steps. A replica that has overspent pauses by itself meanwhile.
         var paid = Math.Min(Volatile.Read(ref _unpaid), step);
         Interlocked.Add(ref _unpaid, -paid);
         _next = throttle.Pay(Weight * paid);

@@ -53,7 +53,9 @@ internal sealed class ThrottleRule
     /// <param name="now">The monotonic clock.</param>
     public void EndWindow(double lengthMs, long bytes, Latencies clients, Instant now)
     {
-        var hasClients = clients.Count * 1000 >= FewRequestsPerSecond * lengthMs || clients.SumUs / 1000.0 >= LittleWaitingShare * lengthMs;
+        // Clients count as present if there are enough requests, or if a few requests have waited for much of the window.
+        var hasManyRequests = clients.Count * 1000 >= FewRequestsPerSecond * lengthMs;
+        var hasClients = hasManyRequests || clients.SumUs / 1000.0 >= LittleWaitingShare * lengthMs;
         var hadClients = _withoutClientsMs < GoneAfterMs && lengthMs < ProbeEveryMs;
         _withoutClientsMs = hasClients ? 0 : _withoutClientsMs + lengthMs;
         if (!hasClients)

@@ -5,12 +5,12 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Progress;
 
 /// <summary>
-/// The one rule for a node that makes no progress, whatever the cause (docs/internals/storage.md). Such a node still sends heartbeats, so
-/// no other node would replace it.
+/// Detects that this node makes no progress, whatever the cause, and makes it give up leadership (docs/internals/storage.md). Such a node
+/// still sends heartbeats, so no other node would replace it.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>Each part retries its own work, and reports a <see cref="Stall"/> while that keeps failing or hangs. Slow work is not a
+/// <item>Each component retries its own work, and reports a <see cref="Stall"/> while that keeps failing or hangs. Slow work is not a
 /// stall.</item>
 /// <item>During a stall the node hands over its leaderships, accepts none, is not ready, and names the cause.</item>
 /// <item>All that ends when the work succeeds.</item>
@@ -20,7 +20,7 @@ namespace Flotilla.Node.Replicas.Progress;
 /// <param name="cluster">Records whether this node avoids leadership.</param>
 /// <param name="disk">Says whether the disk is low.</param>
 /// <param name="handover">Hands over leaderships.</param>
-/// <param name="stalls">Returns each part's stall or null, causes before their consequences. It must not block.</param>
+/// <param name="stalls">Returns each component's stall or null, causes before their consequences. It must not block.</param>
 /// <param name="log">The log for the beginning and the end of a stall.</param>
 internal sealed class ProgressMonitor(
     ClusterState cluster, DiskMonitor disk, Handover handover, Func<IEnumerable<Stall?>> stalls, ILogger log)

@@ -4,7 +4,10 @@ using Flotilla.Shards.Drivers.Saving;
 
 namespace Flotilla.Node.Replicas.Records;
 
-/// <summary>The figures of a replica's cache, which its loop writes, and its limit, which the loop reads. Any thread.</summary>
+/// <summary>
+/// Passes the sizes of a replica's record cache from its event loop to other threads, and the cache's limits back to the loop. A checkpoint
+/// writes the cache's changed records to the disk. Any thread.
+/// </summary>
 internal sealed class CacheGauge
 {
     /// <summary>The limit until the memory is shared out again.</summary>
@@ -67,8 +70,10 @@ internal sealed class CacheGauge
         HasCheckpoints = replica.Saves.HasCheckpoints;
         Lookups = replica.Admission.Lookups;
         CheckpointBytes = UnwrittenBytes + replica.Saves.HeadBytes;
-        var lagsLongAt =
-            replica.Saves.Lag >= CheckpointLag.HoldsWrites ? Instant.Min(new(_lagsLongAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
+
+        // The warning becomes due a fixed time after writes began to wait, and is cancelled when they no longer wait.
+        var holdsWrites = replica.Saves.Lag >= CheckpointLag.HoldsWrites;
+        var lagsLongAt = holdsWrites ? Instant.Min(new(_lagsLongAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
         Volatile.Write(ref _lagsLongAtUs, lagsLongAt.Microseconds);
     }
 }

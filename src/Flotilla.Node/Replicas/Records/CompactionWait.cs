@@ -5,7 +5,10 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node.Replicas.Records;
 
-/// <summary>Delays the commits of one lane while too many files await compaction, and tells slow compactions from stalled ones.</summary>
+/// <summary>
+/// Backpressure for writes to the record store (RocksDB). Each commit adds a file, so the commits of a worker thread (a lane) wait while
+/// too many files await compaction. The class also tells slow compactions from stalled ones.
+/// </summary>
 /// <remarks>
 /// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being compacted. Clients do not wait
 /// that long. So a commit goes ahead after a few seconds if some compaction is advancing, until the backlog is full or the disk is nearly

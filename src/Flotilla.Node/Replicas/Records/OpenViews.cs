@@ -2,7 +2,10 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Node.Replicas.Records;
 
-/// <summary>The views of the disk that are open. Each keeps the records that were deleted after it was taken. Thread-safe.</summary>
+/// <summary>
+/// Tracks the open views (read snapshots) of the record store. A view keeps the records that were deleted after it was taken, so a
+/// compaction can free their space only once the older views are closed. Thread-safe.
+/// </summary>
 internal sealed class OpenViews
 {
     private readonly Lock _gate = new();

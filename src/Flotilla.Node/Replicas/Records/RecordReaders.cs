@@ -72,7 +72,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             foreach (var some in reads.Chunk(ReadsPerJob))
             {
-                Begin(_unanswered.AddLast(new Job(hosted, now) { Reads = some }));
+                Enqueue(_unanswered.AddLast(new Job(hosted, now) { Reads = some }));
             }
         }
     }
@@ -87,7 +87,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
     }
 
-    private void Begin(LinkedListNode<Job> job)
+    private void Enqueue(LinkedListNode<Job> job)
     {
         lock (_gate)
         {
@@ -97,6 +97,9 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
     }
 
+    /// <summary>
+    /// Notes that a loop has used answers of this size, and gives waiting jobs to a thread if the limit on unused answers allows.
+    /// </summary>
     private void Wake(long usedBytes)
     {
         lock (_gate)
@@ -161,6 +164,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
     }
 
+    /// <summary>Executes reads of a job until their answers are large enough to hand over. The job's remaining reads queue again.</summary>
     private void Execute(LinkedListNode<Job> job)
     {
         var (hosted, reads, count, bytes) = (job.Value.Hosted, job.Value.Reads, 0, 0L);
@@ -193,7 +197,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
         else
         {
-            Begin(job);
+            Enqueue(job);
         }
     }
 
@@ -211,7 +215,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             foreach (var read in job.Value.Reads)
             {
-                Begin(_unanswered.AddBefore(job, job.Value with { Reads = new[] { read } }));
+                Enqueue(_unanswered.AddBefore(job, job.Value with { Reads = new[] { read } }));
             }
 
             End(job);

@@ -9,7 +9,9 @@ namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>
 /// Reclaims the space of deleted records, which RocksDB by itself does only while it receives writes. Also scrubs all records slowly, once
-/// a day, to find a damaged file while the other replicas are still intact.
+/// a day, to find a damaged file while the other replicas are still intact. <para>An open view (read snapshot) keeps the records that were
+/// deleted after it was taken. <see cref="RecordWriter.Changes"/> counts the commits, and so tells which views are older than a
+/// deletion.</para>
 /// </summary>
 /// <param name="stores">The records.</param>
 /// <param name="writer">Says whether the records change.</param>
@@ -31,8 +33,8 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(4);
 
     private readonly ConcurrentQueue<(uint Store, long Bytes, long Changes)> _dropped = new();
-    private Instant _checkAt = NodeClock.Now.PlusMs(FirstCheckMs);
-    private byte[] _unchecked = [];
+    private Instant _scrubAt = NodeClock.Now.PlusMs(FirstCheckMs);
+    private byte[] _scrubResumeKey = [];
     private Instant _idleAt;
     private long _seenChanges;
     private long _compactedChanges = -1;
@@ -67,24 +69,31 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
         while (_dropped.TryPeek(out var dropped) && !writer.Views.HasAnyBefore(dropped.Changes) && disk.IsInPlace())
         {
-            await AsideAsync(() => stores.Reclaim(dropped.Store, stop));
+            await RunOnOwnThreadAsync(() => stores.Reclaim(dropped.Store, stop));
             _dropped.TryDequeue(out _);
         }
 
-        _dueChanges = IsCompactionDue() ? _dueChanges ?? _seenChanges : null;
+        if (IsCompactionDue())
+        {
+            _dueChanges ??= _seenChanges;
+        }
+        else
+        {
+            _dueChanges = null;
+        }
 
-        // Only older views keep that garbage. So streams and backups that follow each other do not put a compaction off for ever.
+        // Only views from before the compaction became due must close first. So overlapping backups can't put it off for ever.
         var compacts = _dueChanges is { } due && !writer.Views.HasAnyBefore(due) && disk.IsInPlace();
-        var checks = NodeClock.Now >= _checkAt;
+        var checks = NodeClock.Now >= _scrubAt;
         if (compacts || checks)
         {
-            await AsideAsync(compacts ? () => Compact(stop) : Check);
+            await RunOnOwnThreadAsync(compacts ? () => Compact(stop) : Check);
         }
 
         return Pause;
     }
 
-    private static async Task AsideAsync(Action work)
+    private static async Task RunOnOwnThreadAsync(Action work)
     {
         using var thread = Machine.Current.StartThread("record-upkeep");
         await thread.Run(work);
@@ -94,12 +103,18 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private bool IsCompactionDue()
     {
         var (changes, live) = (writer.Changes, stores.LiveBytes);
-        _idleAt = changes == _seenChanges ? _idleAt : NodeClock.Now.PlusMs(IdleMs);
+        if (changes != _seenChanges)
+        {
+            _idleAt = NodeClock.Now.PlusMs(IdleMs);
+        }
+
         var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.CompactionBytes;
-        (_seenChanges, _mostLiveBytes) = (changes, Math.Max(_mostLiveBytes, live));
-        return _isRequested
-            || (changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack)
-            || (disk.IsLow && live < _mostLiveBytes - (_mostLiveBytes / 32));
+        _seenChanges = changes;
+        _mostLiveBytes = Math.Max(_mostLiveBytes, live);
+        return _isRequested || HasMuchGarbage() || WasSpaceFreedOnLowDisk();
+
+        bool HasMuchGarbage() => changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack;
+        bool WasSpaceFreedOnLowDisk() => disk.IsLow && live < _mostLiveBytes - (_mostLiveBytes / 32);
     }
 
     private void Compact(CancellationToken stop)
@@ -120,8 +135,12 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     {
         try
         {
-            _unchecked = stores.Check(_unchecked, CheckedBytesPerTick) ?? [];
-            _checkAt = _unchecked.Length == 0 ? NodeClock.Now.PlusMs(CheckEveryMs) : _checkAt;
+            // An empty key means that the scrub has reached the end, and that the next one starts from the beginning.
+            _scrubResumeKey = stores.Check(_scrubResumeKey, CheckedBytesPerTick) ?? [];
+            if (_scrubResumeKey.Length == 0)
+            {
+                _scrubAt = NodeClock.Now.PlusMs(CheckEveryMs);
+            }
         }
         catch (DamagedRecordsException e)
         {

@@ -11,7 +11,11 @@ using Flotilla.Storage.Records;
 
 namespace Flotilla.Node.Replicas.Records;
 
-/// <summary>Writes the checkpoints of all replicas, on one thread and in the order of the calls. Thread-safe.</summary>
+/// <summary>
+/// Writes the checkpoints of all replicas to the record store (RocksDB), on one thread and in the order of the calls. Thread-safe.
+/// <para>A checkpoint has the records that a replica has changed since its last one. Once it is durable, the replica no longer needs the
+/// log entries behind those changes. A view is a read snapshot of the store, for a backup or a transfer.</para>
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A replica is notified of its checkpoint only after the commit has returned. So it frees its log only up to durable state.</item>

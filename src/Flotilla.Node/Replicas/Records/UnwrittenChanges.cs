@@ -5,13 +5,15 @@ using Flotilla.Shards.Drivers.Saving;
 namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>
-/// Bounds the changes of one loop's replicas that wait in memory. Their checkpoints begin together, so that they make one large file. A
-/// replica with few changes is neither asked nor held up. Only for the loop's thread.
+/// Limits the memory for the changed records of one loop's replicas, which wait until a checkpoint writes them to the disk. As the changes
+/// grow, checkpoints become due, then writes are throttled, and finally they are held up.
+/// <para>The replicas' checkpoints begin together, so that they make one large file. A replica with few changes is neither asked for a
+/// checkpoint nor held up. Only for the loop's thread.</para>
 /// </summary>
 /// <param name="memoryBytes">Checkpoints are due at this size at the latest.</param>
 internal sealed class UnwrittenChanges(long memoryBytes)
 {
-    /// <summary>The changes may be so many times those of one checkpoint.</summary>
+    /// <summary>The unwritten changes may reach this many times the size at which a checkpoint is due.</summary>
     public const int MaxCheckpoints = 3;
 
     /// <summary>
@@ -35,6 +37,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
 
     private long MaxDueBytes => Math.Min(memoryBytes, DiskBytes);
 
+    /// <summary>The size of changes at which new writes are held up: half a checkpoint below the limit.</summary>
     private double WritableBytes => (MaxCheckpoints - 0.5) * MaxDueBytes;
 
     /// <summary>A replica had an input or a flush.</summary>
@@ -65,7 +68,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
             return;
         }
 
-        // A hyperbola: it withholds all capacity at first, and approaches zero without reaching it.
+        // The withheld bytes follow a hyperbola: all remaining capacity at first, and then ever less, without reaching zero.
         var space = Math.Max(0, WritableBytes - _bytesBeforeWait);
         _withheldBytes = space * space / (space + (FirstBytesPerMs * waitedForCompactionsMs));
     }
@@ -73,6 +76,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     /// <summary>What a replica should do in its next flush.</summary>
     public CheckpointLag LagOf(HostedReplica hosted)
     {
+        // Few means at most a quarter of the mean of all replicas.
         var hasFewChanges = 4 * _noted.Count * hosted.Replica.Cache!.UnwrittenBytes <= _sum.Bytes;
         if (hasFewChanges)
         {

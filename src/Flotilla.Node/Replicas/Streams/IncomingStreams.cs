@@ -9,7 +9,10 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas.Streams;
 
-/// <summary>Imports the streams that this node's followers receive, a few at a time, so that memory is bounded. Thread-safe.</summary>
+/// <summary>
+/// Imports the snapshots that leaders stream to this node's followers. Only a few run at a time, so that memory is bounded. All work runs
+/// in order on one thread, the lane. Thread-safe.
+/// </summary>
 internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttle, ILogger log) : IAsyncDisposable
 {
     /// <summary>More than one, so that a slow or silent sender does not hold up all others.</summary>
@@ -95,7 +98,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
                 hosted.Tell((replica, _) => replica.Saves.Receive(state));
             }
 
-            // A pause holds up all streams.
+            // All imports share the thread, so a pause would also delay an urgent one.
             if (!_running.Exists(static running => running.IsUrgent))
             {
                 await throttle.PayAsync(chunk.Data.Length, _lane.PauseAsync);

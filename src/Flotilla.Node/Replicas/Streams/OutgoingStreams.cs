@@ -12,7 +12,10 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas.Streams;
 
-/// <summary>Reads the streams that this node's leaders send, each from its view. It writes nothing to the disk. Thread-safe.</summary>
+/// <summary>
+/// Reads the snapshots that this node's leaders stream to followers. Each is read directly from a view (a read snapshot of the record
+/// store), so nothing is written to the disk. All reads run in order on one thread, the lane. Thread-safe.
+/// </summary>
 internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttle, ILogger log) : IAsyncDisposable
 {
     private readonly WorkLane _lane = new("stream-reader", records.Fail);
@@ -72,7 +75,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttl
             }
             else if (!_open.Exists(static open => open.IsUrgent))
             {
-                // A pause holds up all streams.
+                // All streams share the thread, so the pause is skipped while any of them is urgent.
                 await throttle.PayAsync(chunk.Length, _lane.PauseAsync);
             }
         }

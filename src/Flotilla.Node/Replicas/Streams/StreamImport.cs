@@ -9,7 +9,8 @@ using Flotilla.Storage.Records;
 namespace Flotilla.Node.Replicas.Streams;
 
 /// <summary>
-/// Writes one stream into a new store. It builds the next sorted file while the previous one is being written. Only for its lane.
+/// Imports one snapshot that a leader streams, into a new record store. It collects the records for the next sorted file while the previous
+/// file is being written. Only the thread of <see cref="IncomingStreams"/> (the lane) may use it.
 /// </summary>
 internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, LocalRecords records, WorkLane lane)
 {

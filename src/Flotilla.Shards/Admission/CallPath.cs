@@ -1,6 +1,9 @@
 namespace Flotilla.Shards.Admission;
 
-/// <summary>Where a request goes.</summary>
+/// <summary>
+/// Where a replica sends a request: to its Raft log, or to its <em>registers</em>. The registers serve in the leaderless modes quorum and
+/// async, and a period in such a mode is called an <em>epoch</em>.
+/// </summary>
 internal enum CallPath
 {
     /// <summary>Into the log: no epoch runs.</summary>
@@ -15,6 +18,6 @@ internal enum CallPath
     /// </summary>
     Held = 2,
 
-    /// <summary>To another replica: an epoch runs, and this replica has no part in it, or its disk was rolled back.</summary>
+    /// <summary>To another replica: an epoch runs, and this replica is not one of its voters, or its disk was rolled back.</summary>
     Elsewhere = 3,
 }

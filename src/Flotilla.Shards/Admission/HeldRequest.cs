@@ -6,7 +6,10 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Shards.Admission;
 
-/// <summary>A request that is held back, and has had no effect here.</summary>
+/// <summary>
+/// A request that a replica has put aside in its <see cref="HeldRequests"/>, for example until a lock is free. It has had no effect here
+/// yet, so it can safely be refused.
+/// </summary>
 /// <param name="deadline">When it is refused.</param>
 internal abstract class HeldRequest(Instant deadline)
 {
@@ -37,8 +40,8 @@ internal abstract class HeldRequest(Instant deadline)
 internal class HeldWrite(PendingWrite write, Instant deadline) : HeldRequest(deadline)
 {
     /// <summary>
-    /// Parsed arguments may take eight times their bytes, and only these are counted against a node's memory. So a longer command waits
-    /// as bytes, and is parsed again in its turn.
+    /// A command that is longer than this waits unparsed, and is parsed again when it is needed. The parsed form may take eight times the
+    /// memory of the command's bytes, and only those bytes are counted against the node's memory.
     /// </summary>
     private const int MaxParsedBytes = 512;
 
@@ -54,7 +57,7 @@ internal class HeldWrite(PendingWrite write, Instant deadline) : HeldRequest(dea
     /// <inheritdoc cref="PendingWrite.Script"/>
     public ScriptRequest? Script { get; set; } = write.Script;
 
-    /// <summary>The command with its parts. A stage may replace it, for example a script by its trace.</summary>
+    /// <summary>The parsed command. A stage may replace it, for example a script by the commands that the script has called.</summary>
     public ParsedCommand Parsed
     {
         get => _parsed ??= ParsedCommand.Of(Command);

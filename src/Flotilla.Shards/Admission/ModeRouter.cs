@@ -14,8 +14,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission;
 
 /// <summary>
-/// <para>Sends requests to the log, or to the registers while a register epoch runs (docs/internals/registers.md).</para>
-/// <para>The applied state decides which. It may be old, but that does no harm:</para>
+/// <para>Routes each request by the shard's replication mode: to the Raft log, or to the <em>registers</em>, which serve the leaderless
+/// modes quorum and async (docs/internals/registers.md). A period in such a mode is an <em>epoch</em>. Log entries open it, seal it (stop
+/// serving), and end it by merging the voters' writes (their <em>overlays</em>) into the log. During a switch, requests are held here. The
+/// <em>name</em> of a write identifies it across retries.</para>
+/// <para>The applied state decides the route. That state may be old, but that does no harm:</para>
 /// <list type="number">
 /// <item>A request may go to the registers of an epoch that is over elsewhere. In quorum it finds no majority there. In
 /// async it still belongs to the epoch, whose end reads every voter.</item>
@@ -33,13 +36,34 @@ internal sealed class ModeRouter(
     private readonly BarrierQueue<HeldCall> _unsupported = new(barrier);
     private readonly List<PendingRead> _diverted = [];
 
-    public CallPath Path =>
-        registers.IsCatchingUp(LastApplied) ? CallPath.Held
-        : !Machine.Epochs.State.IsRunning ? CallPath.Log
-        : Raft.IsRolledBack ? CallPath.Elsewhere
-        : registers.IsOpen ? (Raft.IsListening ? CallPath.Held : CallPath.Registers)
-        : registers.HasPartIn(Machine.Epochs.State) ? CallPath.Held
-        : CallPath.Elsewhere;
+    /// <summary>Where a request would go now.</summary>
+    public CallPath Path
+    {
+        get
+        {
+            if (registers.IsCatchingUp(LastApplied))
+            {
+                return CallPath.Held;
+            }
+
+            if (!Machine.Epochs.State.IsRunning)
+            {
+                return CallPath.Log;
+            }
+
+            if (Raft.IsRolledBack)
+            {
+                return CallPath.Elsewhere;
+            }
+
+            if (registers.IsOpen)
+            {
+                return Raft.IsListening ? CallPath.Held : CallPath.Registers;
+            }
+
+            return registers.HasPartIn(Machine.Epochs.State) ? CallPath.Held : CallPath.Elsewhere;
+        }
+    }
 
     /// <summary>When a held request can next be released, if nothing else happens before.</summary>
     public Instant NextRelease
@@ -111,7 +135,7 @@ internal sealed class ModeRouter(
                 registers.Begin(call, clock);
                 break;
             default:
-                Log(call, clock);
+                RouteToLog(call, clock);
                 break;
         }
     }
@@ -377,7 +401,7 @@ internal sealed class ModeRouter(
             && terms.Slots[Slot.Of(key)] is var slot
             && (slot.IsNone || name.SlotEpoch == slot.Value);
 
-    private void Log(RegisterCall call, ClockReading clock)
+    private void RouteToLog(RegisterCall call, ClockReading clock)
     {
         if (call.Scan is not null || !call.IsWrite)
         {
@@ -425,9 +449,10 @@ internal sealed class ModeRouter(
             return known;
         }
 
-        var isKeyCarried = command.WriteIdentity is not WriteIdentity.ByKey { Key: var key } || (!runs && LogKeys.TryRead(key.Span, out _));
-        var isCarried = (command.FitsRegisters || !command.NamesKey) && isKeyCarried;
-        if (!isCarried && command.WriteIdentity is not WriteIdentity.InSession { IsRetry: true })
+        var isIdempotencyKeySupported = command.WriteIdentity is not WriteIdentity.ByKey { Key: var key }
+            || (!runs && LogKeys.TryRead(key.Span, out _));
+        var isSupported = (command.FitsRegisters || !command.NamesKey) && isIdempotencyKeySupported;
+        if (!isSupported && command.WriteIdentity is not WriteIdentity.InSession { IsRetry: true })
         {
             return CommandResult.Of(ResultCode.UnsupportedInMode);
         }

@@ -8,7 +8,9 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission;
 
-/// <summary>The sizes and shapes of commands that a replica accepts. They depend on its settings, but not on its state.</summary>
+/// <summary>
+/// Validates the size and shape of a command before a replica accepts it. The rules depend on the replica's settings, but not on its state.
+/// </summary>
 internal static class RequestRules
 {
     /// <summary>The most arguments of a command that cannot pause.</summary>
@@ -44,10 +46,10 @@ internal static class RequestRules
         var limited = command.Kind is CommandKind.RedisBatch or CommandKind.Transact
             ? command with { MaxValueBytes = options.MaxValueBytes }
             : command;
-        return UnderLife(in limited, options);
+        return WithLifetimeLimits(in limited, options);
     }
 
-    private static Command UnderLife(in Command command, ReplicaOptions options) => command.WriteIdentity switch
+    private static Command WithLifetimeLimits(in Command command, ReplicaOptions options) => command.WriteIdentity switch
     {
         WriteIdentity.Opening => command with { WriteIdentity = new WriteIdentity.Opening(options.Sessions) },
         WriteIdentity.ByKey { Terms.LifeMs: > 0 } byKey when byKey.Terms.LifeMs < options.IdempotencyKeys.LifeMs =>
@@ -83,7 +85,8 @@ internal static class RequestRules
         return command.Kind != CommandKind.LearnKeys && IsOversizedRecord(in command, options) ? ResultCode.TooLarge : null;
     }
 
-    // Only a shard's share of a transaction step may have keys of several slots.
+    // A step of a two-phase commit carries this shard's portion of a transaction (its share). Unlike any other batch, a share may have keys
+    // of several slots.
     private static ResultCode? RefusalOfStep(in ParsedCommand command, TransactionStep step, ReplicaOptions options)
     {
         var refusal = IsOversizedBatch(step.Share) || command.Redis is { IsLarge: true }
@@ -142,9 +145,44 @@ internal static class RequestRules
             isOfOneSlot &= Slot.Of(command.Key.Span) == slot;
         }
 
-        return commands.Count > AtomicBatch.MaxCommands || bytes > AtomicBatch.MaxBytes ? ResultCode.TooLarge
-            : isOfOneSlot ? null
-            : ResultCode.CrossShard;
+        if (commands.Count > AtomicBatch.MaxCommands || bytes > AtomicBatch.MaxBytes)
+        {
+            return ResultCode.TooLarge;
+        }
+
+        return isOfOneSlot ? null : ResultCode.CrossShard;
+    }
+
+    private static bool IsMalformedRedis(in Command batch, DecodedBatch decoded)
+    {
+        var (form, prefix, _, _) = decoded.Head;
+        var commands = decoded.Commands;
+
+        // Only the batch format of earlier releases may have an idempotency key.
+        if (form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
+        {
+            return true;
+        }
+
+        // Commands that work on a whole database are expensive, so their number is limited.
+        if (!prefix.IsEmpty && commands.Count(static one => one.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
+        {
+            return true;
+        }
+
+        // Only the leader adds a guard and traces, when it has run the batch's scripts.
+        if (decoded.Head.Guard is not null || commands.Any(static one => one.Command.Name == DataCommands.TraceName))
+        {
+            return true;
+        }
+
+        if (decoded.IsLarge && commands.Any(static one => one is { Command.IsScript: false, Arguments.Length: > MaxArguments }))
+        {
+            return true;
+        }
+
+        // A read bypasses the log, so it must have no command that needs the log.
+        return batch.IsRead && (form != BatchForm.SubBatch || commands.Any(static one => one.Command.IsLogged));
     }
 
     private static ResultCode? RefusalOfRedis(in Command batch, DecodedBatch decoded, ReplicaOptions options)
@@ -155,11 +193,7 @@ internal static class RequestRules
             return ResultCode.TooLarge;
         }
 
-        if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
-            || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
-            || decoded.Head.Guard is not null || decoded.Commands.Any(static one => one.Command.Name == DataCommands.TraceName)
-            || (decoded.IsLarge && decoded.Commands.Any(static one => one is { Command.IsScript: false, Arguments.Length: > MaxArguments }))
-            || (batch.IsRead && (form != BatchForm.SubBatch || decoded.Commands.Any(static one => one.Command.IsLogged))))
+        if (IsMalformedRedis(in batch, decoded))
         {
             return ResultCode.BadRequest;
         }
@@ -174,7 +208,8 @@ internal static class RequestRules
         foreach (var (command, arguments) in decoded.Commands)
         {
             var longestKey = command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
-            for (var (keys, at) = (command.KeysAmong(arguments), 0); at < arguments.Length; at++)
+            var keys = command.KeysAmong(arguments);
+            for (var at = 0; at < arguments.Length; at++)
             {
                 var isKey = keys.Contains(at);
                 if (isKey && prefix.IsEmpty && Data.HiddenRange.Contains(arguments[at].Span))

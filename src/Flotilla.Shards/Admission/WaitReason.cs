@@ -5,10 +5,13 @@ using Flotilla.Shards.Admission.Writes;
 
 namespace Flotilla.Shards.Admission;
 
-/// <summary>What a request waits for at a replica. A write meets the first ones in this order. The names are labels of a metric.</summary>
+/// <summary>
+/// What a request waits for at a replica. A write passes the reasons from <see cref="Mode"/> to <see cref="Commit"/> in this order. The
+/// names are the labels of a metric.
+/// </summary>
 public enum WaitReason
 {
-    /// <summary>The path is unknown: a register epoch begins or ends, or the leader does not know yet which members respond.</summary>
+    /// <summary>Mode quorum or async is starting or ending, or the leader does not know yet which members respond.</summary>
     Mode,
 
     /// <summary>The mode does not support the request. A read index must confirm that the mode is still in force.</summary>
@@ -35,10 +38,10 @@ public enum WaitReason
     /// <summary>A read waits for its read index, or for its turn (<see cref="WaitingReads"/>).</summary>
     Read,
 
-    /// <summary>A read, or a request for the registers, needs a record from the disk.</summary>
+    /// <summary>A read, or a retry in mode quorum or async, needs a record from the disk.</summary>
     Disk,
 
-    /// <summary>A read waits for an entry with the time, since a record has expired by the clock.</summary>
+    /// <summary>A read has met a record that has expired by the clock, and waits for a log entry that makes the expiry final.</summary>
     Expiry,
 
     /// <summary>In the modes quorum and async: the request waits for the voters.</summary>

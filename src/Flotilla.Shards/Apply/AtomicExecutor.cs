@@ -7,6 +7,8 @@ namespace Flotilla.Shards.Apply;
 /// <summary>
 /// Runs an <see cref="AtomicBatch"/>. Its commands are plain commands that read and write a set of uncommitted changes. If one command
 /// fails, all the changes are dropped.
+/// <para>The batch may also be one shard's portion of a transaction over several shards. The <em>anchor</em> is the shard that decides such
+/// a transaction. Its step carries the results from the other shards, with a null for each command that is its own.</para>
 /// </summary>
 internal sealed class AtomicExecutor(EntryContext entry, PlainExecutor plain)
 {

@@ -8,7 +8,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Executes one command of an entry at most once, and hands it to the executor of its kind.</summary>
+/// <summary>
+/// Executes one command of a log entry, by handing it to the executor for its kind. It also makes retries safe: the result of a write is
+/// stored under the write's session or idempotency key, and a retry gets that result instead of running again.
+/// </summary>
 /// <remarks>
 /// <para>The order matters. A command for a slot that is not owned has no effect, and leaves its session unchanged. So does a batch whose
 /// guard fails. Then a command that was executed before gets its stored result, and is not executed again.</para>

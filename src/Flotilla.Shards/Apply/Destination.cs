@@ -6,10 +6,14 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Where the changes of a batch go once it has succeeded: into the records, or into the part of a transaction.</summary>
+/// <summary>
+/// Where the changes of a batch go once the batch has succeeded.
+/// <para>Usually they are written to the shard's <see cref="Records"/>. In the first phase of a two-phase commit they are only
+/// <see cref="Prepared"/>: kept as a <em>part</em>, the prepared write of this shard, until the transaction is decided.</para>
+/// </summary>
 internal abstract class Destination
 {
-    /// <summary>If the batch belongs to a transaction over several slots: its step. Otherwise null.</summary>
+    /// <summary>The step of the two-phase commit, if the batch belongs to a transaction over several slots. Otherwise null.</summary>
     public TransactionStep? Step { get; init; }
 
     /// <summary>Takes all changes, and leaves the set empty.</summary>
@@ -17,11 +21,14 @@ internal abstract class Destination
 
     /// <summary>Writes the changes at once.</summary>
     /// <param name="entry">The entry under way.</param>
-    /// <param name="origin">When and by what the changes were made.</param>
-    /// <param name="spansSlots">The keys may have several slots, and each slot has its own epoch.</param>
+    /// <param name="origin">The log time of the changes, and whether Redis commands have made them.</param>
+    /// <param name="spansSlots">Whether the keys may be in several slots. Each record's version then names its own slot's epoch.</param>
     internal sealed class Records(EntryContext entry, WriteOrigin origin, bool spansSlots) : Destination
     {
-        /// <summary>The keys of the step's share, if it has <see cref="TransactionStep.Overwritten"/> values.</summary>
+        /// <summary>
+        /// The keys that this shard writes in the transaction, if the step has <see cref="TransactionStep.Overwritten"/> values. Otherwise
+        /// empty.
+        /// </summary>
         public ReadOnlyMemory<byte>[] OverwrittenKeys { get; init; } = [];
 
         public override void Commit(ChangeSet changes, Version version)
@@ -46,15 +53,25 @@ internal abstract class Destination
             changes.Clear();
         }
 
-        /// <summary>Gives watchers the writes that a transaction overwrites at once. They get the versions before its own.</summary>
+        /// <summary>
+        /// Reports to watchers the values that a transaction writes and at once overwrites. These values are never stored. They get the
+        /// versions just before the version of the transaction.
+        /// </summary>
+        /// <param name="keys">The keys that each of the overwritten writes sets.</param>
+        /// <param name="values">The values of the first write, one for each key, then those of the second write, and so on.</param>
+        /// <param name="last">The version of the final write, which is stored.</param>
+        /// <param name="subStep">The distance between two consecutive versions within a log entry.</param>
         public void ShowOverwritten(ReadOnlyMemory<byte>[] keys, IReadOnlyList<ReadOnlyMemory<byte>> values, Version last, ulong subStep)
         {
             for (var i = 0; i < values.Count; i++)
             {
                 var key = keys[i % keys.Length].Span;
-                var laterWrites = (values.Count / keys.Length) - (i / keys.Length);
-                var version = entry.Machine.InSlotOf(key, last with { Sub = last.Sub - ((ulong)laterWrites * subStep) });
-                if (version.SlotEpoch != 0)
+                var writeCount = values.Count / keys.Length;
+                var writeIndex = i / keys.Length;
+                var laterWrites = (ulong)(writeCount - writeIndex);
+                var version = entry.Machine.InSlotOf(key, last with { Sub = last.Sub - (laterWrites * subStep) });
+                var ownsSlot = version.SlotEpoch != 0;
+                if (ownsSlot)
                 {
                     entry.Machine.Events?.Add(ShardEventKind.Put, key, values[i].Span, version);
                     entry.WorkDone += Work.OfCommand + Work.OfRecords(key.Length + values[i].Length, arguments: 1);

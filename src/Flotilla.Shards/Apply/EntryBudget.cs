@@ -17,8 +17,10 @@ internal enum BudgetVerdict
 }
 
 /// <summary>
-/// Keeps the memory for the entry being applied within its <see cref="EntryLimits"/>. A leader can only estimate what a batch will need,
-/// since earlier writes change its records. And no checkpoint can free memory inside an entry.
+/// Limits the memory that applying one log entry may take (<see cref="EntryLimits"/>). Once the entry has spent its budget, its remaining
+/// batches are <em>postponed</em>: they do not run, and the leader proposes them again in a later entry.
+/// <para>The leader alone can't enforce the limit. It can only estimate what a batch will need, since earlier writes change the batch's
+/// records. And no checkpoint can free memory in the middle of an entry.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">

@@ -7,12 +7,16 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>What all commands of the entry being applied share: its budget, its versions, its work counter, and a change set.</summary>
+/// <summary>
+/// The state that all commands of a log entry share while the entry is applied: the memory budget, the counter of work, the uncommitted
+/// changes, and the numbering that gives each write its own version.
+/// </summary>
 internal sealed class EntryContext(StateMachine machine)
 {
     private long _pauseAtWork;
 
-    // Each command of a sub-batch has its own version. This counts the versions beyond the first of each sub-batch.
+    // A sub-batch (a Redis pipeline) is one command of the entry, but each Redis command in it gets a version of its own. This counts those
+    // extra versions, so that the later commands of the entry skip them.
     private uint _furtherVersions;
 
     public StateMachine Machine => machine;
@@ -37,6 +41,7 @@ internal sealed class EntryContext(StateMachine machine)
     /// <summary>Whether the entry has used up its share of the loop's time.</summary>
     public bool MustPause => WorkDone >= _pauseAtWork;
 
+    /// <summary>The last component of the present version, which orders the writes within one entry.</summary>
     private ulong Sub => machine.Renewal.SubOf((uint)Position + _furtherVersions);
 
     public void BeginEntry(long workOfPayload)

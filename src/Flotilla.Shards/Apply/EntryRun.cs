@@ -8,8 +8,10 @@ using Flotilla.Shards.State.Epochs;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// Applies entries to a <see cref="StateMachine"/>, and owns the entry being applied. It may pause between commands, and wherever it needs
-/// a record from the disk. Not thread-safe.
+/// Applies committed log entries to a <see cref="StateMachine"/>, one at a time. An entry holds either commands of clients, or a
+/// <em>step</em> of the shard itself, such as a change of its slots or of its mode.
+/// <para>Applying an entry may pause: for a record from the disk, or so that a long entry does not block other work. This class remembers
+/// where the entry has paused, and <see cref="Resume"/> continues there. Not thread-safe.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -19,7 +21,7 @@ namespace Flotilla.Shards.Apply;
 /// has not ended (<see cref="PausingCommit"/>).
 /// The entry is committed, so every later linearizable read waits for all of it. A step that pauses has changed only
 /// records that no linearizable read shows meanwhile: expired, staged, purged, merged or renamed ones.</item>
-/// <item><b>Whatever stands for a log index waits for the end of the entry:</b> <see cref="StateMachine.LastApplied"/>, images,
+/// <item><b>Whatever is labelled with a log index waits for the end of the entry:</b> <see cref="StateMachine.LastApplied"/>, images,
 /// digests, and the events that watchers may read.</item>
 /// </list>
 /// </remarks>
@@ -33,8 +35,8 @@ public sealed class EntryRun
     private readonly Expiration _expiration;
     private List<CommandResult>? _results;
 
-    // All that the entry does before its commands. Null once that is done.
-    private IEnumerator<Pause>? _beginning;
+    // The work that precedes the commands: removing expired records, or the whole of a step. Null once that work is done.
+    private IEnumerator<Pause>? _preamble;
 
     /// <summary>Prepares to apply the entries after a machine's last one.</summary>
     public EntryRun(StateMachine machine)
@@ -58,7 +60,7 @@ public sealed class EntryRun
     /// <summary>
     /// Whether the entry is paused for the records of a command. Unlike a paused step, this leaves slots and moves intact.
     /// </summary>
-    internal bool IsFetchingForCommand => Pause == Pause.ForRecords && _beginning is null;
+    internal bool IsFetchingForCommand => Pause == Pause.ForRecords && _preamble is null;
 
     /// <summary>The <see cref="Work"/> so far for the paused entry, or else for the last one.</summary>
     internal long WorkDone => _context.WorkDone;
@@ -77,7 +79,7 @@ public sealed class EntryRun
         Machine.BeginEntry(in entry);
         results?.Clear();
         _commands.Clear();
-        _beginning = Decode(in entry).GetEnumerator();
+        _preamble = Decode(in entry).GetEnumerator();
         _results = results;
         Entry = entry;
         _context.BeginEntry(entry.Cost);
@@ -110,7 +112,7 @@ public sealed class EntryRun
 
     private Pause Continue(int? work)
     {
-        Pause = ContinueBeginning();
+        Pause = ContinuePreamble();
         if (Pause == Pause.None)
         {
             _context.PauseAfter(work);
@@ -138,23 +140,23 @@ public sealed class EntryRun
         return Pause.None;
     }
 
-    private Pause ContinueBeginning()
+    private Pause ContinuePreamble()
     {
         var recordsBefore = Machine.Store.Count;
-        if (_beginning is not null && !_beginning.MoveNext())
+        if (_preamble is not null && !_preamble.MoveNext())
         {
-            _beginning = null;
+            _preamble = null;
         }
 
         _context.WorkDone += Math.Max(0, recordsBefore - Machine.Store.Count) * Work.OfRemoval;
-        var pause = _beginning?.Current ?? Pause.None;
+        var pause = _preamble?.Current ?? Pause.None;
         _context.WorkDone += pause == Pause.ForOthers ? Work.OfRecoveryPass : 0;
         return pause;
     }
 
     private Pause RunCommands()
     {
-        // While a register epoch runs, commands touch no records. So they need neither budget nor disk.
+        // In the modes quorum and async (a register epoch), commands in the log touch no records. So they need neither budget nor disk.
         var isFrozen = Machine.Epochs.State.IsRunning;
         while (_context.Position < _commands.Count)
         {
@@ -196,7 +198,7 @@ public sealed class EntryRun
         switch (_executor.PausedBatch)
         {
             case null:
-                return Pause.ForRecords; // A settlement lacks the records of its part.
+                return Pause.ForRecords; // The commit of a prepared transaction needs its records from the disk.
             case { IsFetching: true } batch:
                 Machine.Store.Cache!.Keep(batch.Needed);
                 return Pause.ForRecords;

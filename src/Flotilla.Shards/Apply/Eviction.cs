@@ -4,7 +4,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Removes the records that a leader has named. The safety of eviction depends on these rules alone.</summary>
+/// <summary>
+/// Applies a log entry that evicts records from a cache, which is a key prefix whose quota makes space by eviction. The leader has only
+/// named the records. This class checks each of them again, so the safety of eviction depends on the following rules alone.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Only a cache loses records.</b> The quota table of this log, at this entry, must say that the key's quota evicts.</item>

@@ -3,7 +3,11 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Advances the log time at the beginning of an entry, and removes what has expired by then.</summary>
+/// <summary>
+/// Advances the log time at the beginning of an entry, and removes the records that have expired by then. The <em>log time</em> is the
+/// latest timestamp in the shard's log. Expiry depends on it and not on a local clock, so all replicas remove the same records at the same
+/// entry.
+/// </summary>
 internal sealed class Expiration(StateMachine machine)
 {
     private bool IsDue => machine.Expiry.MayBeDue(machine.LogTimeMs);

@@ -5,42 +5,58 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Deletes a limited number of a dropped collection's pages, as listed in an expired <see cref="Garbage"/> record.</summary>
+/// <summary>
+/// Frees the pages of a large collection (such as a hash or a list) after the collection was deleted or overwritten.
+/// <para>A large collection is a tree of pages, and each page is a hidden record. Deleting all pages at once could stall the shard. So a
+/// delete only writes a <see cref="Garbage"/> record, which lists the top pages and expires at once. Each time that record expires, an
+/// instance of this class removes a limited number of pages, and writes the record again with the pages that remain.</para>
+/// </summary>
 internal sealed class GarbageRemoval
 {
     /// <summary>Removing a page counts as one more expired record per this many bytes. Part of the format.</summary>
     private const int BytesPerRemoval = 4096;
 
-    private readonly Garbage _garbage = new();
+    /// <summary>The pages that are still to be removed. Each stands for itself and for all pages below it in the tree.</summary>
+    private readonly Garbage _remaining = new();
 
     /// <summary>The cost of the pages that <see cref="Collect"/> has removed, as an equivalent number of expired records.</summary>
     public int Removed { get; private set; }
 
-    /// <summary>Removes the pages listed in a record from the expiry index. If pages remain, the record expires again soon.</summary>
-    public IEnumerable<Pause> Collect(byte[] key, int most, ChecksummedStore store, ExpiryIndex expiry, long logTimeMs)
+    /// <summary>Removes some of the pages that a garbage record lists. The work is done as the result is enumerated.</summary>
+    /// <param name="key">The key of the garbage record. The caller has taken it out of the expiry index.</param>
+    /// <param name="maxCost">No further page is removed once <see cref="Removed"/> has reached this.</param>
+    /// <param name="store">The shard's records.</param>
+    /// <param name="expiry">The expiry index, to which the garbage record returns if pages remain.</param>
+    /// <param name="logTimeMs">The shard's present time.</param>
+    /// <returns>A pause whenever a record must first be read from the disk.</returns>
+    public IEnumerable<Pause> Collect(byte[] key, int maxCost, ChecksummedStore store, ExpiryIndex expiry, long logTimeMs)
     {
-        foreach (var pause in store.ForEach([key], static key => key, _ => Read(key, store)))
+        foreach (var pause in store.ForEach([key], static key => key, _ => LoadRemainingPages(key, store)))
         {
             yield return pause;
         }
 
-        while (_garbage.Pages.Count > 0 && Removed < most)
+        while (_remaining.Pages.Count > 0 && Removed < maxCost)
         {
-            foreach (var pause in store.ForEach(Take(key, most), static page => page.Key, page => Remove(page.Key, page.Height, store)))
+            var pages = TakeNextPages(key, maxCost);
+            foreach (var pause in store.ForEach(pages, static page => page.Key, page => RemovePage(page.Key, page.Height, store)))
             {
                 yield return pause;
             }
         }
 
+        // The cache may have evicted the garbage record during a pause.
         while (!store.Fetch(key))
         {
             yield return Pause.ForRecords;
         }
 
-        if (_garbage.Pages.Count > 0 && store.TryGet(key, out var record))
+        if (_remaining.Pages.Count > 0 && store.TryGet(key, out var record))
         {
-            store.Put(key, _garbage.Encode(), record.Version, logTimeMs + 1);
-            expiry.Change(key, 0, logTimeMs + 1);
+            // The record expires again as soon as the log time advances, and the removal then continues.
+            var nextExpiryMs = logTimeMs + 1;
+            store.Put(key, _remaining.Encode(), record.Version, nextExpiryMs);
+            expiry.Change(key, 0, nextExpiryMs);
         }
         else
         {
@@ -48,33 +64,45 @@ internal sealed class GarbageRemoval
         }
     }
 
-    private void Read(byte[] key, ChecksummedStore store)
+    private void LoadRemainingPages(byte[] key, ChecksummedStore store)
     {
         if (store.TryGet(key, out var record))
         {
-            _garbage.AddEncoded(record.Value.Span);
+            _remaining.AddEncoded(record.Value.Span);
         }
     }
 
-    // Takes pages from the end of the list, up to the first inner page. Depth-first order keeps the garbage record small.
-    private List<(byte[] Key, int Height)> Take(byte[] key, int most)
+    // Takes pages from the end of the list, and adds their cost to Removed. A leaf has height 0. An inner page is the last one taken,
+    // so that its children come next. This depth-first order keeps the garbage record small.
+    private List<(byte[] Key, int Height)> TakeNextPages(byte[] garbageKey, int maxCost)
     {
         var taken = new List<(byte[] Key, int Height)>();
-        while (_garbage.Pages is [.., var (height, link)] && Removed < most && taken is not [.., { Height: > 0 }])
+        while (_remaining.Pages.Count > 0 && Removed < maxCost)
         {
-            _garbage.Pages.RemoveAt(_garbage.Pages.Count - 1);
-            taken.Add((Root.KeyOf(HiddenKind.Page, HiddenKeys.TagAndNameOf(key)[..^sizeof(long)], link.Number), height));
-            Removed += 1 + (height == 0 ? (int)(link.Bytes / BytesPerRemoval) : 0);
+            var (height, link) = _remaining.Pages[^1];
+            _remaining.Pages.RemoveAt(_remaining.Pages.Count - 1);
+            taken.Add((Root.KeyOf(HiddenKind.Page, CollectionIdOf(garbageKey), link.Number), height));
+            Removed++;
+            if (height > 0)
+            {
+                break;
+            }
+
+            Removed += (int)(link.Bytes / BytesPerRemoval);
         }
 
         return taken;
     }
 
-    private void Remove(byte[] key, int height, ChecksummedStore store)
+    // The key of a garbage record ends with the id of its collection, followed by a 64-bit number.
+    private static ReadOnlySpan<byte> CollectionIdOf(byte[] garbageKey) => HiddenKeys.TagAndNameOf(garbageKey)[..^sizeof(long)];
+
+    // The children of an inner page take its place in the list of remaining pages.
+    private void RemovePage(byte[] key, int height, ChecksummedStore store)
     {
         if (height > 0 && store.TryGet(key, out var record))
         {
-            _garbage.AddChildren(new Page(0, height, record.Value));
+            _remaining.AddChildren(new Page(0, height, record.Value));
         }
 
         store.Remove(key);

@@ -3,12 +3,15 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Adds up the sizes of the records that a command names. They need not be in memory together.</summary>
+/// <summary>
+/// Adds up the sizes of the records whose keys a command names, to find out whether they would fit into memory together. It reads them one
+/// after another, so they need not fit while they are measured.
+/// </summary>
 internal sealed class NamedRecords
 {
     private readonly List<ReadOnlyMemory<byte>> _keys;
     private int _next;
-    private int _prefetched;
+    private int _prefetchedUpTo;
 
     public NamedRecords(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
@@ -16,10 +19,10 @@ internal sealed class NamedRecords
         _keys.Sort(BytewiseOrder.Instance);
     }
 
-    /// <summary>The keys in order. Some may come twice.</summary>
+    /// <summary>The keys in sorted order. A key that the command repeats is repeated here, but measured once.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> Keys => _keys;
 
-    /// <summary>The bytes of their values so far.</summary>
+    /// <summary>The total size of the values that have been measured so far.</summary>
     public long Bytes { get; private set; }
 
     /// <summary>Measures until all keys are done or the sum exceeds the limit. False if it has requested records from the disk.</summary>
@@ -35,8 +38,10 @@ internal sealed class NamedRecords
 
             if (!store.Fetch(key))
             {
-                (var from, _prefetched) = (Math.Max(_prefetched, _next), _next + ChecksummedStore.FetchedTogether);
-                store.Prefetch(_keys.Take(from.._prefetched));
+                // Request the following records too, so that their disk reads overlap.
+                var from = Math.Max(_prefetchedUpTo, _next);
+                _prefetchedUpTo = _next + ChecksummedStore.FetchedTogether;
+                store.Prefetch(_keys.Take(from.._prefetchedUpTo));
                 return false;
             }
 

@@ -8,7 +8,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>The effects of the commands for one key: puts, deletes, increments, and their conditions.</summary>
+/// <summary>
+/// Executes the commands for a single key while a log entry is applied: puts, deletes and increments, with their conditions. The changes go
+/// to an <see cref="IWriteTarget"/>: the stored records, or the uncommitted changes of a batch.
+/// </summary>
 internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
 {
     private readonly byte[] _number = new byte[20]; // "-9223372036854775808"
@@ -46,6 +49,7 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
             : new CommandResult(ResultCode.VersionMismatch, present, default);
     }
 
+    // Whether the condition of the command is met. A command without a condition always passes.
     private static bool Holds(in Command command, bool exists, Version present) => command.Kind switch
     {
         CommandKind.PutIfAbsent => !exists,
@@ -91,7 +95,7 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
         return new CommandResult(ResultCode.Ok, record.Version, default);
     }
 
-    // Null if the text is no number, or if the sum overflows: then its sign differs from that of both addends.
+    // Returns null if the text is not an integer, or if the sum overflows. An overflowed sum has another sign than both addends.
     private static long? SumOf(ReadOnlySpan<byte> text, long delta)
     {
         if (!IntegerText.TryParse(text, out var number))
@@ -103,7 +107,7 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
         return ((number ^ sum) & (delta ^ sum)) < 0 ? null : sum;
     }
 
-    // Unless the text must last, it is only valid until the next increment.
+    // Formats a number. Unless the text must last, it points into a reused buffer, and is valid only until the next increment.
     private ReadOnlyMemory<byte> TextOf(long number, bool lasts)
     {
         Utf8Formatter.TryFormat(number, _number, out var length);

@@ -8,8 +8,10 @@ using Flotilla.Shards.Requests.Scripting;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// Runs a Redis batch from its first command to its last. Its changes are committed at the end of a transaction, and after each command of
-/// a sub-batch. So watchers see every write of a pipeline, with a version of its own.
+/// Runs a batch of Redis commands from a log entry, one command per call, so that the replica can pause in between.
+/// <para>A batch is either a transaction, whose changes are committed together at its end, or a <em>sub-batch</em>: commands of a client's
+/// pipeline, whose changes are committed after each command. So watchers see every write of a pipeline, with a version of its own. A script
+/// appears in the batch as its <em>trace</em>, the commands that it has called at the leader.</para>
 /// </summary>
 /// <param name="entry">The entry being applied.</param>
 /// <param name="batch">The commands.</param>

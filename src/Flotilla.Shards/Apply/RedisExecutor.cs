@@ -7,7 +7,11 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Begins a <see cref="RedisBatch"/> unless a watched key has changed, and keeps it while it pauses.</summary>
+/// <summary>
+/// Executes a <see cref="RedisBatch"/> (a pipeline or a <c>MULTI</c> transaction) while a log entry is applied. It first checks the keys of
+/// <c>WATCH</c>, and refuses the batch if one has changed. A batch may pause, for the disk or to let other work run. This class then keeps
+/// the batch, and the next call continues it.
+/// </summary>
 internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
 {
     private int _bytesUpToLastChange;

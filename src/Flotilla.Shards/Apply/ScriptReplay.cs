@@ -3,7 +3,13 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Repeats the calls of a <see cref="ScriptTrace"/> at a replica, one at a time, so that it can pause between them.</summary>
+/// <summary>
+/// Applies the effects of a Lua script at a replica. Only the leader runs the script itself. The log carries its <see cref="ScriptTrace"/>:
+/// the Redis commands that the script has called, and its reply. This class repeats those calls one at a time, so that the replica can
+/// pause between them.
+/// <para>The replay counts only if the records are as the leader saw them. A <see cref="ScriptGuard"/> checks that before the batch begins.
+/// Without a guard, a digest of the replies must match the leader's.</para>
+/// </summary>
 internal sealed class ScriptReplay
 {
     private readonly IEnumerator<ScriptCall> _calls;

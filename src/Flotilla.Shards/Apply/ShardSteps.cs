@@ -8,7 +8,13 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Applies the entries that come from the shard itself: configurations, and the steps of moves, modes and epochs.</summary>
+/// <summary>
+/// Applies the log entries that come from the shard itself, and not from clients: Raft configurations, and <em>steps</em>. A step changes
+/// the shard's own state. For example, it moves slots to or from another shard, corrects the shard's clock, evicts records, or switches the
+/// replication mode.
+/// <para>A <em>register epoch</em> is a period in which the shard serves requests without its Raft log, in the leaderless mode quorum or
+/// async. During an epoch, only the epoch's own steps and changes of users and permissions have an effect.</para>
+/// </summary>
 internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
 {
     /// <summary>Decodes an entry without commands. It takes effect as the result is enumerated.</summary>
@@ -31,7 +37,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
         machine.LastStepTook = false;
         if (entry.Step is ShardLogEntry.SetAccess access)
         {
-            // Also while an epoch runs (StateMachine.Epochs.cs).
+            // Users and permissions can change even while a register epoch runs (StateMachine.Epochs.cs).
             machine.LastStepTook = machine.Ownership.SetAccess(access.Version, access.Document);
             yield break;
         }
@@ -83,12 +89,14 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
         if (machine.LastStepTook && entry.Step is ShardLogEntry.Accept accept)
         {
             machine.AdoptRenewal(accept.Renewal);
-            AdoptReached(accept.ReachedWallMs);
+            AdoptWallTimeOfSource(accept.ReachedWallMs);
         }
 
         if (machine.Ownership.Mode != mode && StateMachine.KindOf(mode) is null)
         {
-            machine.Epochs.ForgetLost(); // A switch from a register mode still needs the names, since it ended the epoch.
+            // The list of voters whose writes may be lost is from an earlier switch. After a switch from quorum or async the list stays,
+            // because that switch has just made it.
+            machine.Epochs.ForgetLost();
         }
 
         if (machine.LastStepTook && machine.Events is { } events)
@@ -109,23 +117,24 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
         machine.Ownership.Changed();
         if (offsetMs > before.OffsetMs)
         {
-            ProlongKeys(offsetMs - before.OffsetMs);
+            ProlongIdempotencyKeys(offsetMs - before.OffsetMs);
         }
     }
 
-    // For slots that come from a shard with a later wall time, the move sets the clock back.
-    private void AdoptReached(long wallMs)
+    // Slots may arrive from a shard whose wall time is later than ours. For these slots, the move is like a clock that is set back.
+    private void AdoptWallTimeOfSource(long wallMs)
     {
         if (wallMs > machine.Ownership.Time.ReachedMs(machine.LogTimeMs))
         {
             machine.Ownership.Time = machine.Ownership.Time.SetBackFrom(wallMs, machine.LogTimeMs);
             machine.Ownership.Changed();
-            ProlongKeys(machine.Ownership.Time.SetBackByMs);
+            ProlongIdempotencyKeys(machine.Ownership.Time.SetBackByMs);
         }
     }
 
-    // The end times of idempotency keys are wall times, which now come later. Their results must not be deleted before.
-    private void ProlongKeys(long setBackByMs) =>
+    // Idempotency keys end at wall times. After the clock is set back, those times are reached later, so the stored results must be kept
+    // longer.
+    private void ProlongIdempotencyKeys(long setBackByMs) =>
         machine.IdempotencyKeys.Prolong(ShardTime.KeyExtensionMs(setBackByMs), machine.LogTimeMs);
 
     // Records that arrive with a move are no events: watchers saw their writes at the source shard.

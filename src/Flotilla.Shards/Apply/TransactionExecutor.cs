@@ -11,8 +11,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// The steps and settlements of transactions (docs/internals/transactions.md). A share runs as any batch does. At a Prepare its changes
-/// become a part, instead of being written.
+/// Applies the log entries of a transaction over several slots, which is a two-phase commit (docs/internals/transactions.md).
+/// <para>A <em>share</em> is the portion of the transaction's commands that belongs to this shard. A <em>step</em> runs a share like any
+/// other batch. In a Prepare step the changes are not written, but kept with their keys locked: this prepared write is called a
+/// <em>part</em>. The Decide step runs at the shard that stores the outcome, and is the commit point. A <em>settlement</em> cleans up
+/// afterwards: it applies or discards parts (Finish), aborts an undecided attempt (Abort), or deletes a stored outcome (Forget).</para>
 /// </summary>
 internal sealed class TransactionExecutor(StateMachine machine, EntryContext entry, AtomicExecutor atomic, RedisExecutor redis)
 {

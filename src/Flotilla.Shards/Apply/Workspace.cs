@@ -14,7 +14,13 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>The records of one slot for commands that may write: a set of changes over a store, which stays as it is.</summary>
+/// <summary>
+/// The view of one slot's records in which Redis commands read and write. Writes go into a <see cref="ChangeSet"/> on top of the store, and
+/// the store stays unchanged until the caller commits them. So a command, or a whole batch, can be undone.
+/// <para>A command that needs a record from the disk is undone, and the caller runs it again once the record is in memory. A
+/// <em>database</em> is a Redis database whose keys all share one prefix and one slot. A <em>page</em> is a hidden record with a piece of a
+/// large collection.</para>
+/// </summary>
 internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWritableRecords
 {
     private const int BytesPerStep = 128;
@@ -310,7 +316,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         changes.Set(key, in record, isNew, pageBytes);
     }
 
-    // The same value is written when only the expiry changes. The state machine drops the pages of a record that has expired.
+    // If a large collection is overwritten or removed, writes the garbage record that frees its pages later. The pages stay if the same
+    // value is written again, which happens when only the expiry changes. The state machine itself drops the pages of an expired record.
     private void DropPages(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> next)
     {
         if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, LogTimeMs, out var old)
@@ -320,6 +327,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
     }
 
+    // Returns the key with its database's prefix. If the record is not in memory, requests it and interrupts the command.
     private ReadOnlyMemory<byte> Fetched(ReadOnlyMemory<byte> key)
     {
         if (Fetch(key = KeyOf(key)))

@@ -8,20 +8,24 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers;
 
-/// <summary>A leader's work in the modes sync and chain: it links the chain, releases answers, and changes the in-sync set.</summary>
+/// <summary>
+/// The leader's extra work in the modes sync and chain. In these modes a write is acknowledged only when every member of the <em>in-sync
+/// set</em> has stored it, and not just a majority. This class answers the writes that have reached that point, and removes silent members
+/// from the set or adds them back. In mode chain it also tells Raft the order in which entries pass from member to member.
+/// </summary>
 internal sealed class InSyncDriver(ReplicaContext context, InSyncTracker inSync, Proposals writes, ReplicaMoves moves)
     : ReplicaPart(context)
 {
-    private readonly List<NodeId> _linked = [];
+    private readonly List<NodeId> _membersOfChain = [];
 
     /// <summary>Rebuilds the chain only when the set has changed, because each flush calls this.</summary>
     public void FollowChain()
     {
         if (!Leads || Ownership.Mode != ShardMode.Chain)
         {
-            if (_linked.Count > 0)
+            if (_membersOfChain.Count > 0)
             {
-                _linked.Clear();
+                _membersOfChain.Clear();
                 Raft.Chain = [];
             }
 
@@ -29,10 +33,10 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncTracker inSync,
         }
 
         var members = inSync.Members(Raft, Ownership, LastApplied);
-        if (!_linked.SequenceEqual(members))
+        if (!_membersOfChain.SequenceEqual(members))
         {
-            _linked.Clear();
-            _linked.AddRange(members);
+            _membersOfChain.Clear();
+            _membersOfChain.AddRange(members);
             Raft.Chain = [.. ChainOrder.Of(Context.Self, members).Skip(1)];
         }
     }

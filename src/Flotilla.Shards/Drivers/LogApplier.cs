@@ -13,7 +13,11 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Drivers;
 
-/// <summary>Applies committed entries, a bounded amount of <see cref="Work"/> in each flush, and answers their writes.</summary>
+/// <summary>
+/// Applies a replica's committed log entries to its state machine, and answers the clients whose writes are in them. Each flush (one pass
+/// of the replica over its inputs) does a limited amount of <see cref="Work"/>, so that a backlog does not delay heartbeats and other
+/// shards. An entry that has paused is continued in a later flush.
+/// </summary>
 internal sealed class LogApplier(
     ReplicaContext context, CommittedEntries committed, Proposals writes, CacheKeeper cache, ReplicaSaves saves,
     ReplicaRegisters registers)
@@ -73,7 +77,7 @@ internal sealed class LogApplier(
             _wantsResults = writes.Applying(entry.Index, entry.Term, Output);
             Machine.KeyEvents = Options.Channels?.Notified is { } kinds && kinds.IsOn() ? new KeyEvents(kinds) : null;
             var pause = Run.Begin(in entry, _wantsResults ? _results : null, Options.ApplyBytesPerFlush);
-            Conclude(in entry, pause, epochBefore, clock);
+            AfterRun(in entry, pause, epochBefore, clock);
             work += Run.WorkDone;
         }
 
@@ -94,11 +98,11 @@ internal sealed class LogApplier(
         var workBefore = Run.WorkDone;
         var pause = Run.Resume(Options.ApplyBytesPerFlush);
         _wantsResults = _wantsResults && writes.Applying(entry.Index, entry.Term, Output);
-        Conclude(in entry, pause, epochBefore, clock);
+        AfterRun(in entry, pause, epochBefore, clock);
         return Run.WorkDone - workBefore;
     }
 
-    private void Conclude(in Entry entry, Pause pause, EpochState epochBefore, ClockReading clock)
+    private void AfterRun(in Entry entry, Pause pause, EpochState epochBefore, ClockReading clock)
     {
         if (pause != Pause.None)
         {

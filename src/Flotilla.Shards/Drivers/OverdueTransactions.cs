@@ -6,16 +6,24 @@ using Flotilla.Shards.State.Transactions;
 
 namespace Flotilla.Shards.Drivers;
 
-/// <summary>Finds the transactions of a shard that their gateways have not ended (docs/internals/transactions.md).</summary>
+/// <summary>
+/// Finds the transactions over several shards that their gateway has not finished in time, perhaps because it has crashed. The leader then
+/// finishes them itself (docs/internals/transactions.md).
+/// <para>A two-phase commit can leave two things behind: a <em>part</em>, which is a prepared write whose keys stay locked, and a
+/// <em>decision</em>, which is the stored outcome at the shard that coordinates the transaction.</para>
+/// </summary>
 internal sealed class OverdueTransactions(ReplicaContext context, SyncModes modes) : ReplicaPart(context)
 {
+    /// <summary>
+    /// The applied index at each recent call of <see cref="Find"/>. It tells for how long an entry has been applied, at least.
+    /// </summary>
     private readonly List<(Instant At, LogIndex Applied)> _samples = [];
 
     /// <summary>
-    /// The parts and decisions that have exceeded their timeout. Call it regularly: their age counts from the first call that has seen
-    /// them. The age of a part from before a restart is measured in log time; a jump of the log time only costs an attempt. In sync and
-    /// chain
-    /// a decision is not reported before all in-sync members hold it.
+    /// The parts and decisions that have exceeded their timeout. Call it regularly, because their age counts from the first call that has
+    /// seen them. A part from before a restart is also overdue once it is twice as old as its timeout by the log time. If the log time
+    /// jumps, that only aborts one attempt of the transaction. In the modes sync and chain, nothing is reported before all in-sync members
+    /// have stored it.
     /// </summary>
     public (Part[] Parts, Decision[] Decisions) Find(Instant now)
     {

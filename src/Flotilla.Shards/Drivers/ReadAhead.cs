@@ -8,8 +8,9 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Shards.Drivers;
 
 /// <summary>
-/// Requests the records of entries before their turn. So the reads for a new entry overlap its sync, and those of a backlog overlap each
-/// other. It changes no result, so the entries need not be committed.
+/// Prefetches from the disk the records that the coming log entries will need. So the disk reads for a new entry overlap the entry's fsync,
+/// and the reads for a backlog of entries overlap each other. Prefetching changes no result, so the entries need not be committed yet.
+/// <para>A <em>flush</em> is one pass in which the replica processes the inputs that have arrived.</para>
 /// </summary>
 internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries) : ReplicaPart(context)
 {
@@ -23,13 +24,19 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private const int PartOfCache = 8;
 
     /// <summary>Read-ahead stops after this many consecutive cache hits, since it costs a second parse of each entry.</summary>
-    private const int HitsUntilRest = 1024;
+    private const int HitsUntilIdle = 1024;
 
+    /// <summary>The entries whose records were requested and that are not applied yet, each with its number of keys.</summary>
     private readonly Queue<(LogIndex Index, int Keys)> _unapplied = new();
+
     private readonly List<ParsedCommand> _commands = [];
-    private readonly Queue<ReadOnlyMemory<byte>> _next = new(); // The keys of entry _through that were not looked up yet.
-    private LogIndex _through;
-    private int _keys;
+    private readonly Queue<ReadOnlyMemory<byte>> _keysToLookUp = new(); // The keys of entry _lastScanned that were not looked up yet.
+    private LogIndex _lastScanned;
+
+    /// <summary>The sum of the keys in <see cref="_unapplied"/>.</summary>
+    private int _requestedKeys;
+
+    /// <summary>How many more cache hits in a row turn read-ahead off; 0 or less while it is off.</summary>
     private int _hitsLeft;
 
     /// <summary>Requests the records of further entries, if the log has lately needed the disk. Once a flush.</summary>
@@ -37,12 +44,12 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     {
         if (Context.Run.IsFetchingForCommand)
         {
-            _hitsLeft = HitsUntilRest;
+            _hitsLeft = HitsUntilIdle;
         }
 
-        if (_hitsLeft <= 0 || _through <= LastApplied)
+        if (_hitsLeft <= 0 || _lastScanned <= LastApplied)
         {
-            _next.Clear();
+            _keysToLookUp.Clear();
         }
 
         if (_hitsLeft <= 0 || Machine.Store.Cache is not { IsWhole: false } cache)
@@ -52,28 +59,35 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
 
         while (_unapplied.TryPeek(out var oldest) && oldest.Index <= LastApplied)
         {
-            _keys -= _unapplied.Dequeue().Keys;
+            _requestedKeys -= _unapplied.Dequeue().Keys;
         }
 
         var lookups = LookUp(cache, KeysPerFlush);
 
-        // Waits until half of the requested records are used, so that many reads are batched.
-        var recordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
-        var maxKeys = (int)Math.Clamp(Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache / recordBytes, 1, MaxKeys);
-        _through = LogIndex.Max(_through, Machine.IsPaused ? LastApplied.Next : LastApplied);
-        if (_keys > maxKeys / 2 || _through >= Raft.Log.LastIndex)
+        var averageRecordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
+        var readAheadBytes = Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache;
+        var maxKeys = (int)Math.Clamp(readAheadBytes / averageRecordBytes, 1, MaxKeys);
+        _lastScanned = LogIndex.Max(_lastScanned, Machine.IsPaused ? LastApplied.Next : LastApplied);
+
+        // Wait until half of the requested records are used, so that many reads are batched.
+        if (_requestedKeys > maxKeys / 2 || _lastScanned >= Raft.Log.LastIndex)
         {
             return;
         }
 
-        foreach (var entry in entries.After(Raft, _through, MaxLogBytes).TakeWhile(_ => _keys < maxKeys && lookups < KeysPerFlush))
+        foreach (var entry in entries.After(Raft, _lastScanned, MaxLogBytes))
         {
-            TakeKeys(in entry, maxKeys - _keys);
-            var keys = Math.Max(1, _next.Count);
+            if (_requestedKeys >= maxKeys || lookups >= KeysPerFlush)
+            {
+                break;
+            }
+
+            QueueKeysOf(in entry, maxKeys - _requestedKeys);
+            var keys = Math.Max(1, _keysToLookUp.Count);
             lookups += Math.Max(1, LookUp(cache, KeysPerFlush - lookups));
             _unapplied.Enqueue((entry.Index, keys));
-            _keys += keys;
-            _through = entry.Index;
+            _requestedKeys += keys;
+            _lastScanned = entry.Index;
         }
     }
 
@@ -81,15 +95,15 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private int LookUp(RecordCache cache, int maxKeys)
     {
         var keys = 0;
-        for (; keys < maxKeys && _next.TryDequeue(out var key); keys++)
+        for (; keys < maxKeys && _keysToLookUp.TryDequeue(out var key); keys++)
         {
-            _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilRest;
+            _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilIdle;
         }
 
         return keys;
     }
 
-    private void TakeKeys(in Entry entry, int maxKeys)
+    private void QueueKeysOf(in Entry entry, int maxKeys)
     {
         try
         {
@@ -105,7 +119,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
 
         foreach (var key in _commands.SelectMany(static command => command.KeysToBegin()).Take(maxKeys))
         {
-            _next.Enqueue(key);
+            _keysToLookUp.Enqueue(key);
         }
 
         _commands.Clear();

@@ -5,7 +5,11 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers;
 
-/// <summary>Gives the voters' clocks to the <see cref="LogClock"/>, and as the leader proposes the corrections that it finds.</summary>
+/// <summary>
+/// Keeps a shard's time right when wall clocks are wrong or get set (docs/internals/time.md). It finds the time on which a majority of the
+/// voters agrees, and gives it to the <see cref="LogClock"/>. If that time has jumped, the leader proposes a <em>correction</em>: a new
+/// offset between the log time, by which records expire, and the wall time that clients see.
+/// </summary>
 public sealed class ReplicaClocks : ReplicaPart
 {
     // The last vote is reused while its inputs stay the same, since every flush needs one.

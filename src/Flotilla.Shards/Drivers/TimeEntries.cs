@@ -5,7 +5,11 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Shards.Drivers;
 
-/// <summary>A leader's entries that only advance the log time.</summary>
+/// <summary>
+/// Makes records expire on a shard that gets no writes. Expiry depends on the <em>log time</em>, the latest timestamp (<em>stamp</em>) in
+/// the shard's log, so that all replicas agree on it. When something is due to expire and no write brings a newer stamp, the leader
+/// proposes an empty entry that only carries one.
+/// </summary>
 internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : ReplicaPart(context)
 {
     private const double ExpiryHorizonMs = 3_600_000;
@@ -25,8 +29,9 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
     }
 
     /// <summary>
-    /// A leader whose records or idempotency keys expire by its clock advances the log time, unless an entry under way will.
-    /// Followers expire nothing by themselves: only the leader's stamps count. Such entries are spaced, unless a read waits.
+    /// Proposes an entry with the time if a record or an idempotency key has expired by the leader's clock, unless a proposed entry already
+    /// has a late enough stamp. Such entries keep a minimum distance, unless a read waits for one. Returns true if it has proposed an
+    /// entry.
     /// </summary>
     public bool Drive(ClockReading clock)
     {

@@ -11,8 +11,11 @@ namespace Flotilla.Shards.Hosting;
 internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool KnowsOffset, bool RunsEpoch);
 
 /// <summary>
-/// A replica's estimate of the present log time. A leader stamps its entries with it, and reads compare expiry times with it. Every
-/// replica applies the stamps in the log, so this clock alone decides nothing (hazard 8).
+/// A replica's estimate of the present <em>log time</em>, the time by which a shard's records expire. The leader writes its estimate into
+/// each log entry, as the entry's <em>stamp</em>, and reads compare expiry times with the estimate. The state changes only by the stamps in
+/// the log, so this clock alone decides nothing (hazard 8).
+/// <para>The shard's <em>offset</em> is its log time minus its wall time. An <em>origin</em> describes a clock by what it showed when this
+/// process's monotonic clock was zero, so it stays constant while both clocks advance evenly.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants from <see cref="FormatLevel.AgreedTime"/> on (docs/internals/time.md):</para>
@@ -47,8 +50,8 @@ internal sealed class LogClock(Instant now)
     private const double CorrectionTimeoutMs = 5000;
 
     private readonly Instant _startedAt = now;
-    private long _seenMs;
-    private Instant _seenAt = now;
+    private long _lastStampMs;
+    private Instant _lastStampAt = now;
 
     // The estimate when the monotonic clock was zero. Null below the level with agreed time.
     private long? _originMs;
@@ -72,8 +75,8 @@ internal sealed class LogClock(Instant now)
     {
         if (stampMs >= Extrapolated(now))
         {
-            _seenMs = stampMs;
-            _seenAt = now;
+            _lastStampMs = stampMs;
+            _lastStampAt = now;
         }
     }
 
@@ -83,9 +86,9 @@ internal sealed class LogClock(Instant now)
     /// </summary>
     public Instant When(long stampMs, ClockReading clock)
     {
-        var byWall = stampMs - Followed(clock);
-        var carried = (stampMs - Extrapolated(clock.Now)) / Slew;
-        return clock.Now.PlusMs(Math.Max(1, Math.Min(byWall, carried)));
+        var msByFollowedClock = stampMs - Followed(clock);
+        var msByExtrapolation = (stampMs - Extrapolated(clock.Now)) / Slew;
+        return clock.Now.PlusMs(Math.Max(1, Math.Min(msByFollowedClock, msByExtrapolation)));
     }
 
     /// <summary>
@@ -104,48 +107,51 @@ internal sealed class LogClock(Instant now)
     }
 
     /// <summary>Adjusts the estimate to the voters' clocks. Only from <see cref="FormatLevel.AgreedTime"/> on.</summary>
-    public void Follow(ClockVote vote, LogPosition position, ClockReading clock)
+    public void Follow(ClockVote vote, LogPosition replica, ClockReading clock)
     {
-        var wantedMs = vote.OriginMs + position.OffsetMs;
-        var originMs = _originMs ?? wantedMs;
-        if (position.OffsetMs != _offsetMs)
+        var votedOriginMs = vote.OriginMs + replica.OffsetMs;
+        var originMs = _originMs ?? votedOriginMs;
+        if (replica.OffsetMs != _offsetMs)
         {
             // Either the estimate was set with the old offset, or the vote is older than the correction. Expiring late is the safe error.
-            _offsetMs = position.OffsetMs;
-            originMs = Math.Min(originMs, wantedMs);
+            _offsetMs = replica.OffsetMs;
+            originMs = Math.Min(originMs, votedOriginMs);
             _differsSince = Instant.Never;
         }
 
         var isAgreed = vote.Agreement == ClockAgreement.Agreed;
-        _isConfirmed |= position.Leads && _isSet;
+        _isConfirmed |= replica.Leads && _isSet;
         if (isAgreed && !_isConfirmed)
         {
-            originMs = Math.Min(originMs, wantedMs);
+            originMs = Math.Min(originMs, votedOriginMs);
         }
 
-        var differs = isAgreed && Math.Abs(wantedMs - originMs) > ShardTime.StepMs;
-        _differsSince = differs && position is { Leads: false, KnowsOffset: true } ? Instant.Min(_differsSince, clock.Now) : Instant.Never;
+        var differs = isAgreed && Math.Abs(votedOriginMs - originMs) > ShardTime.StepMs;
+        _differsSince = differs && replica is { Leads: false, KnowsOffset: true } ? Instant.Min(_differsSince, clock.Now) : Instant.Never;
         var isUncorrected = _differsSince != Instant.Never && clock.Now.MsSince(_differsSince) > CorrectionTimeoutMs;
-        _isSet &= !isUncorrected && !position.RunsEpoch;
-        if (!_hasHeardMajority || (isAgreed && !(_isSet && differs)))
+        _isSet &= !isUncorrected && !replica.RunsEpoch;
+
+        // Once the estimate is set, it ignores a jump of the agreed time. The leader corrects the offset instead.
+        var isClockJump = _isSet && differs;
+        if (!_hasHeardMajority || (isAgreed && !isClockJump))
         {
-            originMs = wantedMs;
+            originMs = votedOriginMs;
         }
         else if (!_isSet && vote.Agreement != ClockAgreement.Unknown)
         {
-            originMs = Math.Max(originMs, wantedMs);
+            originMs = Math.Max(originMs, votedOriginMs);
         }
 
         _hasHeardMajority |= vote.Agreement != ClockAgreement.Unknown;
 
         // A missing voter may still prove more downtime. But once lifetimes have begun at new stamps, a jump would shorten them.
         var isFinal = vote.Agreement == ClockAgreement.Undecided ? _isConfirmed : vote.Agreement != ClockAgreement.Unknown;
-        _isSet |= position is { KnowsOffset: true, RunsEpoch: false } && isFinal;
+        _isSet |= replica is { KnowsOffset: true, RunsEpoch: false } && isFinal;
 
         // The agreed time catches up with a log that is only slightly ahead. Otherwise time continues from the log, at full speed.
-        var loggedMs = Extrapolated(clock.Now) - clock.MonotonicMs;
-        _originMs = loggedMs - originMs > (isAgreed ? ShardTime.StepMs : 0) ? loggedMs : originMs;
-        IsUncertain = position is { Leads: true, KnowsOffset: false } && originMs - loggedMs > ShardTime.StepMs;
+        var loggedOriginMs = Extrapolated(clock.Now) - clock.MonotonicMs;
+        _originMs = loggedOriginMs - originMs > (isAgreed ? ShardTime.StepMs : 0) ? loggedOriginMs : originMs;
+        IsUncertain = replica is { Leads: true, KnowsOffset: false } && originMs - loggedOriginMs > ShardTime.StepMs;
     }
 
     /// <summary>How far the shard's wall time is ahead of the agreed time; 0 if no majority agrees, or if it is less than a step.</summary>
@@ -169,7 +175,9 @@ internal sealed class LogClock(Instant now)
         return Math.Abs(offsetMs) <= PeerClocks.ToleranceMs ? 0 : offsetMs;
     }
 
+    // The time of the clock that the estimate follows: the agreed time plus the offset, or at older format levels the wall clock.
     private long Followed(ClockReading clock) => _originMs is { } originMs ? originMs + clock.MonotonicMs : clock.WallMs;
 
-    private long Extrapolated(Instant now) => _seenMs + (long)(Math.Max(0, now.MsSince(_seenAt)) * Slew);
+    // The highest stamp in the log, advanced by the time that has passed since this replica saw it.
+    private long Extrapolated(Instant now) => _lastStampMs + (long)(Math.Max(0, now.MsSince(_lastStampAt)) * Slew);
 }

@@ -24,8 +24,10 @@ public enum ClockAgreement
 public readonly record struct ClockVote(ClockAgreement Agreement, long OriginMs);
 
 /// <summary>
-/// The wall clocks of the connected nodes. Each is a <see cref="ClockReading.OriginMs"/>, so it advances with this process's monotonic
-/// clock, and does not change when this process's wall clock is set. Immutable.
+/// The wall clocks of the other nodes, from which a shard finds the time that a majority of its voters agrees on. So a single wrong clock
+/// can't make records expire early. Immutable.
+/// <para>Each clock is stored as an <em>origin</em> (<see cref="ClockReading.OriginMs"/>): the time that it showed when this process's
+/// monotonic clock was zero. An origin stays valid as time passes, and does not change when this process's wall clock is set.</para>
 /// </summary>
 /// <param name="originsMs">The clock of each other node.</param>
 public sealed class PeerClocks(IReadOnlyDictionary<NodeId, long> originsMs)
@@ -65,12 +67,14 @@ public sealed class PeerClocks(IReadOnlyDictionary<NodeId, long> originsMs)
             return new(ClockAgreement.Unknown, ownOriginMs);
         }
 
+        // A majority agrees if that many neighbours in the sorted list lie within the tolerance.
         known.Sort();
         for (var first = 0; first + majority <= known.Count; first++)
         {
             if (known[first + majority - 1] - known[first] <= ToleranceMs)
             {
-                return new(ClockAgreement.Agreed, known[(known.Count - 1) / 2]);
+                var median = known[(known.Count - 1) / 2];
+                return new(ClockAgreement.Agreed, median);
             }
         }
 

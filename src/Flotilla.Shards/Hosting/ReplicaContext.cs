@@ -5,7 +5,11 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Hosting;
 
-/// <summary>What all parts of one replica share: its Raft group, its applied state, its clocks, and the output of its next flush.</summary>
+/// <summary>
+/// What all components of one replica share: its Raft group, its applied state, its clocks, and the output of its next flush. A
+/// <em>flush</em> is one pass in which the replica processes the inputs that have arrived. A <em>stamp</em> is the timestamp that a leader
+/// writes into a log entry.
+/// </summary>
 internal sealed class ReplicaContext(ReplicaOptions options, NodeId self, GroupId group, Raft.Raft raft, StateMachine machine, Instant now)
 {
     // The node reads the last output until the next flush. Answers made meanwhile go into a second output buffer.
@@ -44,7 +48,10 @@ internal sealed class ReplicaContext(ReplicaOptions options, NodeId self, GroupI
     /// <summary>Since when every flush has left committed entries unapplied; never if the last one has left none.</summary>
     public Instant BehindSince { get; set; } = Instant.Never;
 
-    /// <summary>A recovery began that is not applied here yet (<see cref="Renewal"/>, 7).</summary>
+    /// <summary>
+    /// Whether an operator has recovered the shard from the loss of its majority, and this replica has not applied that recovery yet. The
+    /// recovery changes the versions of records, so none may be reported meanwhile (<see cref="Renewal"/>, invariant 7).
+    /// </summary>
     public bool AwaitsRecovery => Flotilla.Raft.Raft.RecoveredAtMs(Machine.LastTerm, raft.Term) is not null;
 
     /// <summary>Takes over the state of a snapshot from the leader.</summary>

@@ -8,16 +8,16 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Shards.Hosting;
 
-/// <summary>Limits of one replica.</summary>
+/// <summary>The limits, timeouts and shared services with which a node configures a replica of a shard.</summary>
 public sealed record ReplicaOptions
 {
     /// <summary>Raft's times and limits.</summary>
     public RaftOptions Raft { get; init; } = new();
 
-    /// <summary>The terms of the sessions that this replica opens when it leads.</summary>
+    /// <summary>The lifetime and limits of the sessions that this replica opens when it leads.</summary>
     public SessionTerms Sessions { get; init; } = SessionTerms.Default;
 
-    /// <summary>The terms of idempotency keys that this replica accepts when it leads.</summary>
+    /// <summary>The lifetime and limits of the idempotency keys that this replica accepts when it leads.</summary>
     public KeyTerms IdempotencyKeys { get; init; } = KeyTerms.Default;
 
     /// <summary>The limits of the entries that this replica proposes when it leads.</summary>
@@ -33,7 +33,8 @@ public sealed record ReplicaOptions
     public IChannels? Channels { get; init; }
 
     /// <summary>
-    /// For the simulator: traces also have the reads and the digest, and a replica throws if a guard admits what the digest rejects.
+    /// For the simulator: a script's reads and a digest of their replies are logged too. A replica then throws if it accepts a script whose
+    /// replies differ from those at the leader.
     /// </summary>
     public bool AuditsScripts { get; init; }
 
@@ -59,12 +60,15 @@ public sealed record ReplicaOptions
     public RegisterOptions Registers { get; init; } = new();
 
     /// <summary>
-    /// A leader reopens an async epoch if its merge has made no progress for this long, because a voter does not
-    /// answer. Milliseconds, default 1,000.
+    /// When a shard leaves mode async, its leader merges the writes of all voters into the log. If that makes no progress for this long,
+    /// because a voter does not answer, the shard resumes serving in async. Milliseconds, default 1,000.
     /// </summary>
     public int MergeTimeoutMs { get; init; } = 1000;
 
-    /// <summary>No register epoch opens for this long after a request for entries that it forbids. Milliseconds, default 1,000.</summary>
+    /// <summary>
+    /// A membership change, a move or a backup needs the log, and so interrupts the modes quorum and async. The mode resumes no sooner than
+    /// this after such a request. Milliseconds, default 1,000.
+    /// </summary>
     public int LogWishMs { get; init; } = 1000;
 
     /// <summary>

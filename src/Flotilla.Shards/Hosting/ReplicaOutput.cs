@@ -10,7 +10,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Hosting;
 
-/// <summary>The effects of one batch of inputs.</summary>
+/// <summary>
+/// Everything that a replica wants done after a <em>flush</em>, in which it has processed a batch of inputs: replies, messages, and reads
+/// and writes of the disk. The replica does no I/O itself. The node carries these out, and reports the results back.
+/// </summary>
 public sealed class ReplicaOutput
 {
     /// <summary>Effects from Raft, in order. Commits and reads are already handled.</summary>
@@ -52,12 +55,12 @@ public sealed class ReplicaOutput
     public StateCheckpoint? Checkpoint { get; internal set; }
 
     /// <summary>
-    /// Register records for the disk; null for none. Append them as one unit, after the <see cref="Effects"/> of this
+    /// Records of mode quorum or async for the disk; null for none. Append them as one unit, after the <see cref="Effects"/> of this
     /// and all earlier outputs, and sync. Then report <c>Replica.Registers.RegistersPersisted</c>.
     /// </summary>
     public RegisterEffect.Persist? RegisterPersist { get; internal set; }
 
-    /// <summary>Messages to other voters of the register epoch, in any order.</summary>
+    /// <summary>Messages to the other voters in mode quorum or async, in any order.</summary>
     public List<RegisterSend> RegisterSends { get; } = [];
 
     /// <summary>Answers a request with a result; a scan gets an empty page with the result's code.</summary>

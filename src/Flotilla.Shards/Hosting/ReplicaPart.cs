@@ -3,7 +3,10 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Hosting;
 
-/// <summary>A part of a replica. This only gives short names to what it reads of the <see cref="ReplicaContext"/>.</summary>
+/// <summary>
+/// The base class of the components of a replica. It has no behavior, and only gives short names to the members of the shared
+/// <see cref="ReplicaContext"/>.
+/// </summary>
 public abstract class ReplicaPart
 {
     private protected ReplicaPart(ReplicaContext context) => Context = context;

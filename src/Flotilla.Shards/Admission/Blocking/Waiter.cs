@@ -8,7 +8,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <summary>A blocked client, as the leader knows it.</summary>
+/// <summary>
+/// A client that is blocked in a Redis command such as <c>BLPOP</c> or <c>XREAD</c>, as the shard's leader knows it. When an element is
+/// there, the waiter gets a <em>turn</em>, and its node sends the <em>pop</em>: the command as an ordinary write.
+/// </summary>
 internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch batch, BlockingCommand command)
 {
     public static Comparer<Waiter> ByPlace { get; } =
@@ -17,8 +20,10 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     public static Comparer<Waiter> ByDeadline { get; } = Comparer<Waiter>.Create(static (a, b) =>
         a.Deadline == b.Deadline ? a.Ticket.CompareTo(b.Ticket) : a.Deadline < b.Deadline ? -1 : 1);
 
+    /// <summary>Identifies the waiter. The upper 32 bits are its <see cref="Process"/>.</summary>
     public long Ticket => ticket;
 
+    /// <summary>The position in the order of arrival. Waiters with lower places are served first.</summary>
     public long Place => place;
 
     public Slot Slot => slot;
@@ -49,6 +54,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     /// <summary>The waiter's pop command, from its arrival until it is answered.</summary>
     public (RequestId Id, Command Command, Instant Deadline)? Pop { get; set; }
 
+    /// <summary>The consumer group of an <c>XREADGROUP</c>; null for other commands.</summary>
     public ReadOnlyMemory<byte>? Group => command.GroupAt == 0 ? default(ReadOnlyMemory<byte>?) : Arguments[command.GroupAt];
 
     private ReadOnlyMemory<byte>[] Arguments => batch.Commands[0].Arguments;
@@ -66,7 +72,10 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
         foreach (var (number, queue) in Queues.Index())
         {
             // As in Redis, a key of another type is an error at first, and ignored later.
-            if ((IsNew && queue.HasOtherType) || (queue.Free > 0 && (command.Demand > 0 || queue.TopId > LastReadOf(number))))
+            var getsTypeError = IsNew && queue.HasOtherType;
+
+            // A pop can take any free element. An XREAD takes none (its demand is 0), and needs an entry that it has not read yet.
+            if (getsTypeError || (queue.Free > 0 && (command.Demand > 0 || queue.TopId > LastReadOf(number))))
             {
                 return [queue];
             }
@@ -91,6 +100,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
         return RedisBatchCodec.Encode(batch.Head, [Arguments], []);
     }
 
+    // XREAD lists all keys, and then one stream id for each key.
     private ref ReadOnlyMemory<byte> IdOf(int number) => ref Arguments[command.Keys.Last + 1 + number];
 
     private StreamId LastReadOf(int number) =>

@@ -8,11 +8,15 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <summary>The waiters for the elements of one key, or of one group of a stream, and what the applied state has for them.</summary>
+/// <summary>
+/// The clients that are blocked on one key (as in <c>BLPOP</c>), or on one consumer group of a stream, in the order of their arrival. It
+/// also knows how many elements the key has for them. A waiter that is woken has a <em>turn</em>: elements are promised to it until its pop
+/// is answered, so that no other waiter is woken for them.
+/// </summary>
 internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMemory<byte>? group)
 {
     private RedisRead? _read; // Set while a refresh waits for the disk.
-    private long _supply;
+    private long _elementCount;
 
     public ReadOnlyMemory<byte> Key => key;
 
@@ -25,7 +29,7 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
     public long Promised { get; set; }
 
     /// <summary>The number of elements that are not promised to any waiter.</summary>
-    public long Free => IsKnown ? _supply - Promised : 0;
+    public long Free => IsKnown ? _elementCount - Promised : 0;
 
     public bool HasOtherType { get; private set; }
 
@@ -45,7 +49,8 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
         foreach (var waiter in free > 0 ? Waiters.Where(static waiter => waiter.Turn is null) : [])
         {
             yield return waiter;
-            if ((free -= waiter.Command.Demand) <= 0)
+            free -= waiter.Command.Demand;
+            if (free <= 0)
             {
                 break;
             }
@@ -58,7 +63,11 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
         if (_read is null)
         {
             _read = new RedisRead { Head = new BatchHead(BatchForm.SubBatch, default), FirstBlockedAt = machine.LastApplied };
-            _read.Add(new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Refresh), Slot.Of(key.Span), 2)[1] = key;
+
+            // The key is read by a private Redis command with the key as its only argument. So locks and the disk are handled as usual.
+            var command = new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Refresh);
+            var arguments = _read.Add(command, Slot.Of(key.Span), arguments: 2);
+            arguments[1] = key;
         }
 
         IsKnown = _read.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
@@ -71,18 +80,21 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
     {
         var elements = call.Open(key, type);
         var stream = type == RecordType.Stream && elements is not null ? new StreamValue(call, elements) : null;
-        (HasOtherType, TopId, LastId) = (elements is null, stream?.TopId ?? default, stream?.Head.LastId ?? default);
+        HasOtherType = elements is null;
+        TopId = stream?.TopId ?? default;
+        LastId = stream?.Head.LastId ?? default;
         if (group is not { } name)
         {
-            _supply = stream?.Length ?? ((elements?.Count ?? 0) / (type == RecordType.SortedSet ? 2 : 1));
+            var cellsPerElement = type == RecordType.SortedSet ? 2 : 1; // A sorted set stores each member twice.
+            _elementCount = stream?.Length ?? ((elements?.Count ?? 0) / cellsPerElement);
         }
         else if (stream?.FindGroup(name) is { LastId: var delivered })
         {
-            _supply = delivered >= TopId ? 0 : stream.Length - stream.CountBelow(delivered.Next);
+            _elementCount = delivered >= TopId ? 0 : stream.Length - stream.CountBelow(delivered.Next);
         }
         else
         {
-            _supply = long.MaxValue; // The group is gone, so all its waiters get an error.
+            _elementCount = long.MaxValue; // The group is gone, so all its waiters get an error.
         }
     }
 }

@@ -6,7 +6,10 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <summary>A leader's queues of blocked clients. Is notified of every record change, and rereads only the keys that changed.</summary>
+/// <summary>
+/// The leader's queues of clients that are blocked in commands such as <c>BLPOP</c>, by key. The store notifies this class of every change
+/// of a record. It marks the queues of that key as outdated, and reads only those keys again to see whether elements have arrived.
+/// </summary>
 internal sealed class WaiterQueues : IKeyListener
 {
     private const int WorkOfRefresh = 1024;

@@ -5,7 +5,10 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <content>A turn, from the wake-up to the answer of its pop.</content>
+/// <content>
+/// The <em>turn</em> of a blocked client (a waiter). When an element arrives, the leader promises it to the first waiter, and wakes that
+/// waiter. The client's node then sends the <em>pop</em>, an ordinary write that takes the element. The turn ends with the pop's answer.
+/// </content>
 internal sealed partial class Waiters
 {
     private readonly Dictionary<RequestId, Waiter> _popping = [];
@@ -20,7 +23,8 @@ internal sealed partial class Waiters
             return false;
         }
 
-        (waiter.Pop, _mayRelease) = ((id, pop, deadline), true);
+        waiter.Pop = (id, pop, deadline);
+        _mayRelease = true;
         _byDeadline.Remove(waiter);
         return true;
     }
@@ -33,8 +37,11 @@ internal sealed partial class Waiters
             return [];
         }
 
-        var (turns, heldUp, pops) = (_turns, new HashSet<WaiterQueue>(), new List<(RequestId, Command, Instant)>());
-        (_turns, _mayRelease) = ([], false);
+        var turns = _turns;
+        var heldUp = new HashSet<WaiterQueue>(); // The queues in which an earlier turn is still waiting.
+        var pops = new List<(RequestId, Command, Instant)>();
+        _turns = [];
+        _mayRelease = false;
         foreach (var waiter in turns)
         {
             if (waiter.Pop is { } pop && (waiter.Turn is null || !heldUp.Overlaps(waiter.Queues)))
@@ -55,7 +62,8 @@ internal sealed partial class Waiters
     // A waiter that is next in two queues takes from only one. That leaves the other queue's element for a further pass.
     private void GiveTurns(List<WaiterQueue> changed)
     {
-        for (var hasGiven = true; hasGiven;)
+        var hasGiven = true;
+        while (hasGiven)
         {
             hasGiven = false;
             foreach (var waiter in changed.SelectMany(static queue => queue.Next()).Order(Waiter.ByPlace))
@@ -97,6 +105,7 @@ internal sealed partial class Waiters
         return true;
     }
 
+    // Ends the turns whose pops were answered. A waiter that got an element leaves. Any other keeps its place, and is examined again.
     private void EndPops(List<(RequestId Id, CommandResult Result)> replies)
     {
         for (var i = 0; i < replies.Count && _popping.Count > 0; i++)

@@ -9,10 +9,16 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <summary>The blocked clients of a shard, in its leader's memory. Tells each client when to pop (docs/internals/redis.md).</summary>
+/// <summary>
+/// Serves blocking Redis commands such as <c>BLPOP</c> and <c>XREAD</c> (docs/internals/redis.md). A <em>waiter</em> is a blocked client,
+/// which exists only in the memory of the shard's leader.
+/// <para>The leader does not hand out elements itself. When an element is there, it gives the first waiter a <em>turn</em>, and the
+/// client's node then sends the <em>pop</em>: the command as an ordinary write. A waiter's <em>ticket</em> identifies it, and its
+/// <em>place</em> orders it by arrival.</para>
+/// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item><b>Only pops take elements.</b> A pop is an ordinary named write of the client's own node. So an element goes to one client,
+/// <item><b>Only pops take elements.</b> A pop is an exactly-once write of the client's own node. So an element goes to one client,
 /// whatever is lost, repeated or stale here. A needless turn costs a pop that finds nothing, and the waiter keeps its place.</item>
 /// <item><b>No wake-up is lost.</b> A turn follows from the applied state, not from an event. A waiter is examined when it arrives, and a
 /// queue whenever its key changes or one of its turns ends. A leader that can't serve a waiter says so, and the waiter arrives anew.</item>
@@ -60,7 +66,8 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             return ResultCode.BadRequest;
         }
 
-        var waiter = _byTicket.GetValueOrDefault(request.Delta);
+        var ticket = request.Delta;
+        var waiter = _byTicket.GetValueOrDefault(ticket);
         if (message.Step == WaitStep.Leave)
         {
             Dismiss(waiter is null ? [] : [waiter], message.ToResult());
@@ -77,7 +84,8 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         else
         {
             Answer(waiter!, TryAgain); // Its node has given up on an earlier request.
-            (waiter!.Request, waiter.IsNew) = (id, message.Step == WaitStep.Enter);
+            waiter!.Request = id;
+            waiter.IsNew = message.Step == WaitStep.Enter;
             SetDeadline(waiter, deadline);
             _arrived.Add(waiter);
         }
@@ -171,8 +179,10 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         }
 
         var place = message.Place > 0 ? message.Place : Math.Max(_lastPlace + 1, wallMs * PlacesPerMs);
-        _byTicket[request.Delta] = waiter = new Waiter(request.Delta, place, Slot.Of(request.Key.Span), batch, command) { Bytes = bytes };
-        (_lastPlace, _bytes) = (Math.Max(_lastPlace, place), _bytes + bytes);
+        waiter = new Waiter(ticket: request.Delta, place, Slot.Of(request.Key.Span), batch, command) { Bytes = bytes };
+        _byTicket[waiter.Ticket] = waiter;
+        _lastPlace = Math.Max(_lastPlace, place);
+        _bytes += bytes;
         _queues.Join(waiter);
         return null;
     }
@@ -229,7 +239,8 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             reply(id, result);
         }
 
-        (waiter.Request, waiter.IsNew) = (null, false);
+        waiter.Request = null;
+        waiter.IsNew = false;
     }
 
     private void SetDeadline(Waiter waiter, Instant deadline)

@@ -4,7 +4,10 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Shards.Admission.Quotas;
 
-/// <summary>For each quota, the bytes of the writes that were admitted and are not applied yet.</summary>
+/// <summary>
+/// For each quota, the bytes of the writes that the leader has admitted, but that are not applied yet. The quota's usage does not include
+/// them so far. Without this count, a burst of writes could all pass the check, and together exceed the quota by far.
+/// </summary>
 internal sealed class BytesUnderWay
 {
     private readonly Dictionary<PrefixCount, long> _all = [];
@@ -39,7 +42,8 @@ internal sealed class BytesUnderWay
         while (_proposed.TryPeek(out var oldest) && oldest.LastEntry <= applied)
         {
             _proposed.Dequeue();
-            if ((_all[oldest.Quota] -= oldest.Bytes) == 0)
+            _all[oldest.Quota] -= oldest.Bytes;
+            if (_all[oldest.Quota] == 0)
             {
                 _all.Remove(oldest.Quota);
             }

@@ -7,7 +7,10 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Shards.Admission.Quotas;
 
-/// <summary>Holds back or refuses the writes that may add to a full quota. Only the leader does so, before it proposes them.</summary>
+/// <summary>
+/// The stage of the <see cref="WritePath"/> that enforces quotas, which limit the bytes under a key prefix. It holds back or refuses the
+/// writes that may add to a full quota. Only the leader does so, before it proposes them.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A write to a full quota is refused, unless the quota evicts. Then the write waits for free space.</item>
@@ -22,7 +25,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
     private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);
     private readonly BytesUnderWay _underWay = new();
     private readonly RecordMoves _moves = new(context);
-    private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) _seen;
+    private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) _stateAtLastCheck;
     private bool _isWoken;
 
     private enum Judgement
@@ -34,11 +37,12 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
 
     public WaitReason WaitsFor => WaitReason.Quota;
 
-    public Instant NextRelease => HasWaiting && HasNews ? Now : Instant.Never;
+    public Instant NextRelease => HasWaiting && MayHaveChanged ? Now : Instant.Never;
 
     public bool HasWaiting => _waiting.Count > 0;
 
-    private bool HasNews => _isWoken || _seen != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
+    private bool MayHaveChanged =>
+        _isWoken || _stateAtLastCheck != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
 
     public Verdict Admit(in PendingWrite write)
     {
@@ -67,14 +71,16 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
 
     public void Release(ClockReading clock)
     {
-        _isWoken |= _underWay.ForgetUpTo(Leads ? LastApplied : new LogIndex(ulong.MaxValue));
-        if (!HasWaiting || !(HasNews || Now >= path.NextRefusalIn(this)))
+        // A replica that no longer leads forgets all writes that it has proposed.
+        var settledUpTo = Leads ? LastApplied : new LogIndex(ulong.MaxValue);
+        _isWoken |= _underWay.ForgetUpTo(settledUpTo);
+        if (!HasWaiting || !(MayHaveChanged || Now >= path.NextRefusalIn(this)))
         {
             return;
         }
 
         _isWoken = false;
-        _seen = (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
+        _stateAtLastCheck = (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
         _waitingKeys.Clear();
         for (var left = _waiting.Count; left > 0; left--)
         {
@@ -122,10 +128,10 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         _waitingKeys.UnionWith(write.Parsed.Redis is null ? write.Parsed.Keys() : []);
     }
 
-    // If the write passes, its bytes count as under way.
-    private Judgement Judge(ParsedCommand write, out int obstacle)
+    // Decides on a write, and names the quota that is in its way, if any. If the write passes, its bytes count as under way.
+    private Judgement Judge(ParsedCommand write, out int fullQuota)
     {
-        obstacle = QuotaTable.None;
+        fullQuota = QuotaTable.None;
         if (_waitingKeys.Count > 0 && write.Redis is null && write.Keys().Any(_waitingKeys.Contains))
         {
             return Judgement.Waits;
@@ -143,7 +149,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
                 continue;
             }
 
-            obstacle = quota;
+            fullQuota = quota;
             lacksRecord |= _moves.AwaitsRecords(write.Atomic);
             return space > 0 || lacksRecord || rules.FreesSpace(quota) ? Judgement.Waits : Judgement.IsRefused;
         }

@@ -6,7 +6,11 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Shards.Admission.Quotas;
 
-/// <summary>How full each quota is at this shard, and which quotas a write may add to. Quotas are named by their indexes.</summary>
+/// <summary>
+/// Tells how full each quota is at this shard, and to which quotas a write may add. A quota limits the bytes under a key prefix, and each
+/// shard has a share of that limit. A <em>cache</em> is a quota that evicts records when it is full. An <c>int quota</c> is an index into
+/// the <see cref="Table"/>.
+/// </summary>
 internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 {
     /// <summary>Writes in flight, and scripts and batches that remove data, may fill a quota up to this percentage.</summary>
@@ -34,8 +38,16 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     public long LimitOf(int quota) => Math.Min(Counts.ShareOf(quota), Table.All[quota].Evicts ? DiskLimit : long.MaxValue);
 
     /// <summary>The bytes that a quota has left. Until its records are counted, it has no limit.</summary>
-    public long FreeSpaceOf(int quota) =>
-        IsDiskShort && Table.All[quota].Evicts ? 0 : CeilingOf(quota) - Counts.UseOf(quota)?.Bytes ?? long.MaxValue;
+    public long FreeSpaceOf(int quota)
+    {
+        if (IsDiskShort && Table.All[quota].Evicts)
+        {
+            return 0;
+        }
+
+        var ceiling = CeilingOf(quota);
+        return Counts.UseOf(quota) is { } use ? ceiling - use.Bytes : long.MaxValue;
+    }
 
     /// <summary>Whether a quota is far beyond its limit.</summary>
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= CeilingOf(quota) * OverfullPercent;

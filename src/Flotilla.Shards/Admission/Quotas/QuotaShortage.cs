@@ -5,7 +5,11 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Shards.Admission.Quotas;
 
-/// <summary>The quotas to which the scripts of a round must not add: those that are full, and caches that evict too slowly.</summary>
+/// <summary>
+/// The quotas to which Lua scripts must not add data: those that are full, and caches whose eviction lags far behind. What a script writes
+/// is known only while it runs, so the leader takes this snapshot before each <em>round</em> (a group of scripts that run together), and
+/// checks each command against it. A quota is <em>overfull</em> if it is far beyond its limit.
+/// </summary>
 internal sealed class QuotaShortage(QuotaRules rules, QuotaTable table, HashSet<Quota> full, HashSet<Quota> overfull) : IShortage
 {
     /// <summary>The current shortage; null if all quotas have free space.</summary>
@@ -17,10 +21,14 @@ internal sealed class QuotaShortage(QuotaRules rules, QuotaTable table, HashSet<
         }
 
         var table = rules.Table;
-        var full = Those(quota => rules.FreesSpace(quota) ? rules.IsOverfull(quota) : rules.FreeSpaceOf(quota) <= 0);
-        return full.Count == 0 ? null : new QuotaShortage(rules, table, full, Those(rules.IsOverfull));
+        var full = QuotasWhere(IsFull);
+        return full.Count == 0 ? null : new QuotaShortage(rules, table, full, QuotasWhere(rules.IsOverfull));
 
-        HashSet<Quota> Those(Func<int, bool> condition) => [.. table.All.Where((_, quota) => rules.LimitOf(quota) > 0 && condition(quota))];
+        // While eviction works, a cache may exceed its limit for a while.
+        bool IsFull(int quota) => rules.FreesSpace(quota) ? rules.IsOverfull(quota) : rules.FreeSpaceOf(quota) <= 0;
+
+        HashSet<Quota> QuotasWhere(Func<int, bool> condition) =>
+            [.. table.All.Where((_, quota) => rules.LimitOf(quota) > 0 && condition(quota))];
     }
 
     public bool IsSevereFor(ReadOnlyMemory<byte> key) => overfull.Contains(table.Find(key.Span)!);

@@ -1,7 +1,8 @@
 namespace Flotilla.Shards.Admission.Reads;
 
 /// <summary>
-/// Requests that can be decided only by a state that is newer than they are. One read index is asked for at a time, and those that arrive
+/// A queue of requests that must not be decided on a stale state. Each waits until the replica has applied a Raft read index that was
+/// requested after the request arrived (<see cref="ReadBarrier"/>). One read index is requested at a time, and the requests that arrive
 /// meanwhile share the next one.
 /// </summary>
 internal sealed class BarrierQueue<T>(ReadBarrier barrier)

@@ -4,8 +4,10 @@ using Flotilla.Redis;
 namespace Flotilla.Shards.Admission.Reads;
 
 /// <summary>
-/// A read keeps its pages in memory while it waits for the next ones, up to <see cref="DataRun.MaxBytes"/>. So among the replicas of a
-/// loop only one long read waits for the disk at a time. A turn ends with its read's deadline, even if its replica is gone.
+/// Limits the memory of reads of large collections. Such a <em>long read</em> keeps the pages that it has read in memory while it waits for
+/// the next ones from the disk, up to <see cref="DataRun.MaxBytes"/>. So among all replicas of an event loop, only one long read at a time
+/// may wait for the disk: the one that has the <em>turn</em>. A turn ends at the deadline of its read at the latest, even if the read's
+/// replica is gone.
 /// </summary>
 internal sealed class LongReadTurn
 {

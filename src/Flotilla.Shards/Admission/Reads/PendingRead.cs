@@ -6,7 +6,10 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Admission.Reads;
 
-/// <summary>One read: a scan, or a get of <paramref name="Key"/>.</summary>
+/// <summary>
+/// A read that has no answer yet, with what it has learned in earlier tries. It is a scan if <paramref name="Scan"/> is set, a batch of
+/// Redis commands if <see cref="Commands"/> is set, and otherwise a get of <paramref name="Key"/>.
+/// </summary>
 internal readonly record struct PendingRead(RequestId Id, Instant Deadline, ReadOnlyMemory<byte> Key, ScanRequest? Scan)
 {
     /// <summary>The clock time at which the read first met a record that had expired by the clock, but not by the log time.</summary>

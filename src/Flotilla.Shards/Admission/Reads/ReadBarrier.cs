@@ -4,8 +4,9 @@ using Flotilla.Shards.Hosting;
 namespace Flotilla.Shards.Admission.Reads;
 
 /// <summary>
-/// Asks Raft for read indexes (dissertation, section 6.4). Once a replica has applied such an index, its state is newer than every request
-/// that arrived before the index was asked for.
+/// Makes reads linearizable by Raft's ReadIndex protocol (dissertation, section 6.4). A <em>read index</em> is the leader's commit index,
+/// confirmed by a majority. Once a replica has applied the log up to that index, its state has every write that was acknowledged before the
+/// index was requested.
 /// </summary>
 internal sealed class ReadBarrier(ReplicaContext context)
 {

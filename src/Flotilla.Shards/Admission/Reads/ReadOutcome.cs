@@ -15,10 +15,13 @@ internal enum ReadState
     /// <summary>The read budget of this flush is spent, so the read continues in the next flush.</summary>
     AwaitsTurn,
 
-    /// <summary>The read waits for the end of a transaction's <see cref="Part"/>.</summary>
+    /// <summary>The read waits for a locked key, usually until a prepared transaction (<see cref="Part"/>) ends.</summary>
     Locked,
 
-    /// <summary>The read has met a record that has expired by the clock, but not yet by the log time.</summary>
+    /// <summary>
+    /// The read has met a record that has expired by this node's clock, but not yet by the <em>log time</em>, the latest timestamp in the
+    /// log. Only the log time makes an expiry final, so the read must wait for it.
+    /// </summary>
     Late,
 }
 

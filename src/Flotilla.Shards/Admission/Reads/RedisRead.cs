@@ -13,10 +13,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Reads;
 
 /// <summary>
-/// Read-only Redis commands that run at a replica after a read index. Each command reads one state, never older than the state that the
-/// previous command read. So the read may wait between commands, for the disk or for its turn. The result has the form of a
-/// <see cref="BatchForm.SubBatch"/>. It ends before a command whose slot is not served here, or whose reply does not fit. An instance can
-/// be reused after <see cref="Clear"/>, and then allocates nothing.
+/// A batch of read-only Redis commands, which a replica runs on its applied state without a log entry. The caller first waits for a Raft
+/// read index, so the reads are linearizable.
+/// <para>Each command reads one state, never older than the state that the previous command read. So the batch may pause between commands,
+/// for the disk or for other work. The result has the form of a <see cref="BatchForm.SubBatch"/>. It ends before a command whose slot is
+/// not served here, or whose reply does not fit. An instance can be reused after <see cref="Clear"/>, and then allocates nothing.</para>
 /// </summary>
 public sealed class RedisRead : IDataRecords
 {
@@ -56,7 +57,7 @@ public sealed class RedisRead : IDataRecords
     /// <summary>The number of commands.</summary>
     public int Count => _commands.Count;
 
-    /// <summary>The number of commands that have a reply.</summary>
+    /// <summary>The number of commands that have a reply, which is also the index of the next command to run.</summary>
     public int Answered { get; private set; }
 
     /// <summary>The approximate memory that this instance keeps for reuse.</summary>
@@ -87,7 +88,8 @@ public sealed class RedisRead : IDataRecords
     public Span<ReadOnlyMemory<byte>> Add(DataCommand command, Slot slot, int arguments)
     {
         _commands.Add((command, slot, _argumentCount, arguments));
-        if ((_argumentCount += arguments) > _arguments.Length)
+        _argumentCount += arguments;
+        if (_argumentCount > _arguments.Length)
         {
             Array.Resize(ref _arguments, Math.Max(_argumentCount, 2 * _arguments.Length));
         }
@@ -101,17 +103,31 @@ public sealed class RedisRead : IDataRecords
         _arguments.AsSpan(0, _argumentCount).Clear();
         _commands.Clear();
         _call.Reply.Clear();
-        (_argumentCount, Answered, _prefetched, _machine, _needed, IsLong) = (0, 0, 0, null, null, false);
+        _argumentCount = 0;
+        Answered = 0;
+        _prefetched = 0;
+        _machine = null;
+        _needed = null;
+        IsLong = false;
     }
 
     /// <summary>Runs the remaining commands. The result is set once the read is <see cref="ReadState.Answered"/>.</summary>
     internal ReadOutcome Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
     {
-        (_machine, _nowMs, _hasMetLock, result) = (machine, Math.Max(machine.LogTimeMs, atMs), false, default);
+        _machine = machine;
+        _nowMs = Math.Max(machine.LogTimeMs, atMs);
+        _hasMetLock = false;
+        result = default;
         CommandResult? refusal = null;
-        for (; Answered < Count && (refusal = machine.SlotRefusal(_commands[Answered].Slot, stale: false)) is null; Answered++)
+        for (; Answered < Count; Answered++)
         {
             var (command, slot, first, count) = _commands[Answered];
+            refusal = machine.SlotRefusal(slot, stale: false);
+            if (refusal is not null)
+            {
+                break;
+            }
+
             if (budget <= 0)
             {
                 return new(ReadState.AwaitsTurn);
@@ -124,7 +140,9 @@ public sealed class RedisRead : IDataRecords
             }
 
             var fits = records == RangeFetch.Ready;
-            (_seen, _needed, _call.Reply.IsResp2) = (default, null, Head.IsResp2);
+            _seen = default;
+            _needed = null;
+            _call.Reply.IsResp2 = Head.IsResp2;
             var space = Head.ReplyBytes - _call.Reply.KeptBytes;
             var outcome = fits ? _call.Run(command, new(_arguments, first, count), space) : RunOutcome.TooLong;
             budget -= (int)Math.Min(budget, _seen.Bytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * CommandWork));
@@ -137,7 +155,8 @@ public sealed class RedisRead : IDataRecords
                 return new(ReadState.AwaitsDisk);
             }
 
-            (_needed, IsLong) = (null, false);
+            _needed = null;
+            IsLong = false;
             if (_hasMetLock)
             {
                 // The gateway resends the command through the log, where it queues for the lock.
@@ -159,7 +178,10 @@ public sealed class RedisRead : IDataRecords
             _call.Reply.Keep(_seen.Found);
         }
 
-        result = (Answered == 0 ? refusal : null) ?? new(ResultCode.Ok, MissingKeys.MomentOf(machine, _commands[0].Slot), _call.Reply.Kept);
+        // If some commands have replies, the result is those replies, and the caller sends the remaining commands again.
+        result = Answered == 0 && refusal is { } refused
+            ? refused
+            : new(ResultCode.Ok, MissingKeys.MomentOf(machine, _commands[0].Slot), _call.Reply.Kept);
         return new(ReadState.Answered);
     }
 
@@ -172,7 +194,13 @@ public sealed class RedisRead : IDataRecords
 
     bool IDataRecords.TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
     {
-        page = !Fetch(key) ? default : _machine!.Store.TryGet(key, out var record) ? record.Value : throw DataErrors.LostPage();
+        if (!Fetch(key))
+        {
+            page = default;
+            return false;
+        }
+
+        page = _machine!.Store.TryGet(key, out var record) ? record.Value : throw DataErrors.LostPage();
         return !page.IsEmpty;
     }
 
@@ -198,8 +226,14 @@ public sealed class RedisRead : IDataRecords
 
     private bool Fetch(ReadOnlyMemory<byte> key)
     {
-        (IsInMemory ? null : _needed ??= [])?.Add(key);
-        return _machine!.Store.Knows(key.Span) && _machine.Store.Fetch(key.Span); // Run requests the others, if it may.
+        if (!IsInMemory)
+        {
+            _needed ??= [];
+            _needed.Add(key);
+        }
+
+        // A record that is not in memory is not requested here. Run does that, unless the read must wait for the LongReadTurn.
+        return _machine!.Store.Knows(key.Span) && _machine.Store.Fetch(key.Span);
     }
 
     // Brings the records of the next command into memory, if they fit there together.
@@ -216,8 +250,9 @@ public sealed class RedisRead : IDataRecords
         }
 
         var (command, _, first, count) = _commands[Answered];
-        var (known, bytes) = (0, 0L);
-        for (var keys = command.KeysAmong(new ArraySegment<ReadOnlyMemory<byte>>(_arguments, first, count)); known < keys.Count; known++)
+        var keys = command.KeysAmong(new ArraySegment<ReadOnlyMemory<byte>>(_arguments, first, count));
+        var bytes = 0L;
+        for (var known = 0; known < keys.Count; known++)
         {
             var key = KeyOf(_arguments[first + keys[known]].Span);
             if (!store.Fetch(key))

@@ -6,7 +6,11 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Reads;
 
-/// <summary>Tries reads on the applied state, within the budget of one flush. It answers those that need not wait.</summary>
+/// <summary>
+/// Executes gets, scans and read-only Redis commands on a replica's applied state. A read is answered at once if it can be. Otherwise the
+/// <see cref="ReadOutcome"/> tells <see cref="WaitingReads"/> what the read waits for: the disk, a lock, or the log time. The bytes that
+/// are read in one flush (one pass of the replica over its inputs) are limited, so that reads do not block other work.
+/// </summary>
 internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 {
     private const int ReplyOverheadBytes = 128;

@@ -4,10 +4,14 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>A lack of free space that keeps some or all keys from growing. It does not change while a round of scripts runs.</summary>
+/// <summary>
+/// A lack of free space, on a node or in a quota, that keeps some or all keys from growing. The leader checks the commands of Lua scripts
+/// against it (<see cref="ScriptGrowth"/>). It is a snapshot, which does not change during a <em>round</em>: a group of scripts that run
+/// together.
+/// </summary>
 internal interface IShortage
 {
-    /// <summary>Whether a covered key must not grow even in scripts that begin by removing.</summary>
+    /// <summary>Whether space for a key is so short that even a script which first removes data must not grow in total.</summary>
     bool IsSevereFor(ReadOnlyMemory<byte> key);
 
     /// <summary>Whether the shortage applies to the key of a record.</summary>

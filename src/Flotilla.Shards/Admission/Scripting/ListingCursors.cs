@@ -3,8 +3,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// The keys that the newest cursors of <c>SCAN</c> in scripts stand for. A cursor is a hash of its key, so one that another leader has made
-/// is unknown, and never wrong.
+/// Translates the cursors of <c>SCAN</c> in Lua scripts. Redis clients expect a number, but a scan continues at a key. So the cursor is a
+/// hash of that key, and this class remembers the keys of the newest cursors, in two generations. A cursor that is too old, or that another
+/// leader has made, is unknown here. The scan then starts over, and does not continue at a wrong key.
 /// </summary>
 internal sealed class ListingCursors
 {

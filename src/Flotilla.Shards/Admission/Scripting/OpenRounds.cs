@@ -4,8 +4,10 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// The rounds whose batches are proposed but not yet applied, with no other write to their slot after them. Later scripts may continue
-/// such a round on top of its changes. So the leader runs scripts while its followers store the earlier ones.
+/// Pipelines Lua scripts, so that the leader can run new scripts while its followers still store the effects of earlier ones. A
+/// <em>round</em> (<see cref="ScriptRound"/>) is a group of scripts of one slot that have run on shared, uncommitted changes. It stays
+/// <em>open</em> while its effects are proposed but not applied, and no other write to the slot has followed. Later scripts may continue an
+/// open round, on top of its changes.
 /// </summary>
 internal sealed class OpenRounds
 {

@@ -5,7 +5,10 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>Decides whether a script may run, by its effect on the keys that lack free space.</summary>
+/// <summary>
+/// Decides whether a Lua script may go on while some keys lack free space, because a disk, the memory or a quota is full. It watches each
+/// command of the script. Scripts that free space must still run, or job queues could never drain.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A script that adds before it has removed is refused at once.</item>

@@ -13,7 +13,13 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>Checks and runs the commands of one script at the leader, and collects its <see cref="ScriptTrace"/>.</summary>
+/// <summary>
+/// Executes the Redis commands that one Lua script calls (<c>redis.call</c>), after checking permissions and limits.
+/// <para>Only the leader runs a script, on uncommitted changes that are discarded afterwards. What goes into the log is the script's
+/// <em>trace</em> (<see cref="ScriptTrace"/>): the commands that have changed records, and the reply. This class collects the trace, and
+/// every replica replays it. A <em>guard</em> lets replicas check that the slot is still as the script saw it. Older format levels have no
+/// guards, so there the trace also contains the reads, and a digest of all replies.</para>
+/// </summary>
 internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOptions options) : IScriptHost
 {
     private const int MaxMessages = 10_000;
@@ -24,17 +30,25 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private const string OtherSlot = "Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
         + "one hash tag, or use a database, where any keys go together: SELECT 1, or --resp-database";
 
-    private readonly EncodedWriter _calls = new(256);
+    private readonly EncodedWriter _tracedCalls = new(256);
     private readonly EncodedWriter _reply = new(32);
     private StableHash _digest = new(0);
-    private int _messages;
+    private int _publishedMessages;
     private bool _hasWritten;
-    private string? _missing; // The name of the last command, if only Redis has it.
-    private string? _limit; // The limit that a command has exceeded.
-    private IEnumerator<Pause>? _steps; // The steps of the current command, if it can pause midway.
-    private long _work; // of the present command since its last pause
 
-    /// <summary>See <see cref="ScriptPermissions"/>.</summary>
+    // The name of the last command if Redis has that command and Flotilla does not; otherwise null.
+    private string? _unsupportedCommand;
+
+    // The text of the limit that a command has exceeded; null if none has.
+    private string? _exceededLimit;
+
+    // The current command, if it is one that can pause midway (see AsPausingCommand); otherwise null.
+    private IEnumerator<Pause>? _pausingCommand;
+
+    // The work of the current command since its last pause.
+    private long _work;
+
+    /// <summary>The keys and channels that the script's user may access, encoded as <see cref="ScriptPermissions"/>.</summary>
     public required ReadOnlyMemory<byte> Permissions { get; init; }
 
     public required bool MayWrite { get; init; }
@@ -57,56 +71,97 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>Asks for the subscribers of a channel.</summary>
     public required Func<ReadOnlyMemory<byte>, SubscriberCount> CountSubscribers { get; init; }
 
-    /// <summary>Why a command has paused within itself; null if none has. Other commands pause only for what the workspace lacks.</summary>
-    public Pause? Pause => _steps?.Current;
+    /// <summary>
+    /// Why the current command has paused midway. Null if it can't do so; it then waits only for the records that the workspace lacks.
+    /// </summary>
+    public Pause? Pause => _pausingCommand?.Current;
 
+    /// <inheritdoc/>
     public long LastSteps => _work + (Listing?.Work ?? 0);
 
+    /// <summary>The approximate memory of the uncommitted changes and of the trace.</summary>
     public long HeldBytes => MemoryOf(changes) + (2L * TraceBytes);
 
     /// <summary>Why the script must be stopped; null if it need not.</summary>
-    public string? Exceeded =>
-        TraceBytes + OtherLoggedBytes > MaxLoggedBytes ? $"its commands, messages and reply exceed the limit of {MaxLoggedBytes >> 20} MiB"
-        : changes.Bytes > records.Limits.BatchBytes ? $"its writes exceed the limit of {records.Limits.BatchMebibytes} MiB"
-        : changes.Count > MaxChanges ? $"its writes exceed the limit of {MaxChanges} keys and pages"
-        : _messages > MaxMessages ? $"its messages exceed the limit of {MaxMessages}"
-        : Growth is { Refusal: not null } ? "there is no room for its writes"
-        : _limit ?? Listing?.Exceeded;
+    public string? Exceeded
+    {
+        get
+        {
+            if (TraceBytes + OtherLoggedBytes > MaxLoggedBytes)
+            {
+                return $"its commands, messages and reply exceed the limit of {MaxLoggedBytes >> 20} MiB";
+            }
 
-    private int TraceBytes => ScriptTrace.FrameBytes + _calls.Length + _reply.Length;
+            if (changes.Bytes > records.Limits.BatchBytes)
+            {
+                return $"its writes exceed the limit of {records.Limits.BatchMebibytes} MiB";
+            }
+
+            if (changes.Count > MaxChanges)
+            {
+                return $"its writes exceed the limit of {MaxChanges} keys and pages";
+            }
+
+            if (_publishedMessages > MaxMessages)
+            {
+                return $"its messages exceed the limit of {MaxMessages}";
+            }
+
+            if (Growth is { Refusal: not null })
+            {
+                return "there is no room for its writes";
+            }
+
+            return _exceededLimit ?? Listing?.Exceeded;
+        }
+    }
+
+    private int TraceBytes => ScriptTrace.FrameBytes + _tracedCalls.Length + _reply.Length;
 
     private bool LogsReads => Listing is null || options.AuditsScripts;
 
     /// <summary>The approximate memory of uncommitted changes.</summary>
     public static long MemoryOf(ChangeSet changes) => changes.Bytes + ((long)changes.Count * BytesPerChange);
 
+    /// <summary>
+    /// Runs a command of the script. False if the command has paused, and must be called again later, or if the script has
+    /// <see cref="Exceeded"/> a limit.
+    /// </summary>
     public bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, bool usesReply, out ReadOnlyMemory<byte> reply)
     {
         reply = default;
         _work = 0;
         Listing?.Work = 0;
-        var known = ScriptCommands.Find(command[0].Span);
-        _missing = known is null && ScriptCommands.IsMissing(command[0]) ? Encoding.ASCII.GetString(command[0].Span) : null;
-        if ((known is null ? ScriptCommands.RefusalOf(command[0]) : RefusalOf(known, command)) is { } refusal)
+        var found = ScriptCommands.Find(command[0].Span);
+        var isUnsupported = found is null && ScriptCommands.IsMissing(command[0]);
+        _unsupportedCommand = isUnsupported ? Encoding.ASCII.GetString(command[0].Span) : null;
+        var refusal = found is null ? ScriptCommands.RefusalOf(command[0]) : RefusalOf(found, command);
+        if (refusal is not null)
         {
             reply = Encoding.ASCII.GetBytes($"-{refusal}\r\n");
             return true;
         }
 
-        var call = new ScriptCall(known!, command, isResp2);
-        if (_steps is null)
+        var call = new ScriptCall(found!, command, isResp2);
+        if (_pausingCommand is null)
         {
-            _limit = LimitOf(call.Command, command);
+            _exceededLimit = ExceededLimitOf(call.Command, command);
             Growth?.BeforeCall(in call);
-            _steps = Exceeded is null ? StepsOf(call, usesReply)?.GetEnumerator() : null;
+            _pausingCommand = Exceeded is null ? AsPausingCommand(call, usesReply)?.GetEnumerator() : null;
         }
 
-        if (Exceeded is not null || (_steps is null ? !TryRun(in call) : _steps.MoveNext()))
+        if (Exceeded is not null)
         {
             return false;
         }
 
-        _steps = null;
+        var hasFinished = _pausingCommand is null ? TryRun(in call) : !_pausingCommand.MoveNext();
+        if (!hasFinished)
+        {
+            return false;
+        }
+
+        _pausingCommand = null;
         _hasWritten |= call.Command.IsWrite;
         Growth?.AfterCall(in call);
         reply = records.Reply.Last;
@@ -114,29 +169,30 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     }
 
     public bool? Allows(ReadOnlyMemory<byte>[] command) =>
-        ScriptCommands.Find(command[0].Span) is { } known && known.Accepts(command.Length) ? HasPermissions(known, command) : null;
+        ScriptCommands.Find(command[0].Span) is { } found && found.Accepts(command.Length) ? HasPermissions(found, command) : null;
 
     /// <summary>The trace of a script that is done. It counts only if nothing is <see cref="Exceeded"/> afterwards.</summary>
     public ScriptTrace End(ReadOnlySpan<byte> reply)
     {
         // A script may probe for a command. But a script that has failed because the command is missing must not stay half done.
-        if (_hasWritten && _missing is not null && reply.StartsWith("-"u8))
+        if (_hasWritten && _unsupportedCommand is not null && reply.StartsWith("-"u8))
         {
-            _limit = $"scripts cannot call {_missing.ToUpperInvariant()}";
+            _exceededLimit = $"scripts cannot call {_unsupportedCommand.ToUpperInvariant()}";
         }
 
         Growth?.End();
         _reply.Append(reply);
-        return new ScriptTrace(records.NowMs, IsStopped: false, LogsReads ? _digest.Value : 0, _reply.Written, _calls.Written);
+        return new ScriptTrace(records.NowMs, IsStopped: false, LogsReads ? _digest.Value : 0, _reply.Written, _tracedCalls.Written);
     }
 
     // Runs a command of the interpreter, and notes it for the trace. False if it has requested records from the disk.
     private bool TryRun(in ScriptCall call)
     {
+        // A guarded trace omits the reads, which may draw random numbers too. So each call notes how many were drawn before it.
         var picks = Listing is null ? 0 : records.Picks;
         var hasRun = records.TryRun(call);
         _work += records.LastWork;
-        _limit = hasRun ? records.Exceeded : null;
+        _exceededLimit = hasRun ? records.Exceeded : null;
         if (hasRun && call.Command.Name == "time")
         {
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
@@ -144,20 +200,21 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
         else if (hasRun && (LogsReads || records.HasChanged))
         {
-            ScriptTrace.AddCall(_calls, call with { Picks = picks });
+            ScriptTrace.AddCall(_tracedCalls, call with { Picks = picks });
             _digest.Add(records.Reply.Last.Span);
         }
 
         return hasRun;
     }
 
-    // The steps of a command that pauses within itself, and writes its reply at the end. Null for other commands.
-    private IEnumerable<Pause>? StepsOf(ScriptCall call, bool usesReply) => call.Command.Name switch
+    // Some commands may take long, or wait for other nodes. This returns such a command as an iterator that yields its pauses, and writes
+    // its reply at the end. Null for all other commands.
+    private IEnumerable<Pause>? AsPausingCommand(ScriptCall call, bool usesReply) => call.Command.Name switch
     {
         "publish" or "spublish" => Publish(ScriptCommands.ChannelOf(call.Command, call.Arguments), call.Arguments[2], usesReply),
         _ when Listing is null => null,
         "del" or "unlink" when call.Arguments.Length > 2 => Delete(call.Command, call.Arguments[1..]),
-        "flushdb" => Flush(call.Arguments),
+        "flushdb" => FlushDatabase(call.Arguments),
         "scan" => Listing.Scan(call.Arguments),
         "keys" => Listing.Keys(call.Arguments[1]),
         "dbsize" => Listing.Count(),
@@ -168,7 +225,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private IEnumerable<Pause> Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message, bool usesReply)
     {
         ScriptReply.AddMessage(_reply, channel.Span, message.Span);
-        _messages++;
+        _publishedMessages++;
         var count = usesReply && options.Channels is not null ? CountSubscribers(channel) : null;
         while (count is { Answer: null })
         {
@@ -178,7 +235,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         BeginReply().Number(count?.Answer ?? 0);
     }
 
-    // Key by key, so that the records need not be in memory together, and the trace has only the keys that existed.
+    // Deletes one key at a time, so that the records need not be in memory together, and the trace has only the keys that existed.
     private IEnumerable<Pause> Delete(DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
         ReadOnlyMemory<byte> name = Encoding.ASCII.GetBytes(command.Name);
@@ -201,9 +258,10 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         BeginReply().Number(count);
     }
 
-    private IEnumerable<Pause> Flush(ReadOnlyMemory<byte>[] arguments)
+    private IEnumerable<Pause> FlushDatabase(ReadOnlyMemory<byte>[] arguments)
     {
-        if (arguments is not ([_] or [_, _]) || (arguments is [_, var option] && !IsOptionOfFlush(option.Span)))
+        var isValid = arguments.Length == 1 || (arguments.Length == 2 && IsOptionOfFlush(arguments[1].Span));
+        if (!isValid)
         {
             BeginReply().Error(DataErrors.Syntax);
             yield break;
@@ -211,7 +269,12 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         // If the list is truncated, deleting its keys exceeds a limit, which stops the script.
         var keys = new List<ReadOnlyMemory<byte>>();
-        foreach (var pause in Listing!.List(keys, MaxChanges, MaxLoggedBytes).Concat(Delete(DataCommand.Find("del"u8)!, keys)))
+        foreach (var pause in Listing!.List(keys, MaxChanges, MaxLoggedBytes))
+        {
+            yield return pause;
+        }
+
+        foreach (var pause in Delete(DataCommand.Find("del"u8)!, keys))
         {
             yield return pause;
         }
@@ -228,15 +291,29 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         return records.Reply;
     }
 
-    // An error that Redis has too. The script may catch it.
-    private string? RefusalOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
-        !command.Accepts(arguments.Length) ? "ERR Wrong number of args calling Redis command from script"
-        : command.IsWrite && !MayWrite ? "ERR Write commands are not allowed from read-only scripts."
-        : !HasPermissions(command, arguments) ? NoPermission + (ScriptCommands.Publishes(command) ? "channel" : "key")
-        : null;
+    // The error with which Redis would refuse the command too; null for none. The script may catch such an error.
+    private string? RefusalOf(DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    {
+        if (!command.Accepts(arguments.Length))
+        {
+            return "ERR Wrong number of args calling Redis command from script";
+        }
+
+        if (command.IsWrite && !MayWrite)
+        {
+            return "ERR Write commands are not allowed from read-only scripts.";
+        }
+
+        if (!HasPermissions(command, arguments))
+        {
+            return NoPermission + (ScriptCommands.Publishes(command) ? "channel" : "key");
+        }
+
+        return null;
+    }
 
     // Why a command can't run, although a single Redis would run it. That stops the script.
-    private string? LimitOf(DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    private string? ExceededLimitOf(DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
         if (command.Level > records.Level)
         {
@@ -254,10 +331,12 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
 
         var longestKey = (command.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes) - records.Prefix.Length;
-        for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
+        var keys = command.KeysAmong(arguments);
+        for (var at = 1; at < arguments.Length; at++)
         {
-            var longest = keys.Contains(at) ? longestKey
-                : at == 1 && ScriptCommands.Publishes(command) ? options.MaxKeyBytes : records.MaxValueBytes;
+            var isChannel = at == 1 && ScriptCommands.Publishes(command);
+            var longestOther = isChannel ? options.MaxKeyBytes : records.MaxValueBytes;
+            var longest = keys.Contains(at) ? longestKey : longestOther;
             if (arguments[at].Length > longest || at >= RedisBatch.MaxArguments)
             {
                 return $"a key has up to {options.MaxKeyBytes} bytes, a value up to {records.MaxValueBytes}, "
@@ -275,6 +354,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     private bool NamesOtherDatabase(ReadOnlyMemory<byte>[] copy)
     {
+        // In COPY source destination DB number, the number is argument 4 at the earliest.
         for (var at = 4; at < copy.Length; at++)
         {
             if (Ascii.EqualsIgnoreCase(copy[at - 1].Span, "db"u8) && IntegerText.TryParse(copy[at].Span, out var number)

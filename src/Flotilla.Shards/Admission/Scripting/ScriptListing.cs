@@ -12,8 +12,10 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// Lists the keys of a database for a script at the leader, with the changes of its round. It reads only the range of a pattern's prefix,
-/// past the cache and without values. So the size of the database does not matter. Each command writes its reply at its last step.
+/// Implements <c>SCAN</c>, <c>KEYS</c> and <c>DBSIZE</c> for a Lua script that runs at the leader. It lists the stored keys of a Redis
+/// database, merged with the uncommitted changes of this script and of those that have run just before it (its <em>round</em>).
+/// <para>It reads only the key range of the pattern's prefix, bypasses the cache, and loads no values. So the size of the database does not
+/// matter. Each command is an iterator that yields its pauses, and writes its reply at the end.</para>
 /// </summary>
 internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Workspace records, ListingCursors cursors)
 {
@@ -91,10 +93,12 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
         BeginReply().Number(count);
 
-        // The count restarts if an earlier batch of the round is applied during a pause.
+        // Takes the stored count, and corrects it by the uncommitted changes. The slot's mark changes with every write to the slot. So
+        // the count restarts if an earlier batch of the round is applied during a pause.
         IEnumerable<Pause> CountChanges()
         {
-            for (ulong? mark = null; mark != machine.Guards.MarkOf(records.Slot);)
+            ulong? mark = null;
+            while (mark != machine.Guards.MarkOf(records.Slot))
             {
                 mark = machine.Guards.MarkOf(records.Slot);
                 count = StoredKeys ?? 0;

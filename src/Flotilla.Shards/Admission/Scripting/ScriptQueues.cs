@@ -11,8 +11,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// The writes that wait at the leader because of scripts, in one queue per slot. Safety rests on <see cref="ScriptGuards"/> alone. The
-/// queues only ensure that scripts read the state that their traces will be applied to, so that they need not run again.
+/// The stage of the <see cref="WritePath"/> that runs Lua scripts at the leader. It has one queue per slot, for scripts and for the writes
+/// that wait behind them. A group of queued scripts runs as one <em>round</em>, and each script is replaced by its <em>trace</em>: the
+/// commands that it has called.
+/// <para>Safety rests on <see cref="ScriptGuards"/> alone, which reject a trace if the slot has changed. The queues only ensure that
+/// scripts read the state that their traces will be applied to, so that they need not run again.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">

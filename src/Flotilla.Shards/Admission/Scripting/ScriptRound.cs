@@ -16,8 +16,11 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// Runs batches of one slot at the leader, and replaces their scripts by traces. Each batch sees the changes of the batches before it.
-/// These changes are dropped in the end: only the log changes records.
+/// Runs the Redis batches with Lua scripts of one slot at the leader, and replaces each script by its <em>trace</em>: the commands that it
+/// has called, which replicas replay. Each batch sees the changes of the batches before it. These changes are dropped in the end: only the
+/// log changes records.
+/// <para>A slot's <em>mark</em> is a value that changes with every write. Each batch gets a <em>guard</em> that names the mark which it
+/// expects, so replicas apply it only to the state that the script has seen (docs/internals/scripts.md).</para>
 /// </summary>
 /// <remarks>
 /// The log may apply the round's first batches while later ones run. That changes only keys and pages which the round has changed too, and

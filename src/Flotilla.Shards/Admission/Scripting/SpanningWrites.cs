@@ -2,7 +2,11 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>The steps of transactions that wait for scripts. Their keys may have several slots, and so several queues.</summary>
+/// <summary>
+/// Orders transactions over several slots with Lua scripts, at the leader. Scripts wait in one queue per slot, and run in groups called
+/// <em>rounds</em> (<see cref="ScriptQueues"/>). A <em>step</em> of a transaction (such as its Prepare) may write to several slots, so it
+/// can't join a single queue. It waits here instead.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A step waits for one round in each queue that exists when the step arrives.</item>

@@ -10,8 +10,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
-/// Throttles writes that take far more <see cref="Work"/> than their size suggests. They wait at the leader. Every request to a shard
-/// waits for all that is in its log. So these writes enter the log in short rounds, and other writes overtake them.
+/// Throttles writes that take far more <see cref="Work"/> to apply than their size suggests, such as copying a large collection. Every
+/// request to a shard waits for all that is in the log before it. So heavy writes wait at the leader, and enter the log in <em>rounds</em>:
+/// groups with a limited total of work. Other writes overtake them meanwhile.
 /// </summary>
 /// <remarks>
 /// <list type="number">

@@ -11,7 +11,10 @@ internal readonly record struct PendingWrite(RequestId Id, ParsedCommand Parsed,
     public ScriptRequest? Script { get; init; }
 }
 
-/// <summary>The original form of a batch with scripts. The leader keeps it, to run the scripts again if their guard fails.</summary>
+/// <summary>
+/// The original form of a batch with Lua scripts. The leader runs the scripts, and logs only their effects (<em>traces</em>). It keeps the
+/// original to run the scripts again, should the records change before the traces are applied.
+/// </summary>
 internal sealed class ScriptRequest(Command command)
 {
     public Command Command => command;

@@ -9,8 +9,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
-/// The writes that wait at the leader for locked keys. Applying the log can't wait, so it refuses such writes. Safety therefore does not
-/// rest on this queue, but order and progress do.
+/// The stage of the <see cref="WritePath"/> in which writes wait at the leader for keys that a transaction has locked. Applying the log
+/// can't wait, so it would refuse such writes. Safety therefore does not rest on this queue, but order and progress do.
+/// <para>Transactions over several shards use a two-phase commit (docs/internals/transactions.md), whose messages are <em>steps</em>. A
+/// Prepare locks keys and stores a <em>part</em>, the shard's prepared write. A Decide commits at the coordinating shard, and a Reserve
+/// keeps new parts off its keys beforehand. A Finish applies or discards a part, and frees its keys.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -33,7 +36,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     private const double RepeatMs = 300;
 
     private readonly List<Waiter> _queue = [];
-    private readonly HashSet<ReadOnlyMemory<byte>> _wanted = new(SameBytes.Instance);
+    private readonly HashSet<ReadOnlyMemory<byte>> _keysOfWaiters = new(SameBytes.Instance);
 
     // Steps that have passed, and have no answer yet.
     private readonly Dictionary<RequestId, Waiter> _prepares = [];
@@ -47,7 +50,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     private readonly HashSet<UInt128> _abandoned = [];
 
     // The step in _prepares that has waited for capacity; null for none.
-    private Waiter? _takesSpace;
+    private Waiter? _stepTakingCapacity;
 
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
     private bool _isWoken;
@@ -92,7 +95,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
     public bool Holds(Slot slot) => !IsIdle
         && Table.Parts.Where(part => !_finishing.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
-            .Concat(_claims.Keys).Concat(_reservations.Keys).Concat(_wanted).Any(key => Slot.Of(key.Span) == slot);
+            .Concat(_claims.Keys).Concat(_reservations.Keys).Concat(_keysOfWaiters).Any(key => Slot.Of(key.Span) == slot);
 
     /// <summary>Whether a step has reserved its keys. Others wait for it, so it must not wait for them.</summary>
     public bool HasReserved(TransactionStep? step) => step is { MakesPart: false } && _reservations.HasAttempt(step.Attempt.Id);
@@ -124,7 +127,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             if (_prepares.Remove(replies[i].Id, out var prepare))
             {
                 Array.ForEach(prepare.Locks, key => _claims.Remove(key));
-                _takesSpace = _takesSpace == prepare ? null : _takesSpace;
+                _stepTakingCapacity = _stepTakingCapacity == prepare ? null : _stepTakingCapacity;
                 _isWoken = true;
             }
             else if (_finishes.Remove(replies[i].Id, out var attempts))
@@ -166,17 +169,18 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             }
 
             waiter.HasLackedSpace |= LacksSpace(waiter);
-            var dies = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
+            var getsConflict = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
                 || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
 
-            // A conflict is final for a write's name in its session. So if an earlier attempt may have run, only the log may report one.
+            // A conflict is the final result of a write in its session. So if an earlier attempt may have run, only the log may report one.
             var isRetry = waiter.Command.WriteIdentity is WriteIdentity.InSession { IsRetry: true };
-            if (dies ? isRetry : obstacle == Obstacle.None)
+            var passes = getsConflict ? isRetry : obstacle == Obstacle.None;
+            if (passes)
             {
                 Claim(waiter);
                 path.Pass(this, waiter);
             }
-            else if (dies)
+            else if (getsConflict)
             {
                 CountRefusal(waiter);
                 path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
@@ -244,7 +248,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         // A step that waits for capacity must not block plain writes to keys that nobody has locked.
         if (!LacksSpace(waiter))
         {
-            _wanted.UnionWith(waiter.Locks);
+            _keysOfWaiters.UnionWith(waiter.Locks);
         }
     }
 
@@ -252,18 +256,19 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     {
         var waiters = _queue.ToArray();
         _queue.Clear();
-        _wanted.Clear();
+        _keysOfWaiters.Clear();
         return waiters;
     }
 
     private void CountRefusal(Waiter waiter) => Conflicts += Leads && waiter.Step is not null && !IsDrained(waiter) ? 1 : 0;
 
+    // Whether the step would make a part while new parts are refused: for a backup, or in slots that are being drained.
     private bool IsDrained(Waiter waiter) =>
         waiter.Step is { MakesPart: true } && (HeldUntil != default
             || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
 
     private bool LacksSpace(Waiter waiter) => waiter.Step is { MakesPart: true }
-        && (!Table.HasCapacity(path.Proposals.Limits ?? EntryLimits.Unnamed) || (waiter.HasLackedSpace && _takesSpace is not null));
+        && (!Table.HasCapacity(path.Proposals.Limits ?? EntryLimits.Unnamed) || (waiter.HasLackedSpace && _stepTakingCapacity is not null));
 
     private Obstacle ObstacleOf(Waiter waiter)
     {
@@ -282,7 +287,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         {
             var holder = _claims.GetValueOrDefault(key)
                 ?? (Table.HolderOf(key)?.Attempt is { } attempt && !_finishing.Contains(attempt.Id) ? attempt : null);
-            if (_wanted.Contains(key) || (waiter.Step is { } step && holder?.Rank.CompareTo(step.Attempt.Rank) <= 0))
+            if (_keysOfWaiters.Contains(key) || (waiter.Step is { } step && holder?.Rank.CompareTo(step.Attempt.Rank) <= 0))
             {
                 return Obstacle.Older;
             }
@@ -293,13 +298,14 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         return obstacle;
     }
 
+    // Notes that a write passes. The keys of a new part count as locked from now on, and a Decide uses up its reservation.
     private void Claim(Waiter waiter)
     {
         if (waiter.Step is { MakesPart: true, Attempt: var attempt })
         {
             _prepares[waiter.Id] = waiter;
             Array.ForEach(waiter.Locks, key => _claims[key] = attempt);
-            _takesSpace = waiter.HasLackedSpace ? waiter : _takesSpace;
+            _stepTakingCapacity = waiter.HasLackedSpace ? waiter : _stepTakingCapacity;
         }
         else if (waiter.Step is { } decide && _reservations.Remove(decide.Attempt.Id))
         {
@@ -307,6 +313,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
     }
 
+    /// <summary>Who is in the way of a write: nobody, only younger transactions, or something older or without an age.</summary>
     private enum Obstacle
     {
         None,

@@ -9,7 +9,10 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Shards.Admission.Writes;
 
-/// <summary>What a batch will cost, as far as a leader can tell from its records before it proposes the batch.</summary>
+/// <summary>
+/// Estimates what a batch of Redis commands will cost when it is applied, from the records that the leader has now. The leader uses the
+/// estimates before it proposes the batch, to throttle expensive batches and to refuse those that would be truncated.
+/// </summary>
 internal static class RedisBatchCost
 {
     private const int LengthBytes = 4;
@@ -24,12 +27,14 @@ internal static class RedisBatchCost
     /// <summary>Estimates the <see cref="Work"/> of a batch, in addition to its bytes in the log.</summary>
     public static long WorkOf(DecodedBatch batch, IRecordView records)
     {
-        // A command may work on a value that an earlier one has made.
-        var (work, longest) = (0L, 0L);
+        // The longest value so far counts for all later commands, since a command may work on a value that an earlier one has made.
+        var longest = 0L;
+        var work = 0L;
         foreach (var (command, arguments) in batch.Expanded)
         {
             longest = Math.Max(longest, OffsetOf(command, arguments));
-            for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
+            var keys = command.KeysAmong(arguments);
+            for (var at = 1; at < arguments.Length; at++)
             {
                 var bytes = keys.Contains(at)
                     ? BytesOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)
@@ -37,7 +42,7 @@ internal static class RedisBatchCost
                 longest = Math.Max(longest, bytes ?? 0);
                 if (keys.Contains(at) && (command.Copies || command.Name == "linsert"))
                 {
-                    work += WorkOfPassing(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records);
+                    work += WorkOfTraversing(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records);
                 }
             }
 
@@ -62,20 +67,23 @@ internal static class RedisBatchCost
         foreach (var (command, arguments) in batch.Commands.SkipLast(1)
             .Where(static one => one.Command is { IsWrite: true, Level: FormatLevel.RedisCommands }))
         {
-            var number = command.Name.EndsWith("float", StringComparison.Ordinal) ? FractionBytes
-                : command.Name.Contains("incr", StringComparison.Ordinal) || command.Name.StartsWith("decr", StringComparison.Ordinal)
-                    ? IntegerBytes : 0;
-            var (added, longest) = ((long)number, (long)number);
-            for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
+            // The bytes that the command writes, and the longest value that it can leave behind.
+            long added = NumberBytesOf(command);
+            var longest = added;
+            var keys = command.KeysAmong(arguments);
+            for (var at = 1; at < arguments.Length; at++)
             {
                 var bytes = keys.Contains(at) ? 0 : LengthBytes + arguments[at].Length;
-                (added, longest) = (added + bytes, Math.Max(longest, bytes));
+                added += bytes;
+                longest = Math.Max(longest, bytes);
             }
 
             if (!command.Flags.HasFlag(DataFlags.Overwrites))
             {
+                // The command changes an existing value, which is then written again as a whole.
                 var before = Math.Max(command.KeysOf(arguments).Max(SizeOf), Math.Max(HashHeadBytes, OffsetOf(command, arguments)));
-                longest = added += before;
+                added += before;
+                longest = added;
             }
 
             written += added;
@@ -91,7 +99,21 @@ internal static class RedisBatchCost
             sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records) ?? ReplicaOptions.LongestValueBytes);
     }
 
-    private static long WorkOfPassing(ReadOnlyMemory<byte> key, IRecordView records)
+    // The longest text of the number that an increment writes; 0 for other commands.
+    private static int NumberBytesOf(DataCommand command)
+    {
+        if (command.Name.EndsWith("float", StringComparison.Ordinal))
+        {
+            return FractionBytes;
+        }
+
+        var isIncrement = command.Name.Contains("incr", StringComparison.Ordinal)
+            || command.Name.StartsWith("decr", StringComparison.Ordinal);
+        return isIncrement ? IntegerBytes : 0;
+    }
+
+    // The work of reading all elements of a collection; 0 if the record is not in memory, or is no collection.
+    private static long WorkOfTraversing(ReadOnlyMemory<byte> key, IRecordView records)
     {
         if (!records.Knows(key.Span) || !records.TryGet(key.Span, out var record) || Root.Read(record.Value) is not { } root)
         {
@@ -101,19 +123,43 @@ internal static class RedisBatchCost
         return (Math.Min(DataRun.MaxSteps, root.Count) * Work.OfStep) + (Math.Min(DataRun.MaxBytes, root.Bytes) / BytesPerWork);
     }
 
-    // Null if the record must come from the disk.
-    private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
-        !records.Knows(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
+    // The length of a key's value; 0 if it has none, and null if the record must come from the disk.
+    private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records)
+    {
+        if (!records.Knows(key.Span))
+        {
+            return null;
+        }
 
-    // These commands can create a long value from short arguments. In a BITFIELD an offset follows each type.
+        return records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
+    }
+
+    // The highest byte offset at which a command writes into a string. These commands can create a long value from short arguments.
     internal static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) => command.Name switch
     {
         "setrange" => OffsetOf(arguments[2].Span, unitBits: 8),
         "setbit" => OffsetOf(arguments[2].Span, unitBits: 1),
-        "bitfield" => arguments.Index().Max(one => one.Index < 4 || arguments[one.Index - 1].Span is not [(byte)'i' or (byte)'u', ..] ? 0
-            : one.Item.Span is [(byte)'#', .. var index] ? OffsetOf(index, unitBits: 64) : OffsetOf(one.Item.Span, unitBits: 1)),
+        "bitfield" => OffsetOfBitfield(arguments),
         _ => 0,
     };
+
+    // In BITFIELD key SET u8 100 ..., an offset follows each type such as u8 or i16. With a '#' it counts fields of up to 64 bits.
+    private static long OffsetOfBitfield(ReadOnlyMemory<byte>[] arguments)
+    {
+        const int FirstOffsetAt = 4;
+        var highest = 0L;
+        for (var at = FirstOffsetAt; at < arguments.Length; at++)
+        {
+            if (arguments[at - 1].Span is [(byte)'i' or (byte)'u', ..])
+            {
+                var text = arguments[at].Span;
+                var offset = text is [(byte)'#', .. var index] ? OffsetOf(index, unitBits: 64) : OffsetOf(text, unitBits: 1);
+                highest = Math.Max(highest, offset);
+            }
+        }
+
+        return highest;
+    }
 
     private static long OffsetOf(ReadOnlySpan<byte> text, int unitBits) => IntegerText.TryParse(text, out var offset)
         ? Math.Clamp(offset, 0, 8L * ReplicaOptions.LongestValueBytes / unitBits) * unitBits / 8

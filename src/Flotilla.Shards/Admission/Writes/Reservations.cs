@@ -4,8 +4,11 @@ using Flotilla.Raft;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
-/// The keys that a leader keeps free of parts, for attempts whose Decide will come. Several attempts may reserve one key. Reservations
-/// are in no log, and a lost one costs only time.
+/// Keeps a transaction over several shards from starving at the shard that decides it. After a conflict, the transaction's next attempt
+/// reserves its keys at that shard's leader. No other transaction may then prepare a write on these keys until the attempt's Decide (its
+/// commit step) arrives, or the reservation expires.
+/// <para>Several attempts may reserve the same key. Reservations exist only in the leader's memory. Losing one can delay a transaction, but
+/// does no other harm.</para>
 /// </summary>
 internal sealed class Reservations
 {

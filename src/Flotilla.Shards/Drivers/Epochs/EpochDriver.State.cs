@@ -4,11 +4,12 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers.Epochs;
 
-/// <content>What the driver remembers. Only <see cref="Leading"/> ends with the term.</content>
+/// <content>What a leader remembers while it opens or ends a register epoch (a period in the leaderless mode quorum or async).</content>
 internal sealed partial class EpochDriver
 {
     private static readonly Instant Past = new(long.MinValue / 2);
 
+    // Voters that now run with another data directory, and so have lost their writes. First and Last say when that was heard.
     private readonly Dictionary<NodeId, (Incarnation Incarnation, Instant First, Instant Last)> _strangers = [];
     private Leading? _leading; // null while this replica does not lead
     private RegisterEpoch _renewed; // the epoch to restart
@@ -50,7 +51,7 @@ internal sealed partial class EpochDriver
     /// <summary>A round of heartbeats, which shows who responds, and the voters that did not respond in the previous round.</summary>
     private readonly record struct Round(ulong Number, Instant At, IReadOnlyList<NodeId> Silent);
 
-    /// <summary>The one thing that a leader has under way.</summary>
+    /// <summary>The one thing that a leader has under way. While it is idle, the applied state alone decides the next step.</summary>
     private abstract record Work
     {
         private Work()
@@ -59,16 +60,15 @@ internal sealed partial class EpochDriver
 
         public static Work None { get; } = new Idle();
 
-        /// <summary>The applied state alone decides the next step.</summary>
         public sealed record Idle : Work;
 
         /// <summary>A step must be applied before the next decision.</summary>
         public sealed record Awaiting(LogIndex Step, bool IsOpen) : Work;
 
-        /// <summary>Reads the overlays of a sealed epoch, once.</summary>
+        /// <summary>Reads each voter's overlay (its writes of the sealed epoch), to merge them into the log piece by piece.</summary>
         public sealed record Reading(RegisterEpoch Epoch, Instant ProgressAt) : Work
         {
-            /// <summary>When a part was last proposed.</summary>
+            /// <summary>When a piece of the merge was last proposed.</summary>
             public Instant ProgressAt { get; set; } = ProgressAt;
 
             /// <summary>The voters to read; null before the first request.</summary>
@@ -80,11 +80,11 @@ internal sealed partial class EpochDriver
             /// <summary>In async: the voters that are not read.</summary>
             public List<NodeId> Lost { get; set; } = [];
 
-            /// <summary>A part of the merge that is not in the log yet.</summary>
+            /// <summary>A piece of the merge that is not in the log yet.</summary>
             public RegisterEffect.Merged? Part { get; set; }
         }
 
-        /// <summary>The last part is in the log, and names these voters as lost. It ends the epoch when it is applied.</summary>
+        /// <summary>The last piece of the merge is in the log, and names the unread voters. Applying it ends the epoch.</summary>
         public sealed record Merged(IReadOnlyList<NodeId> Lost) : Work;
     }
 }

@@ -10,9 +10,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Drivers.Epochs;
 
 /// <summary>
-/// Opens and ends the register epochs of one shard while its replica leads (docs/internals/registers.md): it proposes Open, Seal,
-/// the parts of the merge, and Reopen. It decides from the applied state and remembers nothing important. Callers
-/// repeat their requests, and a new leader continues from the applied state.
+/// Opens and ends a shard's <em>register epochs</em>, the periods in the leaderless modes quorum and async (docs/internals/registers.md).
+/// As the leader it proposes the log entries Open, Seal (stop serving), Merge (copy one <em>part</em> of the voters' writes into the log)
+/// and Reopen. It decides from the applied state, so a new leader can continue. Callers repeat their requests.
 /// </summary>
 /// <remarks>
 /// <para><b>Safety.</b> <see cref="EpochLog"/> decides whether a step has an effect when the step is applied. So a step

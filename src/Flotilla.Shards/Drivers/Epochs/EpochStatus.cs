@@ -4,13 +4,17 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers.Epochs;
 
-/// <summary>The phase of a shard between its log and its registers, as one replica sees it.</summary>
+/// <summary>
+/// The phase of a register epoch, as one replica sees it. A <em>register epoch</em> is a period in which the shard serves requests without
+/// its Raft log, in the leaderless mode quorum or async. Each key is then replicated on its own, as a <em>register</em>. Each voter then
+/// keeps new writes in an <em>overlay</em>, on top of the frozen state from the log.
+/// </summary>
 public enum EpochPhase
 {
     /// <summary>No epoch runs: the log serves.</summary>
     Closed = 0,
 
-    /// <summary>An Open is under way, or is applied but not durable here yet.</summary>
+    /// <summary>The log entry that opens the epoch is proposed, or is applied but not durable here yet.</summary>
     Opening = 1,
 
     /// <summary>The registers serve.</summary>
@@ -19,7 +23,7 @@ public enum EpochPhase
     /// <summary>The registers serve, and the epoch is about to be sealed. Only the leader reports this.</summary>
     Sealing = 3,
 
-    /// <summary>The epoch is sealed, and its overlays are merged into the log's state.</summary>
+    /// <summary>The epoch is sealed, so it takes no more requests. The overlays are being merged into the log's state.</summary>
     Merging = 4,
 }
 
@@ -27,7 +31,7 @@ public enum EpochPhase
 /// <param name="Mode">The intended mode.</param>
 /// <param name="Kind">The kind of the running epoch; null if none runs.</param>
 /// <param name="Phase">The phase of the epoch.</param>
-/// <param name="Epoch">The epoch's name; none if none runs.</param>
+/// <param name="Epoch">The id of the running epoch; the value for none if no epoch runs.</param>
 /// <param name="Since">When the phase began, on the monotonic clock of this node.</param>
 /// <param name="Missing">On the leader: the voters that it waits for or, after a forced switch, whose writes may be lost.</param>
 /// <param name="Keys">The number of keys in this replica's overlay.</param>

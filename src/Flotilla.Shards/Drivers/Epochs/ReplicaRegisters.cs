@@ -10,14 +10,17 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Drivers.Epochs;
 
 /// <summary>
-/// <para>The register modes (docs/internals/registers.md). <c>RegisterHost</c> holds the registers and starts and ends epochs as
-/// entries are applied. <c>EpochDriver</c> proposes these entries while this replica leads.</para>
-/// <para><b>Only durable epochs are served.</b> The registers serve an epoch once its milestone is on disk. The milestone follows
-/// its entries in the same log on disk, since an entry is applied in the flush that persists it or a later one. So at a
-/// start the log holds all entries that the milestones stand for, all committed, and the replica applies them without asking
-/// others. That is how an async replica can serve alone.</para>
-/// <para>Membership changes, moves and backups need entries that an epoch forbids. Their callers must repeat the
-/// request, and the epoch ends meanwhile.</para>
+/// <para>A replica's interface for the leaderless modes quorum and async (docs/internals/registers.md). In these modes each key is
+/// replicated on its own, as a <em>register</em>, and the Raft log is frozen. Such a period is a <em>register epoch</em>. Each voter keeps
+/// the epoch's writes in an <em>overlay</em>, and the overlays are merged into the log when the epoch ends.</para>
+/// <para>Log entries open and end an epoch. <c>EpochDriver</c> proposes them while this replica leads, and <c>RegisterHost</c> starts and
+/// stops the registers when they are applied.</para>
+/// <para><b>Only durable epochs are served.</b> A <em>milestone</em> is a record on disk which says that an epoch was opened, sealed or
+/// ended. The registers serve an epoch once its milestone is durable. A milestone is written to the same file as the log entry that caused
+/// it, and after that entry. So after a restart the log holds all entries behind the milestones, and they are known to be committed. The
+/// replica applies them without asking other nodes, which is how an async replica can serve alone.</para>
+/// <para>Membership changes, moves and backups need log entries that an epoch forbids. Such a request makes the leader end the epoch, and
+/// the caller must repeat the request.</para>
 /// </summary>
 public sealed class ReplicaRegisters : ReplicaPart
 {
@@ -209,7 +212,7 @@ public sealed class ReplicaRegisters : ReplicaPart
     /// </summary>
     internal void TakeEffects(ClockReading clock)
     {
-        var more = false;
+        var hasMergeToPropose = false;
         foreach (var effect in _host.Registers.TakeEffects())
         {
             switch (effect)
@@ -229,29 +232,46 @@ public sealed class ReplicaRegisters : ReplicaPart
                     break;
                 case RegisterEffect.Merged merged:
                     Driver.ReceiveMerged(merged);
-                    more |= Driver.HasPart;
+                    hasMergeToPropose |= Driver.HasPart;
                     break;
                 default:
                     throw new InvalidOperationException($"Nobody does {effect.GetType().Name}.");
             }
         }
 
-        IsDue = more || _router.MayRouteHeld(clock.Now);
+        IsDue = hasMergeToPropose || _router.MayRouteHeld(clock.Now);
         NotePhase(clock.Now);
     }
 
     private void NotePhase(Instant now)
     {
-        var state = Machine.Epochs.State;
-        var phase = state.IsSealed ? EpochPhase.Merging
-            : !state.IsRunning ? Driver.IsOpening ? EpochPhase.Opening : EpochPhase.Closed
-            : Driver.IsSealing ? EpochPhase.Sealing
-            : _host.IsOpen || !_host.HasPartIn(state) ? EpochPhase.Open : EpochPhase.Opening;
+        var phase = PhaseOf(Machine.Epochs.State);
         if (phase != _phase)
         {
             _phase = phase;
             _phaseSince = now;
         }
+    }
+
+    private EpochPhase PhaseOf(EpochState state)
+    {
+        if (state.IsSealed)
+        {
+            return EpochPhase.Merging;
+        }
+
+        if (!state.IsRunning)
+        {
+            return Driver.IsOpening ? EpochPhase.Opening : EpochPhase.Closed;
+        }
+
+        if (Driver.IsSealing)
+        {
+            return EpochPhase.Sealing;
+        }
+
+        var waitsForMilestone = !_host.IsOpen && _host.HasPartIn(state);
+        return waitsForMilestone ? EpochPhase.Opening : EpochPhase.Open;
     }
 
     private LogIndex? ProposeEpochStep(byte[] payload) =>

@@ -7,9 +7,11 @@ using Flotilla.Shards.Hosting.Memory;
 namespace Flotilla.Shards.Drivers.Memory;
 
 /// <summary>
-/// Keeps a replica's records within its memory, and asks the disk for those that are missing (docs/internals/storage.md). An operation
-/// that lacks a record has changed nothing yet, and retries in the flush after the disk has responded. Only then are records evicted. An
-/// operation that gets no turn in that flush may have to request its records again.
+/// Manages a replica's cache of records: it evicts records to stay within the memory limit, and requests missing records from the disk
+/// (docs/internals/storage.md). A <em>flush</em> is one pass in which the replica processes the inputs that have arrived.
+/// <para>An operation that lacks a record has changed nothing yet, and retries in the flush after the disk has responded. Records are
+/// evicted only at the end of a flush, so that the operation still finds the record. If the operation does not get to run in that flush, it
+/// may have to request the record again.</para>
 /// </summary>
 internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, ScriptQueues scripts, CommittedEntries committed)
     : ReplicaPart(context)
@@ -75,11 +77,12 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
 
         cache.MaxBytes = Math.Min(cache.MaxBytes, Options.MaxCacheBytes);
         EvictsMore = !cache.Evict();
-
-        // A halted entry gives up its turn, or the other replicas would wait for ever.
         _guard?.Check(cache);
-        var runs = Machine.IsPaused && OversizedEntryBytes is null;
-        claim.EndFlush(cache, (runs ? Context.Run.RunningBytes : 0) + scripts.RunningBytes, runs || scripts.IsRunning);
+
+        // An entry that is halted for good no longer claims working memory, or the other replicas would wait for ever.
+        var isEntryRunning = Machine.IsPaused && OversizedEntryBytes is null;
+        var entryBytes = isEntryRunning ? Context.Run.RunningBytes : 0;
+        claim.EndFlush(cache, entryBytes + scripts.RunningBytes, isEntryRunning || scripts.IsRunning);
         if (!claim.Waits)
         {
             cache.TakeReads(Output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.

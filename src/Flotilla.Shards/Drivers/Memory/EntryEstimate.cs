@@ -9,25 +9,26 @@ using Flotilla.Shards.State.Records;
 namespace Flotilla.Shards.Drivers.Memory;
 
 /// <summary>
-/// A generous estimate of the memory that an entry takes: its payload, the records that it names, and their copies. It reads these records
-/// one by one, so they need not fit together.
+/// A generous estimate of the memory that applying a log entry takes: the payload, the records that its commands name, and the copies that
+/// they make. <see cref="EntryGuard"/> uses it for entries that may be too large. The records are read one by one, so they need not fit
+/// into memory together.
 /// </summary>
 internal sealed class EntryEstimate
 {
     /// <summary>An upper bound for the overhead of an element in a page.</summary>
     private const int BytesBesideElement = 8;
 
-    private readonly SortedDictionary<ReadOnlyMemory<byte>, int> _mentions = new(BytewiseOrder.Instance); // of keys not measured yet
+    private readonly SortedDictionary<ReadOnlyMemory<byte>, int> _mentions = new(BytewiseOrder.Instance); // per unmeasured key
     private readonly List<int> _copies = []; // the number of sources of each command that copies records
-    private readonly bool _isStep;
+    private readonly bool _hasNoCommands;
     private long _bytes;
     private long _largestBytes; // A source may be a copy that the entry has yet to make, so each counts as the largest record.
 
     public EntryEstimate(Entry entry)
     {
         _bytes = entry.Payload.Length;
-        _isStep = !EntryRun.HasCommands(entry);
-        if (!_isStep)
+        _hasNoCommands = !EntryRun.HasCommands(entry);
+        if (!_hasNoCommands)
         {
             var commands = new List<ParsedCommand>();
             _ = CommandCodec.Parse(entry.Payload, commands, out _);
@@ -41,9 +42,9 @@ internal sealed class EntryEstimate
     /// <summary>Continues to measure. False if it has requested a record from the disk.</summary>
     public bool TryMeasure(ChecksummedStore store)
     {
-        if (_isStep)
+        if (_hasNoCommands)
         {
-            _bytes = store.Cache!.WholeBytes; // A step names no keys, and may rewrite every record.
+            _bytes = store.Cache!.WholeBytes; // An entry of the shard itself names no keys, and may rewrite every record.
         }
 
         while (_mentions.Count > 0)

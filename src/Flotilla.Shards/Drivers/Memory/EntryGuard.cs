@@ -7,9 +7,11 @@ using Flotilla.Shards.State;
 namespace Flotilla.Shards.Drivers.Memory;
 
 /// <summary>
-/// Stops a replica within an entry before the entry exhausts the heap, and measures how much memory it needs. No checkpoint begins within
-/// an entry, so all its changes must fit. Leaders bound their entries, but leaders of earlier releases did not, and a node's memory may
-/// have shrunk. To the state machine this is a pause, so no result changes.
+/// Prevents an out-of-memory crash while a log entry is applied. It halts the replica in the middle of an entry that takes too much memory,
+/// and then estimates how much memory the node would need to get past that entry.
+/// <para>All changes of an entry must fit into memory, because no checkpoint begins within an entry. Leaders limit their entries, but
+/// leaders of earlier releases did not, and a node's memory may have shrunk. To the state machine a halt is only a pause, so no result
+/// changes.</para>
 /// </summary>
 /// <param name="run">The run that has paused in the entry.</param>
 /// <param name="maxBytes">See <see cref="ReplicaOptions.MaxEntryMemoryBytes"/>.</param>

@@ -7,8 +7,11 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Repairs a shard that was recovered from a lagging survivor, and so does not know how its outgoing moves ended. Pure functions. Use them
-/// only after their cause has lasted for <see cref="TimeoutMs"/>, since any healthy move briefly passes through the same states.
+/// Repairs a shard that has lost a majority of its nodes, and was recovered from a replica that lagged. Such a shard may not know how its
+/// moves of slots to other shards have ended. The two cases are listed below. A slot's <em>epoch</em> counts how often the slot has moved,
+/// so the shard with the highest epoch is its owner.
+/// <para>These are pure functions. Use them only after the inconsistency has lasted for <see cref="TimeoutMs"/>, since any healthy move
+/// briefly passes through the same states.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -30,8 +33,12 @@ public static class MissedMoves
     {
         ArgumentNullException.ThrowIfNull(ownership);
         ArgumentNullException.ThrowIfNull(view);
-        return view.Overruled(ownership.Slots).Slots().GroupBy(slot => view.OwnerOf(slot)!.Key).Select(slots => new ShardLogEntry.Yield(
-            slots.Key.Shard, new GroupId(slots.Key.Group), view.Find(slots.Key)!.Slots.Only(SlotSet.Of(slots))));
+        var lostSlotsByOwner = view.Overruled(ownership.Slots).Slots().GroupBy(slot => view.OwnerOf(slot)!.Key);
+        return lostSlotsByOwner.Select(slots =>
+        {
+            var owner = slots.Key;
+            return new ShardLogEntry.Yield(owner.Shard, new GroupId(owner.Group), view.Find(owner)!.Slots.Only(SlotSet.Of(slots)));
+        });
     }
 
     /// <summary>Serves slots again whose move is over.</summary>

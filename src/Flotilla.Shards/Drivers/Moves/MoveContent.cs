@@ -7,8 +7,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Turns the data of a move's slots into chunks for one attempt. Its passes send all records, then those that have changed, and finally
-/// the sessions. During a long scan, <em>early rounds</em> send the changes beside it, so that they don't pile up.
+/// Produces the <em>chunks</em> (messages of limited size) in which a shard sends the data of moving slots to their new shard. An instance
+/// serves one attempt of one move.
+/// <para>The data is sent in a queue of <em>passes</em>. The first pass scans the shard for all records of the slots. Later passes send the
+/// records that clients have changed meanwhile, the idempotency keys, and finally the sessions. During a long scan, <em>early rounds</em>
+/// send the changes alongside the scan, so that they don't pile up.</para>
 /// </summary>
 internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long shiftMs = 0)
 {
@@ -18,16 +21,16 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     private const int ReadBytesPerCost = 256;
 
     private const int ScannedPerChangedByte = 3;
-    private const int MaxOwedBytes = 4 << 20;
+    private const int MaxScanDebtBytes = 4 << 20;
 
     private readonly Queue<SlotPass> _passes = [];
     private readonly EncodedWriter _chunk = new(64 << 10);
     private RecordChanges? _earlyRound;
     private bool _roundFilledChunk;
-    private long _owedBytes;
-    private bool _catchesUp;
-    private KeyImage? _keys;
-    private UInt128 _sessions;
+    private long _scanDebtBytes;
+    private bool _isCatchingUp;
+    private KeyImage? _sentIdempotencyKeys;
+    private UInt128 _sessionsDigest;
 
     /// <summary>The records being moved. They must be notified of every change from now on.</summary>
     public MovingRecords Records { get; } = new(store, slots, shiftMs);
@@ -39,16 +42,18 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     public bool HasEarlyRound => _earlyRound is not null;
 
     /// <summary>Some changes of a round, early or not, may not yet be in chunks that were handed out.</summary>
-    public bool SendsRound => HasEarlyRound || (_catchesUp && !IsDone);
+    public bool SendsRound => HasEarlyRound || (_isCatchingUp && !IsDone);
 
     /// <summary>
-    /// Whether the scan has read less than three times what early rounds have sent. Early rounds cost work for as long as the scan lasts,
-    /// so
-    /// slowing the scan down would not help the clients.
+    /// Whether the scan has read less than three times the bytes that early rounds have sent. The scan should then not be throttled: early
+    /// rounds cost work for as long as the scan lasts, so a slower scan would not help the clients.
     /// </summary>
-    public bool ScanLags => _owedBytes > 0;
+    public bool ScanLags => _scanDebtBytes > 0;
 
-    /// <summary>Whether resets are being sent. No early round may begin then, because resets must come first in their chunks.</summary>
+    /// <summary>
+    /// Whether resets are being sent. A reset makes the target drop what it has received for a slot. Resets must come first in their
+    /// chunks, so no early round may begin meanwhile.
+    /// </summary>
     public bool SendsResets => _passes.TryPeek(out var pass) && pass is Resets;
 
     /// <summary>Records examined in scans of the whole shard.</summary>
@@ -75,7 +80,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     /// <summary>Sends all slots whole, to a target that has no data of them.</summary>
     public void SendAll(KeyImage keys) => SendRest([], [], keys);
 
-    /// <summary>Continues at a bookmark. The records before it are only read, for the digests.</summary>
+    /// <summary>Resumes an earlier attempt at its saved key (bookmark). Records before that key are only read, for the digests.</summary>
     /// <param name="from">The bookmark's key.</param>
     /// <param name="written">The keys written since the bookmark.</param>
     /// <param name="keys">The idempotency keys.</param>
@@ -88,7 +93,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
 
         Records.BeginScan(slots.Slots, from);
         Scan();
-        SendNewKeys(keys);
+        SendNewIdempotencyKeys(keys);
     }
 
     /// <summary>Sends what has changed since the last round, beside the passes.</summary>
@@ -106,24 +111,24 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
             Scan();
         }
 
-        SendNewKeys(keys);
+        SendNewIdempotencyKeys(keys);
     }
 
     /// <summary>Sends what has changed since the last round.</summary>
     public void SendChanges(KeyImage keys)
     {
-        _catchesUp = true;
+        _isCatchingUp = true;
         _passes.Enqueue(new RecordChanges(Records));
-        SendNewKeys(keys);
+        SendNewIdempotencyKeys(keys);
     }
 
     /// <summary>Sends the sessions.</summary>
     public void SendSessions(IReadOnlyList<CopiedSession> sessions)
     {
-        _sessions = 0;
+        _sessionsDigest = 0;
         foreach (var session in sessions)
         {
-            _sessions += session.Digest();
+            _sessionsDigest += session.Digest();
         }
 
         _passes.Enqueue(new SessionScan(sessions));
@@ -144,7 +149,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         // After a large value the passes get a chunk of their own. Otherwise steady writes of such values would starve them.
         var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, visits);
         _roundFilledChunk = _chunk.Length >= chunkBytes;
-        _owedBytes = Math.Min(MaxOwedBytes, _owedBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));
+        _scanDebtBytes = Math.Min(MaxScanDebtBytes, _scanDebtBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));
         if (runsPasses)
         {
             AdvancePasses(chunkBytes, ref visits);
@@ -167,7 +172,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     }
 
     /// <summary>The digest of the whole move, after everything was sent.</summary>
-    public UInt128 Digest(long logTimeMs) => ItemDigest.OfMove(slots, Records.Digests, _sessions, logTimeMs);
+    public UInt128 Digest(long logTimeMs) => ItemDigest.OfMove(slots, Records.Digests, _sessionsDigest, logTimeMs);
 
     // True if the round has ended, or has used its part of the chunk.
     private bool AdvanceEarlyRound(int bytes, int visits)
@@ -215,7 +220,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
             return;
         }
 
-        _owedBytes = Math.Max(0, _owedBytes - step.ReadBytes);
+        _scanDebtBytes = Math.Max(0, _scanDebtBytes - step.ReadBytes);
         Visited += step.Visited;
         Passed += step.Moving;
         PassedBytes += step.MovingBytes;
@@ -230,9 +235,9 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         _passes.Enqueue(new RecordScan(Records));
     }
 
-    private void SendNewKeys(KeyImage keys)
+    private void SendNewIdempotencyKeys(KeyImage keys)
     {
-        _passes.Enqueue(new KeyScan(keys, _keys, Records));
-        _keys = keys;
+        _passes.Enqueue(new KeyScan(keys, _sentIdempotencyKeys, Records));
+        _sentIdempotencyKeys = keys;
     }
 }

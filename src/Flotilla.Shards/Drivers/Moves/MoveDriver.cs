@@ -9,18 +9,21 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Drives the moves from and to one shard during one term of its leader. It reads the applied state and the messages
-/// from other shards' leaders, and returns steps to propose and messages to send. It has no I/O and no state that must
-/// survive: each term has a new driver, and the driver of a replaced leader does no harm.
+/// Drives all slot moves from and to one shard, during one term of its leader. A <em>move</em> transfers slots, with their records, from a
+/// source shard to a target shard. The source sends the records in <em>chunks</em>, freezes the slots, and hands them over. Afterwards it
+/// <em>purges</em> (deletes) its own copies.
+/// <para>The driver reads the applied state and the messages from other shards' leaders. It returns <em>steps</em> (log entries to propose)
+/// and messages to send. It has no I/O and no state that must survive: each term has a new driver, and the driver of a replaced leader does
+/// no harm.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Progress.</b> Each move waits for one thing at a time and repeats its request for it. Repeated messages are
 /// answered from the applied state. A move whose target is silent or refuses is cancelled if it is not frozen yet. A
 /// frozen move is accepted or aborted as soon as the target's log takes one entry. Moves are independent, so a stuck
-/// one delays no other. Only a source's floor waits for its oldest open move to that target.</item>
+/// one delays no other. Only the notice that a move is over waits: for the older open moves to the same target.</item>
 /// <item><b>Bounded memory and time.</b> A move holds the keys that changed during two rounds, and a window of chunks plus one. Each
-/// step examines a limited number of records per move. The node's allowance limits the bytes of all moves.</item>
+/// step examines a limited number of records per move. The node's rate limit (<em>allowance</em>) bounds the bytes of all moves.</item>
 /// </list>
 /// <para>Not thread-safe: the shard loop owns the driver, and calls it on the state machine's thread.</para>
 /// </remarks>
@@ -34,7 +37,7 @@ public sealed class MoveDriver
     private readonly GroupId _group;
     private readonly Term _term;
     private readonly SortedList<LogIndex, SourceMove> _moves = [];
-    private readonly HashSet<GroupId> _gone = [];
+    private readonly HashSet<GroupId> _retiredGroups = [];
     private readonly TargetMoves _target;
     private readonly List<MoveMessage.Answer> _answers = [];
     private (ShardLogEntry.Purge Step, Instant At)? _purge;
@@ -113,7 +116,7 @@ public sealed class MoveDriver
     }
 
     /// <summary>Notes that a group is permanently retired. Moves to it end, and it need not be notified of their outcome.</summary>
-    public void TargetIsGone(GroupId group) => _gone.Add(group);
+    public void TargetIsGone(GroupId group) => _retiredGroups.Add(group);
 
     /// <summary>Continues all moves. Call this at <see cref="NextDeadline"/>, after messages, and after entries were applied.</summary>
     /// <param name="machine">The applied state. Nothing happens until it includes an entry of this leader's term.</param>
@@ -132,7 +135,7 @@ public sealed class MoveDriver
         }
 
         _hasNews = false;
-        Meet(machine, now);
+        SyncWithAppliedState(machine, now);
         var clock = new ShardClock(StampMs, machine.Ownership.Time.OffsetMs);
         _target.Clock = machine.Level >= FormatLevel.AgreedTime ? clock : null;
         _target.Step(machine, now, allowance, output);
@@ -141,9 +144,9 @@ public sealed class MoveDriver
         foreach (var outgoing in machine.Ownership.Outgoing)
         {
             var move = _moves[outgoing.Begin];
-            if (_gone.Contains(outgoing.Target))
+            if (_retiredGroups.Contains(outgoing.Target))
             {
-                EndWithout(outgoing, now, output);
+                EndWithoutTarget(outgoing, now, output);
                 continue;
             }
 
@@ -163,7 +166,7 @@ public sealed class MoveDriver
     /// <inheritdoc cref="TargetMoves.StagesForOtherNodes"/>
     public bool StagesForOtherNodes => _target.StagesForOtherNodes;
 
-    /// <summary>The stamp that an entry would get now. Set it before each <see cref="Step"/>.</summary>
+    /// <summary>The timestamp that a log entry would get now. Set it before each <see cref="Step"/>.</summary>
     public long StampMs { get; set; }
 
     /// <summary>Whether a message has arrived since the last step.</summary>
@@ -177,7 +180,7 @@ public sealed class MoveDriver
     }
 
     // Creates and removes the drivers of single moves as the applied state requires, and passes on answers.
-    private void Meet(StateMachine machine, Instant now)
+    private void SyncWithAppliedState(StateMachine machine, Instant now)
     {
         for (var i = _moves.Count - 1; i >= 0; i--)
         {
@@ -206,8 +209,9 @@ public sealed class MoveDriver
         _answers.Clear();
     }
 
-    // A shard that has accepted slots does not retire before the source has closed the move. So a retired one has not accepted these.
-    private void EndWithout(OutgoingMove move, Instant now, MoveOutput output)
+    // Ends a move whose target has retired. The target can't have accepted the slots of an open move, because a shard that has accepted
+    // slots does not retire before the source has closed the move.
+    private void EndWithoutTarget(OutgoingMove move, Instant now, MoveOutput output)
     {
         ShardLogEntry step = move.Phase switch
         {

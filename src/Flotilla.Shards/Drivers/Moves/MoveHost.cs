@@ -6,33 +6,52 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Holds the <see cref="MoveDriver"/> of a replica while it leads, with a new one for each term, and steps it only
-/// when something may have changed. A replica that does not lead drops messages about moves, since they are repeated.
+/// Connects a replica to the <see cref="MoveDriver"/>, which moves slots and their records between shards. Only a leader drives moves, so
+/// this class creates a driver for each term in which the replica leads, and runs the driver only when it may have work. A follower drops
+/// messages about moves; their senders repeat them.
+/// <para>This class also keeps the <see cref="Allowance"/>, a token bucket that throttles moves so that they do not slow down
+/// clients.</para>
 /// </summary>
 internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group)
 {
     private readonly MoveOutput _output = new();
-    private readonly List<ShardLogEntry> _requested = [];
+    private readonly List<ShardLogEntry> _requestedSteps = [];
     private MoveDriver? _driver;
     private Term _term;
     private SlotSet _desiredSlots = SlotSet.All;
-    private LogIndex _seen;
-    private long _spent;
-    private bool _isWoken;
-    private bool _isOpen;
+    private LogIndex _appliedAtLastRun;
+    private long _spentSinceRefill;
+    private bool _mustRunDriver;
+    private bool _acceptsProposals;
 
     /// <summary>
-    /// How far the allowance may fall below zero. Urgent data is subtracted too, but must not delay everything else for long.
+    /// How far the allowance may fall below zero. Urgent data is sent even without allowance, and is subtracted too. Without this limit, a
+    /// burst of urgent data would stop all other move traffic for a long time.
     /// </summary>
-    private const long MostDebt = 256 << 10;
+    private const long MaxDebtBytes = 256 << 10;
 
-    /// <summary>The throttle's budget: bytes that may be sent. Sent chunks, chunks from other nodes and purges are subtracted.</summary>
+    /// <summary>
+    /// The bytes that moves may still use. The node refills it with <see cref="Allow"/>. Sending records, receiving records from another
+    /// node, and deleting the records of slots that have left all subtract from it.
+    /// </summary>
     public long Allowance { get; private set; }
 
     /// <summary>When <see cref="Step"/> has work, if nothing is received or applied before.</summary>
-    public Instant NextDeadline => _driver is null || !_isOpen ? Instant.Never : _requested.Count > 0 ? default : _driver.NextDeadline;
+    public Instant NextDeadline
+    {
+        get
+        {
+            if (_driver is null || !_acceptsProposals)
+            {
+                return Instant.Never;
+            }
 
-    /// <summary>See <see cref="MoveDriver.DesiredSlots"/>.</summary>
+            // The default instant is in the past, so requested steps are due at once.
+            return _requestedSteps.Count > 0 ? default : _driver.NextDeadline;
+        }
+    }
+
+    /// <summary>The slots that the hash ring assigns to this shard. Offers of other slots are postponed.</summary>
     public SlotSet DesiredSlots
     {
         get => _desiredSlots;
@@ -46,16 +65,16 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         }
     }
 
-    /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
+    /// <summary>Whether this shard's nodes have memory and disk space for the records of an incoming move.</summary>
     public bool HasMemory { get; set; } = true;
 
-    /// <summary>See <see cref="MoveDriver.StampMs"/>.</summary>
+    /// <summary>The timestamp that a log entry would get now. Set it before each <see cref="Step"/>.</summary>
     public long StampMs { get; set; }
 
-    /// <summary>See <see cref="MoveDriver.HoldsWrites"/>.</summary>
+    /// <summary>Whether new writes must wait, because a move can't keep up with them.</summary>
     public bool HoldsWrites => _driver is { HoldsWrites: true };
 
-    /// <summary>See <see cref="MoveDriver.StagesForOtherNodes"/>.</summary>
+    /// <summary>Whether the records of a move are arriving from another node, which uses up allowance.</summary>
     public bool StagesForOtherNodes => _driver is { StagesForOtherNodes: true };
 
     /// <summary>
@@ -64,49 +83,49 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     /// <returns>The bytes that were spent since the last call.</returns>
     public long Allow(long bytes, long most)
     {
-        _isWoken |= Allowance <= 0 && _driver is not null;
+        _mustRunDriver |= Allowance <= 0 && _driver is not null;
         Allowance = Math.Min(Allowance + bytes, Math.Max(bytes, most));
-        var spent = _spent;
-        _spent = 0;
+        var spent = _spentSinceRefill;
+        _spentSinceRefill = 0;
         return spent;
     }
 
-    /// <summary>Proposes a step at the next <see cref="Step"/>. False if this replica does not lead.</summary>
+    /// <summary>Queues a log entry, which the next <see cref="Step"/> returns for proposal. False if this replica does not lead.</summary>
     public bool Request(ShardLogEntry step)
     {
         if (_driver is not null)
         {
-            _requested.Add(step);
+            _requestedSteps.Add(step);
         }
 
         return _driver is not null;
     }
 
     /// <summary>Makes the next step run the driver. Called when records have been loaded from disk.</summary>
-    public void Wake() => _isWoken = _driver is not null;
+    public void Wake() => _mustRunDriver = _driver is not null;
 
     /// <summary>Receives a message about a move.</summary>
     public void Receive(MoveMessage message) => _driver?.Receive(message);
 
-    /// <summary>See <see cref="MoveDriver.TargetIsGone"/>.</summary>
+    /// <summary>Ends the moves to a Raft group that is permanently retired.</summary>
     public void TargetIsGone(GroupId target)
     {
         _driver?.TargetIsGone(target);
-        _isWoken = _driver is not null;
+        _mustRunDriver = _driver is not null;
     }
 
-    /// <summary>See <see cref="MoveDriver.Progress"/>; empty if this replica does not lead.</summary>
+    /// <summary>The status of each move from this shard; empty if this replica does not lead.</summary>
     public IReadOnlyList<MoveStatus> Progress(StateMachine machine, Instant now) => _driver?.Progress(machine, now) ?? [];
 
     /// <summary>
-    /// Continues the moves if this replica leads in <paramref name="term"/>. Returns steps to propose.
+    /// Continues the moves if this replica leads in <paramref name="term"/>. Returns the log entries to propose.
     /// </summary>
-    /// <remarks>The driver remains for the whole term, even if the log takes no entries for a while, because it numbers
-    /// its attempts.</remarks>
+    /// <remarks>The driver is kept for the whole term, even while the log takes no entries. It numbers the attempts of each move, and
+    /// a second driver in the same term would repeat those numbers.</remarks>
     /// <param name="machine">The applied state.</param>
     /// <param name="term">The term in which this replica leads; null if it does not.</param>
     /// <param name="isOpen">Whether the log takes proposals.</param>
-    /// <param name="heldByAll">See <see cref="MoveDriver.HeldByAll"/>.</param>
+    /// <param name="heldByAll">The last entry that all in-sync members have stored; null in modes where a majority is enough.</param>
     /// <param name="now">The monotonic clock.</param>
     /// <param name="messages">Receives the messages to send.</param>
     public IReadOnlyList<ShardLogEntry> Step(
@@ -114,11 +133,11 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         List<(ShardId Shard, GroupId Group, MoveMessage Message)> messages)
     {
         _output.Clear();
-        _isOpen = isOpen;
+        _acceptsProposals = isOpen;
         if (term is null)
         {
             _driver = null;
-            _requested.Clear();
+            _requestedSteps.Clear();
             machine.Store.Moving.Clear();
             return [];
         }
@@ -127,7 +146,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         {
             _driver = new MoveDriver(options, shard, group, term.Value) { DesiredSlots = _desiredSlots };
             _term = term.Value;
-            _isWoken = true;
+            _mustRunDriver = true;
         }
 
         if (!isOpen)
@@ -135,21 +154,24 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
             return [];
         }
 
-        _output.Steps.AddRange(_requested);
-        _requested.Clear();
-        var hasWork = machine.Ownership.HasMoves && machine.LastApplied != _seen;
+        _output.Steps.AddRange(_requestedSteps);
+        _requestedSteps.Clear();
+        var hasNewEntries = machine.Ownership.HasMoves && machine.LastApplied != _appliedAtLastRun;
         _driver.HeldByAll = heldByAll;
         _driver.HasMemory = HasMemory;
         _driver.StampMs = StampMs;
-        var isHeld = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);
-        if (_isWoken || hasWork || isHeld || _driver.HasNews || _driver.NextDeadline <= now)
+
+        // A source learns that this shard has accepted its slots only once all in-sync members have stored that entry.
+        var isAcceptReplicated = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);
+        if (_mustRunDriver || hasNewEntries || isAcceptReplicated || _driver.HasNews || _driver.NextDeadline <= now)
         {
-            _isWoken = machine.LastTerm != term; // Stays awake until an entry of the leader's own term is applied.
-            _seen = machine.LastApplied;
+            // The driver does nothing until an entry of the leader's own term is applied. Until then it must be run again.
+            _mustRunDriver = machine.LastTerm != term;
+            _appliedAtLastRun = machine.LastApplied;
             _driver.Step(machine, now, Allowance, _output);
-            var spent = Math.Min(_output.Spent, Allowance + MostDebt);
+            var spent = Math.Min(_output.Spent, Allowance + MaxDebtBytes);
             Allowance -= spent;
-            _spent += spent;
+            _spentSinceRefill += spent;
             messages.AddRange(_output.Messages);
         }
 

@@ -6,7 +6,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
-/// <summary>The output of one step of a <see cref="MoveDriver"/>.</summary>
+/// <summary>
+/// What one call of <see cref="MoveDriver.Step"/> wants done to advance the moves of slots between shards: log entries to propose, and
+/// messages to send.
+/// </summary>
 public sealed class MoveOutput
 {
     /// <summary>Steps to propose in the shard's own log, in this order. The driver is not notified whether they are accepted.</summary>
@@ -15,7 +18,7 @@ public sealed class MoveOutput
     /// <summary>Messages to the leaders of other shards' groups, in this order. They may get lost.</summary>
     public List<(ShardId Shard, GroupId Group, MoveMessage Message)> Messages { get; } = [];
 
-    /// <summary>Bytes to subtract from the allowance: the size of the chunks, and the cost of a purge in bytes.</summary>
+    /// <summary>The bytes to charge to the rate limit of moves, for transferred records and for deleting those that have left.</summary>
     public long Spent { get; internal set; }
 
     /// <summary>Clears the output for the next step.</summary>
@@ -33,7 +36,7 @@ public enum MoveStage : byte
     /// <summary>The target has not answered this attempt yet.</summary>
     Offering,
 
-    /// <summary>Looks for slots that differ from what earlier attempts staged.</summary>
+    /// <summary>Looks for slots that differ from the data that the target has kept from earlier attempts.</summary>
     Comparing,
 
     /// <summary>Sends whole slots.</summary>
@@ -42,10 +45,10 @@ public enum MoveStage : byte
     /// <summary>Sends changes since the last round.</summary>
     CatchingUp,
 
-    /// <summary>Waits for the target's promise.</summary>
+    /// <summary>Waits for the target's promise to accept the slots.</summary>
     Preparing,
 
-    /// <summary>Waits for its own Freeze.</summary>
+    /// <summary>Waits until its own log entry that freezes the slots is applied.</summary>
     Freezing,
 
     /// <summary>The slots are frozen. Sends the last changes and the sessions.</summary>

@@ -7,8 +7,9 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Decides which moves a shard's leader should begin and cancel, so that all slots get to where the ring assigns them.
-/// A pure function of the applied state and the leader's view of the cluster. A wrong view only costs time.
+/// Decides which slot moves a shard's leader should begin and cancel, so that each slot gets to the shard that the hash ring assigns it to.
+/// It is a pure function of the applied state and the leader's view of the cluster. An outdated view can delay moves or cause needless
+/// ones, but loses no data.
 /// </summary>
 public static class MovePlan
 {
@@ -62,13 +63,18 @@ public static class MovePlan
         foreach (var (target, slots) in byTarget)
         {
             // A target that has yet to learn that a move is over gets no new move until it has.
-            var isDeaf = ownership.Outgoing.Any(m => m.TargetShard == target && m.Phase == OutgoingPhase.Cancelled);
-            var busy = ownership.Outgoing.Count(m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
-            if (open < limits.Moves && busy < limits.MovesPerTarget
-                && !isDeaf && groupOf(target) is { } there && there != group
+            var hasCancelledMove = ownership.Outgoing.Any(m => m.TargetShard == target && m.Phase == OutgoingPhase.Cancelled);
+            var movesToTarget = ownership.Outgoing.Count(
+                m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
+            if (open >= limits.Moves || movesToTarget >= limits.MovesPerTarget || hasCancelledMove)
+            {
+                continue;
+            }
+
+            if (groupOf(target) is { } targetGroup && targetGroup != group
                 && Fitting(slots, limits.FreeSpace(target), limits) is { IsEmpty: false } fitting)
             {
-                steps.Add(new ShardLogEntry.Begin(group, target, there, ownership.Slots.Only(fitting)));
+                steps.Add(new ShardLogEntry.Begin(group, target, targetGroup, ownership.Slots.Only(fitting)));
                 open++;
             }
         }
@@ -84,8 +90,8 @@ public static class MovePlan
         var taken = 0L;
         foreach (var slot in possible)
         {
-            var most = fitting.Count < limits.SlotsPerMove ? space : space * limits.ShareForMore;
-            if (taken + limits.BytesOf(slot) <= most)
+            var maxBytes = fitting.Count < limits.SlotsPerMove ? space : space * limits.ShareForMore;
+            if (taken + limits.BytesOf(slot) <= maxBytes)
             {
                 fitting.Add(slot);
                 taken += limits.BytesOf(slot);
@@ -117,8 +123,7 @@ public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int Slots
 
     /// <summary>
     /// A move takes more than <see cref="SlotsPerMove"/> slots as long as all of them fit into this fraction of the target's free space.
-    /// Other
-    /// sources see the same free space, and moves that overfill the target together would all be cancelled. Default 0.
+    /// Other sources see the same free space, and moves that overfill the target together would all be cancelled. Default 0.
     /// </summary>
     public double ShareForMore { get; init; }
 

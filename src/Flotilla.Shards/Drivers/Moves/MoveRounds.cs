@@ -4,7 +4,12 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
-/// <summary>Begins the early rounds of one attempt (<see cref="MoveContent"/>), and makes bookmarks of rounds that have arrived.</summary>
+/// <summary>
+/// Lets a slot move resume after a change of leader, instead of copying everything again. While the source scans its records, it regularly
+/// sends the changes that clients have made meanwhile, in an <em>early round</em> (<see cref="MoveContent"/>). This class begins those
+/// rounds. Once the target has stored a round, it returns a <em>bookmark</em> for the source's log: the key up to which the scan has come,
+/// and the log entry up to which all changes were sent.
+/// </summary>
 internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent content, Instant start)
 {
     private Instant _beganAt = start;

@@ -15,7 +15,13 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
-/// <summary>Moves of slots between shards: what the node asks for, receives and sends (docs/internals/sharding.md).</summary>
+/// <summary>
+/// A replica's interface for slot moves (docs/internals/sharding.md). A <em>move</em> transfers slots, with their records, from a source
+/// shard to a target shard. The node passes in requests and the messages of other shards, and this class proposes the resulting
+/// <em>steps</em>: the log entries that advance a move, such as Begin, Freeze and Accept.
+/// <para>A <em>register epoch</em> is a period in which the shard serves requests without its Raft log, in the leaderless mode quorum or
+/// async. No move can proceed during an epoch, so a request for a step first ends the epoch.</para>
+/// </summary>
 public sealed class ReplicaMoves : ReplicaPart
 {
     private const int MaxHeldMessages = 16;
@@ -51,7 +57,10 @@ public sealed class ReplicaMoves : ReplicaPart
     /// <summary>Whether slots are leaving a large shard, so that a new leader would have to scan it again.</summary>
     public bool HasCostlyScan => IsCostlyToScan && !Ownership.Leaving.IsEmpty;
 
-    /// <summary>This replica leads, and sends slots, gets them from another node, or purges. See <see cref="AllowMoveBytes"/>.</summary>
+    /// <summary>
+    /// Whether moves need a budget from the rate limiter (<see cref="AllowMoveBytes"/>): this replica leads, and sends slots, receives them
+    /// from another node, or deletes the records of slots that have left.
+    /// </summary>
     public bool NeedsAllowance =>
         Leads && Machine.LastTerm == Raft.Term && Ownership.State != ShardState.Retired
         && (!Ownership.Leaving.IsEmpty || !Ownership.ToPurge.IsEmpty || _host.StagesForOtherNodes);
@@ -97,7 +106,7 @@ public sealed class ReplicaMoves : ReplicaPart
     public void Receive(MoveMessage message)
     {
         ArgumentNullException.ThrowIfNull(message);
-        if (Machine.Epochs.State.IsRunning && WantsEntry(message))
+        if (Machine.Epochs.State.IsRunning && NeedsLogEntry(message))
         {
             _epochs.WishForLog();
             _ = _heldMessages.RemoveAll(held => held.Id == message.Id);
@@ -192,7 +201,8 @@ public sealed class ReplicaMoves : ReplicaPart
         return Context.Propose(ShardLogCodec.Encode(stampMs, step), stampMs, Now) is not null;
     }
 
-    // A Freeze that meets a prepared transaction has no effect, and is repeated. If one is stuck, refusing others would not help.
+    // A Freeze has no effect while a transaction is prepared in its slots, and is then repeated. So new transactions are refused there for
+    // a while, to let the prepared ones end. If one of those is stuck, refusing others would not help.
     private void DrainFor(ShardLogEntry.Freeze freeze, Instant now)
     {
         if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is { } slots
@@ -204,7 +214,7 @@ public sealed class ReplicaMoves : ReplicaPart
 
     // No move was under way when the epoch began. So only these messages about new moves need an entry; the applied
     // state answers all others.
-    private bool WantsEntry(MoveMessage message) =>
+    private bool NeedsLogEntry(MoveMessage message) =>
         message.Id.Begin > Ownership.FloorOf(message.Id.Source) && message switch
         {
             MoveMessage.Offer offer => offer.Slots.Slots.IsSubsetOf(_host.DesiredSlots),

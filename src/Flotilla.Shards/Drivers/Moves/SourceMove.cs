@@ -10,8 +10,9 @@ using static Flotilla.Shards.Drivers.Moves.SourceState;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Drives one move at its source during one term of the leader. The next leader needs nothing from it: the two logs
-/// hold all decisions, and each attempt begins by asking what is staged.
+/// The sending side of one move of slots to another shard, during one term of the source's leader. The next leader needs nothing from this
+/// object: the logs of the two shards hold all decisions, and each attempt begins by asking the target what it has <em>staged</em> (stored,
+/// but not served yet). A <em>bookmark</em> in the source's log says how far an earlier attempt has come.
 /// </summary>
 /// <remarks>
 /// <list type="number">

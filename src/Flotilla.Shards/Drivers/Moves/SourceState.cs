@@ -3,7 +3,11 @@ using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
-/// <summary>What the source of a move does: one case for each <see cref="MoveStage"/>, with what only that stage needs.</summary>
+/// <summary>
+/// The state of a slot move at the shard that sends the slots. There is one case for each <see cref="MoveStage"/>, which describes the
+/// stage, and each case holds only the data that its stage needs. A move may take several <em>attempts</em>; each begins with an offer to
+/// the target, and sends the records in numbered <em>chunks</em>.
+/// </summary>
 internal abstract record SourceState
 {
     private SourceState(MoveStage stage) => Stage = stage;
@@ -14,7 +18,7 @@ internal abstract record SourceState
     /// <param name="Staged">What the target has of earlier attempts: the digest of each slot. Null until it answers the offer.</param>
     public sealed record Offering(IReadOnlyList<UInt128>? Staged = null) : SourceState(MoveStage.Offering);
 
-    /// <summary>The cases in which the attempt has a copy.</summary>
+    /// <summary>The stages in which the attempt is transferring data, and so has a <see cref="Moves.Copy"/>.</summary>
     public abstract record Sending(Copy Copy, MoveStage Stage) : SourceState(Stage);
 
     public sealed record Comparing(Copy Copy, IReadOnlyList<UInt128> Staged) : Sending(Copy, MoveStage.Comparing);

@@ -9,8 +9,10 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Answers the sources of moves to this shard during one term of the leader. It proposes the requested steps if they could
-/// have an effect, and reports what was applied. Answers come only from the applied state, so none is ever withdrawn.
+/// The receiving side of slot moves, during one term of this shard's leader. A source shard offers slots and sends their records in chunks.
+/// This shard <em>stages</em> the chunks (stores them without serving them), promises to accept, and finally accepts the slots.
+/// <para>For each message from a source, this class proposes the log entry that the message asks for, if that could have an effect. It
+/// answers only from the applied state, so no answer is ever withdrawn.</para>
 /// </summary>
 internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 {

@@ -5,7 +5,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Drivers.Placement;
 
-/// <summary>A shard, as <see cref="PlacementRule"/> needs it.</summary>
+/// <summary>
+/// The members of a shard and their health, as input for the <see cref="PlacementRule"/>. A replica moves by a <em>swap</em>: a new node
+/// joins as a learner, copies the data, and then replaces one voter.
+/// </summary>
 /// <param name="Shard">Its number.</param>
 /// <param name="Voters">Its voters.</param>
 /// <param name="Learners">Its other members.</param>
@@ -138,8 +141,7 @@ public sealed class Fleet
         [
             .. _nodes.Values.Where(node => node.TakesReplicas && !IsDrained(node.Id)).OrderBy(static node => node.Id)
                 .GroupBy(static node => node.Zone, StringComparer.Ordinal)
-                .Select(zone => zone.GroupBy(node => (node.IsUnstable, node.IsCrowded, CountOf(node.Id)))
-                    .OrderBy(static rank => rank.Key).Select(static rank => rank.ToArray()).ToArray()),
+                .Select(RanksOf),
         ];
     }
 
@@ -176,4 +178,11 @@ public sealed class Fleet
 
     /// <summary>An operator wants a node empty: it is being removed from a shard, or was removed from one and is in none.</summary>
     public bool IsDrained(NodeId node) => _drained.Contains(node);
+
+    // Groups equally good nodes. Stable nodes come first, then those whose disks are not crowded, then those with fewer replicas.
+    private FleetNode[][] RanksOf(IEnumerable<FleetNode> nodesOfZone) => nodesOfZone
+        .GroupBy(node => (node.IsUnstable, node.IsCrowded, CountOf(node.Id)))
+        .OrderBy(static rank => rank.Key)
+        .Select(static rank => rank.ToArray())
+        .ToArray();
 }

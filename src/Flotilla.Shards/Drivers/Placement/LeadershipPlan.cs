@@ -4,10 +4,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Drivers.Placement;
 
 /// <summary>
-/// The preferred node of each shard, which leads it while leaders are spread. It is the voter that genesis put first, while
-/// that is a voter. For other shards, by number, it is the voter with the fewest shards to lead so far. This is a pure function
-/// of the voters, so nodes with the same information agree without messages. Until then, leadership may move once more than
-/// necessary.
+/// Spreads the leaders of all shards evenly over the nodes, by choosing a preferred leader for each shard. A shard prefers the voter that
+/// was listed first when the cluster was created (its <em>genesis</em>), as long as that node is still a voter. The remaining shards, in
+/// the order of their numbers, each get the voter that leads the fewest shards so far.
+/// <para>The plan is a pure function of the voters, so nodes with the same information agree without messages. While their information
+/// differs, leadership may move once more than necessary.</para>
 /// </summary>
 public static class LeadershipPlan
 {

@@ -14,8 +14,19 @@ internal static class CacheMarks
     /// </summary>
     public static byte[]? PageOf(ReadOnlySpan<byte> key)
     {
-        var id = key.EndsWith("}"u8) ? key.LastIndexOf("/{"u8) : -1;
-        var tag = id < 0 ? -1 : key[..id].LastIndexOf((byte)'/');
-        return tag >= 0 && key[..tag].EndsWith("tag"u8) ? [.. key[..(tag - "tag".Length)], .. "page"u8, .. key[id..]] : null;
+        var idStart = key.EndsWith("}"u8) ? key.LastIndexOf("/{"u8) : -1;
+        if (idStart < 0)
+        {
+            return null;
+        }
+
+        var slashBeforeTag = key[..idStart].LastIndexOf((byte)'/');
+        if (slashBeforeTag < 0 || !key[..slashBeforeTag].EndsWith("tag"u8))
+        {
+            return null;
+        }
+
+        var cachePrefix = key[..(slashBeforeTag - "tag".Length)];
+        return [.. cachePrefix, .. "page"u8, .. key[idStart..]];
     }
 }

@@ -9,8 +9,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Drivers.Quotas;
 
 /// <summary>
-/// Keeps the caches of a shard below their limits, at its leader. An instance lasts for one term, quota table and set of slots. It only
-/// chooses the victims and proposes them; <c>Eviction</c> decides when the entry is applied.
+/// Keeps the caches of a shard below their limits. A <em>cache</em> is a key prefix whose quota evicts records when it is full. This class
+/// runs at the leader, and only chooses the records to evict (the <em>victims</em>) and proposes them in a log entry. <c>Eviction</c>
+/// checks them again when that entry is applied. An instance lasts for one term, quota table and set of slots.
+/// <para>A <em>marker</em> is a record by which an output cache finds a cached web page (<see cref="CacheMarks"/>). It is evicted only
+/// after that page.</para>
 /// </summary>
 internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules rules, RecentReads reads) : ReplicaPart(context)
 {
@@ -23,17 +26,17 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     private const int PagesPerFlush = 4;
 
     /// <summary>After this many rounds without a victim, eviction pauses: all records of the cache are locked, frozen or markers.</summary>
-    private const int RoundsUntilRest = 3;
-    private const double RestMs = 100;
+    private const int RoundsUntilPause = 3;
+    private const double PauseMs = 100;
 
     /// <summary>After this many consecutive pauses of eviction, a full cache refuses writes.</summary>
-    private const int RestsUntilRefusals = 10;
+    private const int PausesUntilRefusals = 10;
 
     private readonly Dictionary<int, Cache> _caches = [];
     private readonly List<Victim> _chosen = [];
     private List<Victim> _proposed = [];
     private LogIndex _proposedAt;
-    private int _turn; // The cache that is asked first.
+    private int _firstQuota; // The cache that is asked first.
 
     /// <summary>When <see cref="Drive"/> has work, if nothing is applied or fetched before.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
@@ -51,13 +54,13 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         var count = rules.Table.All.Count;
         for (var i = 0; i < count; i++)
         {
-            if (rules.Table.All[(_turn + i) % count].Evicts)
+            if (rules.Table.All[(_firstQuota + i) % count].Evicts)
             {
-                Choose((_turn + i) % count);
+                Choose((_firstQuota + i) % count);
             }
         }
 
-        ResolveMarks();
+        CheckPagesOfMarkers();
         return _chosen.Count > 0 && _proposed.Count == 0 && Propose(clock);
     }
 
@@ -67,7 +70,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         if (rules.Counts.UseOf(quota) is not { Bytes: var use } || use * 100 <= limit * EndPercent)
         {
             _caches.GetValueOrDefault(quota)?.Evicts = false;
-            SetRests(quota, 0);
+            SetIdlePauses(quota, 0);
             return;
         }
 
@@ -75,24 +78,28 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         cache.Evicts |= use * 100 > limit * BeginPercent;
         for (var pages = 0; cache.Evicts && _chosen.Count < MaxVictims && Excess() > 0; pages++)
         {
-            if (Now < cache.RestsUntil || pages == PagesPerFlush)
+            if (Now < cache.PausedUntil || pages == PagesPerFlush)
             {
-                NextDeadline = Instant.Min(NextDeadline, pages == PagesPerFlush ? Now : cache.RestsUntil);
+                NextDeadline = Instant.Min(NextDeadline, pages == PagesPerFlush ? Now : cache.PausedUntil);
                 return;
             }
 
             foreach (var record in cache.Walk.Pick(Excess(), isUrgent: path.Quotas.HasWaiting || use >= limit))
             {
-                _chosen.Add(new Victim(cache, record) { Page = CacheMarks.PageOf(record.Key) });
-                cache.ChosenBytes += _chosen[^1].Page is null ? record.Bytes : 0;
-                SetRests(quota, _chosen[^1].Page is null ? 0 : cache.Rests);
+                var victim = new Victim(cache, record) { Page = CacheMarks.PageOf(record.Key) };
+                _chosen.Add(victim);
+                if (victim.Page is null)
+                {
+                    cache.ChosenBytes += record.Bytes;
+                    SetIdlePauses(quota, 0);
+                }
             }
 
-            if (cache.Walk.IdleRounds >= RoundsUntilRest)
+            if (cache.Walk.IdleRounds >= RoundsUntilPause)
             {
                 cache.Walk.IdleRounds = 0;
-                cache.RestsUntil = Now.PlusMs(RestMs);
-                SetRests(quota, cache.Rests + 1);
+                cache.PausedUntil = Now.PlusMs(PauseMs);
+                SetIdlePauses(quota, cache.IdlePauses + 1);
             }
             else if (cache.Walk.WaitsForDisk)
             {
@@ -103,16 +110,16 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         long Excess() => use - cache.ChosenBytes - (limit * EndPercent / 100);
     }
 
-    private void SetRests(int quota, int rests)
+    private void SetIdlePauses(int quota, int pauses)
     {
-        if (!_caches.TryGetValue(quota, out var cache) || cache.Rests == rests)
+        if (!_caches.TryGetValue(quota, out var cache) || cache.IdlePauses == pauses)
         {
             return;
         }
 
-        cache.Rests = rests;
+        cache.IdlePauses = pauses;
         rules.WithoutVictims.Remove(rules.Table.All[quota]);
-        if (rests >= RestsUntilRefusals)
+        if (pauses >= PausesUntilRefusals)
         {
             rules.WithoutVictims.Add(rules.Table.All[quota]);
         }
@@ -120,8 +127,9 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         path.Quotas.Wake();
     }
 
-    // A page's marker may be evicted once the page is gone. If both are written again, the marker gets another version.
-    private void ResolveMarks() => _chosen.RemoveAll(victim =>
+    // Drops the chosen markers whose page still exists, and confirms those whose page is gone. If a page is written again before the
+    // eviction is applied, its marker gets a new version too, and is then not evicted.
+    private void CheckPagesOfMarkers() => _chosen.RemoveAll(victim =>
     {
         if (victim.Page is not { } page || !Machine.Store.Fetch(page))
         {
@@ -155,7 +163,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         _chosen.RemoveAll(ready.ToHashSet().Contains);
         _proposed = ready;
         _proposedAt = index;
-        _turn = (_turn + 1) % rules.Table.All.Count;
+        _firstQuota = (_firstQuota + 1) % rules.Table.All.Count;
         return true;
     }
 
@@ -171,10 +179,10 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         /// <summary>The bytes of its victims that are not applied yet.</summary>
         public long ChosenBytes { get; set; }
 
-        public Instant RestsUntil { get; set; }
+        public Instant PausedUntil { get; set; }
 
         /// <summary>How often eviction from this cache has paused since its last victim.</summary>
-        public int Rests { get; set; }
+        public int IdlePauses { get; set; }
     }
 
     private sealed class Victim(Cache cache, SizedRecord record)

@@ -5,8 +5,8 @@ using Flotilla.Shards.State.Records;
 namespace Flotilla.Shards.Drivers.Quotas;
 
 /// <summary>
-/// Counts the records that a prefix already has: for a new quota, and after a snapshot or a move. Every replica does so, a page in each
-/// flush. So a new leader knows the use at once.
+/// Counts the records that already exist under the key prefix of a quota. That is needed for a new quota, and after a snapshot or a slot
+/// move. The count is a scan that reads one page of keys per call. Every replica counts, so a new leader knows the usage at once.
 /// </summary>
 internal sealed class QuotaCounter(ReplicaContext context) : ReplicaPart(context)
 {
@@ -19,6 +19,8 @@ internal sealed class QuotaCounter(ReplicaContext context) : ReplicaPart(context
     public bool Drive()
     {
         HasMore = false;
+
+        // Hand is the key at which the scan of a prefix continues. It is null once the prefix is counted.
         if (Machine.Store.Quotas.All.FirstOrDefault(static count => count.Hand is not null) is not { } next)
         {
             _counting = null;
@@ -30,7 +32,8 @@ internal sealed class QuotaCounter(ReplicaContext context) : ReplicaPart(context
             _counting = (next, new PrefixCursor(Machine.Store, next.Prefix));
         }
 
-        var page = next.PartIn(Machine.Store.Quotas.Slots) == 0 ? new([], null, false) : _counting.Value.Cursor.Read(next.Hand!);
+        var hasNoKeysHere = next.PartIn(Machine.Store.Quotas.Slots) == 0;
+        var page = hasNoKeysHere ? new PrefixPage([], null, false) : _counting.Value.Cursor.Read(next.Hand!);
         next.Advance(new RecordCount(page.Records.Count, 0, page.Records.Sum(static record => record.Bytes)), page.Next);
         HasMore = !page.WaitsForDisk;
         return page.Next is null;

@@ -3,7 +3,10 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Drivers.Quotas;
 
-/// <summary>A quota at one replica.</summary>
+/// <summary>
+/// The usage of a quota at one replica, for status reports. A quota limits the bytes under a key prefix in the whole cluster, and each
+/// shard enforces its share of that limit. A <em>cache</em> is a quota that evicts records when it is full.
+/// </summary>
 /// <param name="Quota">The quota.</param>
 /// <param name="Use">Its records in this shard; null until they were counted.</param>
 /// <param name="ShareBytes">This shard's part of the quota.</param>

@@ -15,7 +15,11 @@ namespace Flotilla.Shards.Drivers.Quotas;
 /// <param name="Slots">The slots with their epochs.</param>
 public sealed record Tenure(Term Term, SlotEpochs Slots);
 
-/// <summary>The quotas at a replica: what the node gives it and asks of it (docs/internals/quotas.md).</summary>
+/// <summary>
+/// A replica's interface for quotas, which limit the bytes under a key prefix (docs/internals/quotas.md). It copies the cluster's quota
+/// table into the shard's log, counts the usage, and evicts records from <em>caches</em>: the quotas that make space by eviction instead of
+/// refusing writes.
+/// </summary>
 /// <remarks>
 /// A recovery can bring back an older table, and slots can come from a shard that has a newer one. The older table may call keys a cache
 /// that no longer are one. So a leader evicts only after the cluster's table was confirmed during its <see cref="Tenure"/>, and once its

@@ -4,21 +4,22 @@ using Flotilla.Shards.Hosting;
 namespace Flotilla.Shards.Drivers.Saving;
 
 /// <summary>
-/// Decides when a replica takes a checkpoint: after enough log, on request, or some time after a larger change. One is under way at a time,
-/// and a failed one is repeated after a pause.
+/// Decides when a replica takes a checkpoint, which writes the changed records to the disk so that the log can be truncated. A checkpoint
+/// is due after enough log, on request, or some time after a larger change. One is under way at a time, and a failed one is repeated after
+/// a pause.
 /// </summary>
 /// <param name="options">The limits.</param>
 /// <param name="recordBytes">The size of the records at the start.</param>
 internal sealed class CheckpointSchedule(ReplicaOptions options, long recordBytes)
 {
-    private const double RestMs = 10_000;
+    private const double DelayAfterChangeMs = 10_000;
     private const double RetryMs = 500;
 
     /// <summary>A change below 1/n of the usual log between checkpoints is not worth a checkpoint. A restart replays it quickly.</summary>
     private const int SmallPart = 128;
 
     private long _logBytes;
-    private long _recordBytes = recordBytes;
+    private long _recordBytesAtCheckpoint = recordBytes;
     private Instant _notBefore;
 
     /// <summary>A checkpoint was requested.</summary>
@@ -44,16 +45,24 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
             return false;
         }
 
-        if (Math.Max(_logBytes, _recordBytes - recordBytes) >= (options.SnapshotLogBytes / SmallPart) + (headBytes / 4))
+        var deletedBytes = _recordBytesAtCheckpoint - recordBytes;
+        var worthwhileBytes = (options.SnapshotLogBytes / SmallPart) + (headBytes / 4);
+        if (Math.Max(_logBytes, deletedBytes) >= worthwhileBytes)
         {
-            NextAt = Instant.Min(NextAt, now.PlusMs(RestMs));
+            NextAt = Instant.Min(NextAt, now.PlusMs(DelayAfterChangeMs));
         }
 
         return Requested || now >= NextAt || _logBytes >= options.SnapshotLogBytes + headBytes;
     }
 
-    public void Begun(long recordBytes) =>
-        (IsUnderWay, Requested, NextAt, _logBytes, _recordBytes) = (true, false, Instant.Never, 0, recordBytes);
+    public void Begun(long recordBytes)
+    {
+        IsUnderWay = true;
+        Requested = false;
+        NextAt = Instant.Never;
+        _logBytes = 0;
+        _recordBytesAtCheckpoint = recordBytes;
+    }
 
     public void Ended(bool isWritten, Instant now)
     {

@@ -6,7 +6,10 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
-/// <summary>The state from a completely received snapshot stream. Its records are on disk, in a store that has no head yet.</summary>
+/// <summary>
+/// The state that a follower has received as a complete snapshot stream from its leader. The records are already on disk, in a new store.
+/// That store becomes valid with its first checkpoint, which adds the <em>head</em>: the rest of the state, such as sessions.
+/// </summary>
 /// <param name="Stream">The stream.</param>
 /// <param name="Snapshot">What its sender has announced.</param>
 /// <param name="Machine">The state, which the replica takes over.</param>

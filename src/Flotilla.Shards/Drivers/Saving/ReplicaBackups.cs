@@ -6,7 +6,13 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
-/// <summary>What a backup snapshot needs from a replica (docs/internals/backups.md). Use it only between two entries.</summary>
+/// <summary>
+/// A replica's interface for backups (docs/internals/backups.md). It hands out the applied state, and helps to choose a moment at which the
+/// states of all shards are consistent with each other. Use it only between two log entries.
+/// <para>Three things prevent such a moment: a <em>part</em> (the prepared write of an undecided transaction over several shards), slots
+/// that are frozen for a move to another shard, and a <em>register epoch</em> (a period in mode quorum or async, whose writes bypass the
+/// log).</para>
+/// </summary>
 public sealed class ReplicaBackups : ReplicaPart
 {
     private readonly EpochDriver _epochs;
@@ -21,11 +27,20 @@ public sealed class ReplicaBackups : ReplicaPart
     }
 
     /// <summary>Null while a transaction, a move or a register epoch may have effects that the records here lack.</summary>
-    public BackupMark? Mark => Machine.Transactions.HasParts || !Ownership.Frozen.IsEmpty || Machine.Epochs.State.IsRunning
-        ? null
-        : new(
-            Machine.Transactions, Machine.Transactions.Ended + Machine.Transactions.Commits, Ownership.Slots, Ownership.LastLineage,
-            Machine.Epochs.State.ModeEpoch);
+    public BackupMark? Mark
+    {
+        get
+        {
+            var transactions = Machine.Transactions;
+            var epoch = Machine.Epochs.State;
+            if (transactions.HasParts || !Ownership.Frozen.IsEmpty || epoch.IsRunning)
+            {
+                return null;
+            }
+
+            return new(transactions, transactions.Ended + transactions.Commits, Ownership.Slots, Ownership.LastLineage, epoch.ModeEpoch);
+        }
+    }
 
     /// <summary>
     /// The applied state for a backup, in O(1). Any thread may read it afterwards. Null while a register epoch runs, because the state
@@ -43,7 +58,10 @@ public sealed class ReplicaBackups : ReplicaPart
         return Machine.MayTakeImage ? Context.TakeImage(forBackup: true) : null;
     }
 
-    /// <summary>Keeps this replica from proposing a part or a Freeze until the given time. A past time ends the snapshot's hold.</summary>
+    /// <summary>
+    /// Keeps this replica from preparing transactions and from freezing slots until the given time, so that its <see cref="Mark"/> stays
+    /// the same. A time in the past ends the hold for this backup snapshot.
+    /// </summary>
     public void HoldForBackup(ulong snapshotId, Instant until)
     {
         _holds.RemoveAll(hold => hold.SnapshotId == snapshotId || hold.Until <= Now);
@@ -61,10 +79,13 @@ public sealed class ReplicaBackups : ReplicaPart
             _epochs.WishForLog();
         }
 
-        return Machine.Epochs.State.IsRunning ? "mode quorum or async can't be interrupted: that needs a leader, "
-            + "and in mode async every voter"
-            : !Ownership.Frozen.IsEmpty ? "a move of its slots does not end"
-            : PartRefusal(through);
+        if (Machine.Epochs.State.IsRunning)
+        {
+            return "mode quorum or async can't be interrupted: that needs a leader, "
+                + "and in mode async every voter";
+        }
+
+        return Ownership.Frozen.IsEmpty ? PartRefusal(through) : "a move of its slots does not end";
     }
 
     /// <summary>Why there is no <see cref="Mark"/>, or why it will change although this replica is held.</summary>

@@ -10,7 +10,12 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
-/// <summary>Saves the applied state, as checkpoints and snapshots, so that the log can be truncated (docs/internals/storage.md).</summary>
+/// <summary>
+/// Saves the applied state, as checkpoints and snapshots, so that the log can be truncated (docs/internals/storage.md).
+/// <para>A <em>checkpoint</em> writes the changed records to the replica's store on disk, together with a <em>head</em>: the rest of the
+/// state, such as sessions. A <em>snapshot</em> is a full copy of the state. It is written to a file, or sent as a <em>stream</em> to a
+/// follower that lags too far.</para>
+/// </summary>
 /// <remarks>
 /// A state from a stream becomes durable as a checkpoint, whose commit drops the old store. Therefore:
 /// <list type="number">

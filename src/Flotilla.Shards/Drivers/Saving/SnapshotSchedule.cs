@@ -14,9 +14,9 @@ namespace Flotilla.Shards.Drivers.Saving;
 internal sealed class SnapshotSchedule(ReplicaOptions options)
 {
     /// <summary>The pause before a waiting replica checks again. Milliseconds.</summary>
-    private const double TurnMs = 50;
+    private const double RecheckMs = 50;
 
-    private long _bytes;
+    private long _logBytesSinceSnapshot;
     private bool _isUnderWay;
     private Instant _notBefore;
 
@@ -32,10 +32,10 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     public Instant RetryAt { get; private set; } = Instant.Never;
 
     /// <summary>An entry was applied.</summary>
-    public void Applied(long cost) => _bytes += cost;
+    public void Applied(long cost) => _logBytesSinceSnapshot += cost;
 
     /// <summary>A snapshot from another node has replaced the state.</summary>
-    public void Installed() => _bytes = 0;
+    public void Installed() => _logBytesSinceSnapshot = 0;
 
     /// <summary>Whether to take a snapshot now, of the state after <paramref name="applied"/>.</summary>
     public bool IsDue(Raft.Raft raft, LogIndex applied, bool hasCheckpoints, Instant now)
@@ -48,8 +48,8 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
 
         // A restart loads the snapshot and applies the log after it. Per byte, applying takes about four times as long as loading.
         // So the log grows to a quarter of the snapshot, and snapshots write at most four times as many bytes as the log.
-        var due = _bytes >= Math.Max(options.SnapshotLogBytes, (raft.Files.Newest?.Bytes ?? 0) / 4)
-            || Requested || raft.Files.IsSuspect || RetryAt != Instant.Never;
+        var maxLogBytes = Math.Max(options.SnapshotLogBytes, (raft.Files.Newest?.Bytes ?? 0) / 4);
+        var due = _logBytesSinceSnapshot >= maxLogBytes || Requested || raft.Files.IsSuspect || RetryAt != Instant.Never;
         if (!due || _isUnderWay || now < _notBefore)
         {
             return false;
@@ -57,7 +57,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
 
         if (OthersWrite && !Requested && !raft.Files.IsSuspect)
         {
-            RetryAt = now.PlusMs(TurnMs);
+            RetryAt = now.PlusMs(RecheckMs);
             return false;
         }
 
@@ -78,7 +78,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     {
         _isUnderWay = true;
         Requested = false;
-        _bytes = 0;
+        _logBytesSinceSnapshot = 0;
         RetryAt = Instant.Never;
     }
 

@@ -5,8 +5,10 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Shards.Hosting.Epochs;
 
 /// <summary>
-/// A client's request that goes to the registers, or waits until its path is known. It owns its memory, so it can be rerouted as long as
-/// it certainly had no effect.
+/// A client's get, scan or write for the <em>registers</em>, which serve requests in the leaderless modes quorum and async. It also holds a
+/// request while it is unknown whether the registers or the log will serve it. It has its own copy of keys and values, so it can be
+/// rerouted as long as it certainly had no effect.
+/// <para>The <em>name</em> of a write identifies it across attempts, so that a retry takes effect only once.</para>
 /// </summary>
 internal sealed class RegisterCall
 {
@@ -23,7 +25,7 @@ internal sealed class RegisterCall
     /// <summary>The requested page; null for a write or a get.</summary>
     public ScanRequest? Scan { get; }
 
-    /// <summary>If the log answers: whether the state applied here is enough.</summary>
+    /// <summary>Whether a read may return stale data, should it be served by the log's state instead.</summary>
     public bool Stale { get; }
 
     public bool IsWrite => Command.Kind != default;
@@ -31,10 +33,10 @@ internal sealed class RegisterCall
     /// <summary>The name of an earlier attempt with an unclear outcome; null for a first attempt.</summary>
     public RegisterName? Retry => (Command.WriteIdentity as WriteIdentity.SameWrite)?.Name;
 
-    /// <summary>The name of a first attempt; null if the replica draws one.</summary>
+    /// <summary>The name of a first attempt; null if the replica generates one.</summary>
     public RegisterName? Name => (Command.WriteIdentity as WriteIdentity.ByRegister)?.Name;
 
-    /// <summary>Whether the request is only for a name.</summary>
+    /// <summary>Whether the request only asks for a name, under which the write is sent afterwards.</summary>
     public bool NamesOnly => Command.WriteIdentity is WriteIdentity.NameWanted;
 
     /// <summary>Whether only the registers may execute the request.</summary>

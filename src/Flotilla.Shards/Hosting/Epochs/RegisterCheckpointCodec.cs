@@ -5,7 +5,11 @@ using Flotilla.Shards.State.Epochs;
 
 namespace Flotilla.Shards.Hosting.Epochs;
 
-/// <summary>The format of a checkpoint of registers. Versioned and append-only.</summary>
+/// <summary>
+/// The format of a register checkpoint: a copy of all that a replica holds in the leaderless modes quorum and async. The first page has the
+/// <em>milestones</em>, which say which period in such a mode was last opened, sealed and ended. The other pages have the <em>items</em>:
+/// the keys that were written in the running period, with their values. The format is versioned and append-only.
+/// </summary>
 /// <remarks>
 /// <code>
 /// block = last:u8 (0: more of this page follows in the next block, 1)  chunk of a page
@@ -34,24 +38,25 @@ public sealed class RegisterCheckpointWriter(RegisterCheckpoint checkpoint, int 
     private readonly EncodedWriter _page = new(4 << 10);
     private readonly byte[] _block = new byte[maxBlockBytes];
     private readonly List<Item> _items = [];
-    private ReadOnlyMemory<byte> _after;
-    private int _at;
-    private bool _begun;
-    private bool _isLast;
+    private ReadOnlyMemory<byte> _lastKey;
+    private int _pageOffset;
+    private bool _hasWrittenHead;
+    private bool _hasReadAllItems;
 
     /// <summary>Encodes the next block, which is valid until the next call. False if there is none.</summary>
     public bool TryWrite(out ReadOnlyMemory<byte> block)
     {
         block = default;
-        if (_at == _page.Length && !NextPage())
+        if (_pageOffset == _page.Length && !NextPage())
         {
             return false;
         }
 
-        var length = Math.Min(_page.Length - _at, _block.Length - 1);
-        _page.Written.Span.Slice(_at, length).CopyTo(_block.AsSpan(1));
-        _at += length;
-        _block[0] = _at == _page.Length ? (byte)1 : (byte)0;
+        var length = Math.Min(_page.Length - _pageOffset, _block.Length - 1);
+        _page.Written.Span.Slice(_pageOffset, length).CopyTo(_block.AsSpan(1));
+        _pageOffset += length;
+        var endsPage = _pageOffset == _page.Length;
+        _block[0] = endsPage ? (byte)1 : (byte)0;
         block = _block.AsMemory(0, length + 1);
         return true;
     }
@@ -59,10 +64,10 @@ public sealed class RegisterCheckpointWriter(RegisterCheckpoint checkpoint, int 
     private bool NextPage()
     {
         _page.Clear();
-        _at = 0;
-        if (!_begun)
+        _pageOffset = 0;
+        if (!_hasWrittenHead)
         {
-            _begun = true;
+            _hasWrittenHead = true;
             var milestones = checkpoint.Milestones;
             _page.Byte(RegisterCheckpointFormat.HeadPage);
             _page.Byte(RegisterCheckpointFormat.Format);
@@ -74,19 +79,19 @@ public sealed class RegisterCheckpointWriter(RegisterCheckpoint checkpoint, int 
             return true;
         }
 
-        if (_isLast)
+        if (_hasReadAllItems)
         {
             return false;
         }
 
         _items.Clear();
-        _isLast = Overlay.Read(checkpoint.Items, _after.Span, MaxItems, _block.Length, _items);
+        _hasReadAllItems = Overlay.Read(checkpoint.Items, _lastKey.Span, MaxItems, _block.Length, _items);
         if (_items.Count == 0)
         {
             return false;
         }
 
-        _after = _items[^1].Key;
+        _lastKey = _items[^1].Key;
         _page.Byte(RegisterCheckpointFormat.ItemPage);
         _page.Items(_items);
         return true;
@@ -98,7 +103,7 @@ public sealed class RegisterCheckpointReader
 {
     private readonly EncodedWriter _page = new(4 << 10);
     private RegisterRecovery? _recovery;
-    private ulong _keys;
+    private ulong _expectedKeys;
 
     /// <summary>Reads the next block.</summary>
     /// <exception cref="MalformedPayloadException">The block is malformed.</exception>
@@ -110,7 +115,8 @@ public sealed class RegisterCheckpointReader
         }
 
         _page.Append(block[1..]);
-        if (block[0] == 1)
+        var endsPage = block[0] == 1;
+        if (endsPage)
         {
             var reader = new EncodedReader<MalformedPayloadException>(_page.Written);
             ReadPage(ref reader);
@@ -121,7 +127,7 @@ public sealed class RegisterCheckpointReader
     /// <summary>The decoded state, after all blocks were read.</summary>
     /// <exception cref="MalformedPayloadException">Blocks are missing.</exception>
     public RegisterRecovery Complete() =>
-        _recovery is { } recovery && _page.Length == 0 && (ulong)recovery.Overlay.Count == _keys
+        _recovery is { } recovery && _page.Length == 0 && (ulong)recovery.Overlay.Count == _expectedKeys
             ? recovery
             : throw Malformed("a checkpoint is cut short");
 
@@ -137,7 +143,7 @@ public sealed class RegisterCheckpointReader
                 $"the format of a checkpoint is {format}, and this program knows {RegisterCheckpointFormat.Format}");
             _recovery = new RegisterRecovery(
                 new EpochMilestones(reader.Epoch(), reader.Epoch(), reader.Epoch(), reader.Varint(ulong.MaxValue)));
-            _keys = reader.Varint(long.MaxValue);
+            _expectedKeys = reader.Varint(long.MaxValue);
         }
         else
         {

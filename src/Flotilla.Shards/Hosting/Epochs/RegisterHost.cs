@@ -8,8 +8,11 @@ using Flotilla.Shards.State;
 namespace Flotilla.Shards.Hosting.Epochs;
 
 /// <summary>
-/// Connects a replica to its registers. It tells them of epochs as the log is applied, and knows which node each voter
-/// is and which requests are under way.
+/// Connects a replica to its <em>registers</em>, which serve requests in the leaderless modes quorum and async
+/// (docs/internals/registers.md). A period in such a mode is an <em>epoch</em>, which log entries open, seal (stop serving) and end. This
+/// class tells the registers when such an entry is applied. It also maps voter numbers to nodes, and keeps the requests that are under way.
+/// <para>A <em>milestone</em> is a record on this node's disk that an epoch was opened, sealed or ended. An <em>incarnation</em> is the id
+/// of a node's data directory.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -62,7 +65,7 @@ internal sealed class RegisterHost
         set
         {
             field = value;
-            TellOverfull();
+            UpdateOverfullMask();
         }
     } = [];
 
@@ -151,16 +154,7 @@ internal sealed class RegisterHost
     {
         var id = new CallId(call.Id.Value);
         _calls.Add(call.Id.Value, call);
-        var command = call.Command;
-        RegisterInput input =
-            call.Scan is { } page
-                ? new RegisterInput.Scan(id, page.From, page.Prefix, page.Limit, page.MaxBytes, call.Deadline.Microseconds)
-            : call.IsWrite
-                ? new RegisterInput.Write(
-                    id, command.Key, command.Kind == CommandKind.Delete, command.Value, command.TtlMs,
-                    call.Deadline.Microseconds, call.Retry, call.Name, call.NamesOnly)
-            : new RegisterInput.Get(id, command.Key, call.Deadline.Microseconds);
-        Step(input, clock);
+        Step(InputOf(call, id), clock);
     }
 
     /// <summary>Removes and returns a request that was answered.</summary>
@@ -192,22 +186,42 @@ internal sealed class RegisterHost
         return incarnation.IsNone ? null : new RegisterSend(node, incarnation, send.Message, send.After);
     }
 
+    private static RegisterInput InputOf(RegisterCall call, CallId id)
+    {
+        var command = call.Command;
+        var deadlineUs = call.Deadline.Microseconds;
+        if (call.Scan is { } page)
+        {
+            return new RegisterInput.Scan(id, page.From, page.Prefix, page.Limit, page.MaxBytes, deadlineUs);
+        }
+
+        if (call.IsWrite)
+        {
+            var isDelete = command.Kind == CommandKind.Delete;
+            return new RegisterInput.Write(
+                id, command.Key, isDelete, command.Value, command.TtlMs, deadlineUs, call.Retry, call.Name, call.NamesOnly);
+        }
+
+        return new RegisterInput.Get(id, command.Key, deadlineUs);
+    }
+
     private void Open(StateMachine machine, Raft.Raft raft, ClockReading clock)
     {
         _voters = [.. machine.Epochs.State.Voters.Select(static voter => new NodeId(voter))];
         _time = machine.Ownership.Time;
-        TellOverfull();
+        UpdateOverfullMask();
         var terms = machine.TermsFor(_self);
 
         // Members only change between epochs, so the current configuration was in force at the Open.
-        var isMine = raft.ConfigurationAt(machine.LastApplied).Find(_self) is { } member
+        var isVoterOfEpoch = raft.ConfigurationAt(machine.LastApplied).Find(_self) is { } member
             && (member.Incarnation.IsNone || member.Incarnation == _incarnation)
             && (machine.Epochs.State.Epoch.Value > raft.Tombstone.Index.Value
                 || raft.Log.TermAt(machine.LastApplied) > raft.Tombstone.Term);
-        Step(new RegisterInput.Open(isMine ? terms : terms with { Self = null }), clock);
+        Step(new RegisterInput.Open(isVoterOfEpoch ? terms : terms with { Self = null }), clock);
     }
 
-    private void TellOverfull() =>
+    // The registers take the overfull nodes as a bit mask, with one bit for each voter number.
+    private void UpdateOverfullMask() =>
         _registers.Overfull = Overfull.Count == 0
             ? 0
             : _voters.Select((voter, index) => Overfull.Contains(voter) ? 1UL << index : 0)

@@ -6,7 +6,12 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Hosting.Epochs;
 
-/// <summary>Encodes each <see cref="RegisterMessage"/> between nodes, and decodes it from any bytes. Append-only; pure.</summary>
+/// <summary>
+/// The wire format of the <see cref="RegisterMessage"/>s that voters exchange in the leaderless modes quorum and async. Decoding is safe on
+/// any bytes. The format is append-only: existing kinds never change.
+/// <para>In the grammar, <em>epoch</em> identifies the period in such a mode, and <em>question</em> matches a reply with its request. An
+/// <em>item</em> is a key with its value and its <em>stamp</em>, which orders the writes to that key.</para>
+/// </summary>
 /// <remarks>
 /// <code>
 /// message = kind:u8  epoch:varint  question   by kind
@@ -48,9 +53,9 @@ public static class RegisterMessageCodec
                 var reply = Head(m.NoSpace ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
                 reply.Stamp(m.Stamp);
                 reply.Flag(m.Item is not null);
-                if (m.Item is { } there)
+                if (m.Item is { } item)
                 {
-                    reply.Item(in there);
+                    reply.Item(in item);
                 }
 
                 return reply.ToArray();
@@ -89,10 +94,10 @@ public static class RegisterMessageCodec
 
                 return others.ToArray();
             case MergeReply m:
-                var part = Head(12, m, m.Question, RegisterEncoding.CostOf(m.Items));
-                part.Flag(m.IsLast);
-                part.Items(m.Items);
-                return part.ToArray();
+                var mergeReply = Head(12, m, m.Question, RegisterEncoding.CostOf(m.Items));
+                mergeReply.Flag(m.IsLast);
+                mergeReply.Items(m.Items);
+                return mergeReply.ToArray();
             case RangeQuery m:
                 var range = Head(13, m, m.Question, 48 + m.From.Length + m.Prefix.Length);
                 range.Bytes(m.From.Span);
@@ -100,10 +105,10 @@ public static class RegisterMessageCodec
                 range.Varint((uint)m.Limit);
                 return range.ToArray();
             case RangeReply m:
-                var stretch = Head(14, m, m.Question, RegisterEncoding.CostOf(m.Items));
-                stretch.Flag(m.IsLast);
-                stretch.Items(m.Items);
-                return stretch.ToArray();
+                var rangeReply = Head(14, m, m.Question, RegisterEncoding.CostOf(m.Items));
+                rangeReply.Flag(m.IsLast);
+                rangeReply.Items(m.Items);
+                return rangeReply.ToArray();
             default:
                 throw new InvalidOperationException($"{message.GetType().Name} is not encoded.");
         }
@@ -126,13 +131,13 @@ public static class RegisterMessageCodec
             5 => new Spread(epoch, question, reader.Items()),
             6 => new SpreadReply(epoch, question),
             7 => new Compare(epoch, question, Groups(ref reader)),
-            8 => new CompareReply(epoch, question, Numbers(ref reader, SlotDigests.GroupCount), Slots(ref reader)),
+            8 => new CompareReply(epoch, question, ReadRisingNumbers(ref reader, SlotDigests.GroupCount), Slots(ref reader)),
             9 => ReadPage(ref reader, epoch, question),
             10 => new PageReply(epoch, question, reader.Items(), Keys(ref reader), reader.Bytes(), reader.Flag()),
             11 => new MergeQuery(epoch, question, reader.Bytes()),
-            12 => ReadPart(ref reader, epoch, question),
+            12 => ReadMergeReply(ref reader, epoch, question),
             13 => new RangeQuery(epoch, question, reader.Bytes(), reader.Bytes(), reader.Int32(1, int.MaxValue)),
-            14 => ReadStretch(ref reader, epoch, question),
+            14 => ReadRangeReply(ref reader, epoch, question),
             17 => new MergeQuery(epoch, question, reader.Bytes(), Known(ref reader)),
             _ => throw new MalformedPayloadException($"there is no register message of kind {kind}", 0),
         };
@@ -230,7 +235,7 @@ public static class RegisterMessageCodec
     }
 
     // Numbers must rise, so a list is never longer than the range of its numbers.
-    private static List<int> Numbers(ref EncodedReader<MalformedPayloadException> reader, int bound)
+    private static List<int> ReadRisingNumbers(ref EncodedReader<MalformedPayloadException> reader, int bound)
     {
         var numbers = new List<int>();
         for (var count = reader.Int32(0, bound); count > 0; count--)
@@ -297,23 +302,23 @@ public static class RegisterMessageCodec
         return new StretchDigests(through, sums);
     }
 
-    private static MergeReply ReadPart(ref EncodedReader<MalformedPayloadException> reader, RegisterEpoch epoch, QuestionId question)
+    private static MergeReply ReadMergeReply(ref EncodedReader<MalformedPayloadException> reader, RegisterEpoch epoch, QuestionId question)
     {
         var isLast = reader.Flag();
-        var items = InOrder(ref reader);
+        var items = ReadSortedItems(ref reader);
         reader.Require(isLast || items.Count > 0, "a stretch of keys has no end");
         return new MergeReply(epoch, question, items, isLast);
     }
 
-    private static RangeReply ReadStretch(ref EncodedReader<MalformedPayloadException> reader, RegisterEpoch epoch, QuestionId question)
+    private static RangeReply ReadRangeReply(ref EncodedReader<MalformedPayloadException> reader, RegisterEpoch epoch, QuestionId question)
     {
         var isLast = reader.Flag();
-        var items = InOrder(ref reader);
+        var items = ReadSortedItems(ref reader);
         reader.Require(isLast || items.Count > 0, "a stretch of keys has no end");
         return new RangeReply(epoch, question, items, isLast);
     }
 
-    private static List<Item> InOrder(ref EncodedReader<MalformedPayloadException> reader)
+    private static List<Item> ReadSortedItems(ref EncodedReader<MalformedPayloadException> reader)
     {
         var items = reader.Items();
         for (var i = 1; i < items.Count; i++)

@@ -4,7 +4,11 @@ using Flotilla.Shards.State.Epochs;
 
 namespace Flotilla.Shards.Hosting.Epochs;
 
-/// <summary>Encodes the <see cref="RegisterRecord"/>s of one persist for the disk. Versioned and append-only; pure.</summary>
+/// <summary>
+/// The disk format of the leaderless modes quorum and async. A <em>persist</em> is a group of <see cref="RegisterRecord"/>s that is written
+/// as one unit. A record is either a written key with its value (an <em>item</em>), or a <em>milestone</em>: the note that a period in such
+/// a mode (an <em>epoch</em>) was opened, sealed or ended. The format is versioned and append-only.
+/// </summary>
 /// <remarks>
 /// <code>
 /// records = format:u8 (1)  count:varint (1 or more)  count × record

@@ -4,8 +4,9 @@ using Flotilla.Registers;
 namespace Flotilla.Shards.Hosting.Epochs;
 
 /// <summary>
-/// Encodes persists (<see cref="RegisterRecordCodec"/>) into one reused buffer, for callers that copy the bytes to disk
-/// at once. One thread at a time.
+/// Encodes what a replica must write to its disk in the modes quorum and async (<see cref="RegisterRecordCodec"/>). It reuses one buffer,
+/// so it suits callers that copy the bytes at once. A <em>persist</em> is a group of records that is written as one unit. One thread at a
+/// time.
 /// </summary>
 public sealed class RegisterRecordWriter
 {

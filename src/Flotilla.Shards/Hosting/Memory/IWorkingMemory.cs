@@ -13,7 +13,11 @@ public enum MemoryGrant
     None,
 }
 
-/// <summary>The memory that the unfinished commands of a node's replicas hold beside the caches. Thread-safe.</summary>
+/// <summary>
+/// A node's <em>working memory</em>: the memory that unfinished commands of all its replicas hold in addition to the record caches.
+/// Replicas share it while there is enough. When it runs short, one replica at a time gets the <em>turn</em> to finish its commands, and
+/// the others wait. Thread-safe.
+/// </summary>
 public interface IWorkingMemory
 {
     /// <summary>Whether so much is held that even a replica which holds nothing must ask before it runs a command.</summary>

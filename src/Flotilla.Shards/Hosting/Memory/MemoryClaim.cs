@@ -3,7 +3,12 @@ using Flotilla.Raft;
 
 namespace Flotilla.Shards.Hosting.Memory;
 
-/// <summary>One replica's share of the <see cref="IWorkingMemory"/>: uncommitted changes, and records that its cache can't evict.</summary>
+/// <summary>
+/// Reports to the node's <see cref="IWorkingMemory"/> how much memory one replica's unfinished commands hold: uncommitted changes, and
+/// records that the cache can't evict. In return the replica learns whether it may continue. When memory is short, one replica has the
+/// <em>turn</em> and finishes its work, while the others wait. A <em>flush</em> is one pass in which the replica processes the inputs that
+/// have arrived.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A replica that waits applies nothing, runs no script and reads nothing from the disk. Its cache evicts what it has kept. To its
@@ -15,17 +20,17 @@ namespace Flotilla.Shards.Hosting.Memory;
 /// </remarks>
 internal sealed class MemoryClaim(IWorkingMemory? memory)
 {
-    private const int FreeBytes = 16 << 10;
+    private const int NegligibleBytes = 16 << 10;
     private const int RetryMs = 5;
     private const int TurnMs = 2000;
 
     /// <summary>A flush that changes more bytes than this has written far more than its log entries contained.</summary>
-    private const int LoggedBytes = ReplicaOptions.LongestValueBytes + (1 << 20);
+    private const int MaxOrdinaryFlushBytes = ReplicaOptions.LongestValueBytes + (1 << 20);
 
-    private MemoryGrant? _grant;
+    private MemoryGrant? _grant; // Null while the replica has no claim.
     private long _bytes;
-    private long _unwrittenBytes; // before this flush
-    private bool _isDone;
+    private long _unwrittenBytesBeforeFlush;
+    private bool _mayRelease;
     private Instant _now;
     private Instant _turnEnd = Instant.Never;
 
@@ -37,11 +42,13 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
     /// <summary>When the replica needs its next flush to renew or release the claim.</summary>
     public Instant NextDeadline => _grant is null ? Instant.Never : _now.PlusMs(RetryMs);
 
-    /// <summary>Returns true if a wait has ended.</summary>
+    /// <summary>Releases the claim if it is no longer needed, or else asks again for memory. Returns true if a wait has ended.</summary>
     public bool BeginFlush(CachedStore? cache, bool hasCommands, bool awaitsCheckpoint, Instant now)
     {
-        (var waited, _now, _unwrittenBytes) = (Waits, now, cache?.UnwrittenBytes ?? 0);
-        if (_isDone && !awaitsCheckpoint)
+        var waited = Waits;
+        _now = now;
+        _unwrittenBytesBeforeFlush = cache?.UnwrittenBytes ?? 0;
+        if (_mayRelease && !awaitsCheckpoint)
         {
             Release();
         }
@@ -54,26 +61,29 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
         return waited && !Waits;
     }
 
-    /// <summary>Call it after the cache has evicted what it can.</summary>
+    /// <summary>Reports how much the replica holds now. Call it after the cache has evicted what it can.</summary>
     /// <param name="cache">The cache.</param>
-    /// <param name="runningBytes">What commands and scripts hold outside of it.</param>
+    /// <param name="runningBytes">What commands and scripts hold outside of the cache.</param>
     /// <param name="isRunning">An entry or a script has begun, and not ended.</param>
     public void EndFlush(CachedStore cache, long runningBytes, bool isRunning)
     {
         var keptBytes = cache.Records.KeepsAny ? Math.Max(0, cache.CachedBytes - cache.MaxBytes) : 0;
-        var writtenBytes = cache.UnwrittenBytes - _unwrittenBytes;
-        var bytes = runningBytes + (_grant is not null || writtenBytes > LoggedBytes ? writtenBytes : 0);
-        if (memory is null || Waits || ((_grant is null || _isDone) && bytes + keptBytes <= FreeBytes))
+        var writtenBytes = cache.UnwrittenBytes - _unwrittenBytesBeforeFlush;
+        var countsWritten = _grant is not null || writtenBytes > MaxOrdinaryFlushBytes;
+        var bytes = runningBytes + (countsWritten ? writtenBytes : 0);
+        var needsNoClaim = (_grant is null || _mayRelease) && bytes + keptBytes <= NegligibleBytes;
+        if (memory is null || Waits || needsNoClaim)
         {
             return;
         }
 
         Hold(bytes + keptBytes);
-        _isDone = _grant == MemoryGrant.Turn
+        _mayRelease = _grant == MemoryGrant.Turn
             ? !isRunning && (IsOverdue || !cache.Records.KeepsAny)
-            : runningBytes + keptBytes <= FreeBytes;
+            : runningBytes + keptBytes <= NegligibleBytes;
         if (Waits)
         {
+            // The cache of a waiting replica evicts the records that it has kept, so they no longer count.
             Hold(bytes);
         }
     }
@@ -81,12 +91,16 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
     public void Release()
     {
         memory?.Release(this);
-        (_grant, _bytes, _isDone, _turnEnd) = (null, 0, false, Instant.Never);
+        _grant = null;
+        _bytes = 0;
+        _mayRelease = false;
+        _turnEnd = Instant.Never;
     }
 
     private void Hold(long bytes)
     {
-        (_bytes, _grant) = (bytes, memory!.Hold(this, bytes));
+        _grant = memory!.Hold(this, bytes);
+        _bytes = bytes;
         _turnEnd = _grant == MemoryGrant.Turn ? Instant.Min(_turnEnd, _now.PlusMs(TurnMs)) : Instant.Never;
     }
 }

@@ -4,8 +4,11 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Hosting.Modes;
 
-/// <summary>The modes sync and chain: which member blocks writes, which members must hold them
-/// (<see cref="InSyncTracker"/>), and their order in the chain (<see cref="ChainOrder"/>).</summary>
+/// <summary>
+/// A replica's view of the modes sync and chain. In both, a write is acknowledged only when every member of the <em>in-sync set</em> has
+/// stored it. In chain, entries also travel from member to member instead of from the leader to each. This class tells which members are in
+/// the set (<see cref="InSyncTracker"/>), which of them blocks writes, and their order in the chain (<see cref="ChainOrder"/>).
+/// </summary>
 public sealed class SyncModes : ReplicaPart
 {
     internal SyncModes(ReplicaContext context)

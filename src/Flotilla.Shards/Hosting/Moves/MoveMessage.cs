@@ -6,8 +6,11 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Hosting.Moves;
 
 /// <summary>
-/// A message about a move between the leaders of two shards. A closed union. Messages may be lost, late, repeated or
-/// out of order, and may come from replaced leaders. This only costs time.
+/// A message between the leaders of two shards, while the <em>source</em> moves slots to the <em>target</em>. The source offers the slots,
+/// sends their records in chunks, gets the target's promise, freezes the slots, and asks the target to accept them. The target
+/// <em>stages</em> the chunks: it stores them, but does not serve them yet.
+/// <para>The nested records are all cases, and each says who sends it. Messages may be lost, late, repeated or out of order, and may come
+/// from replaced leaders. That can only delay a move.</para>
 /// </summary>
 /// <param name="Id">The move.</param>
 /// <param name="From">The shard that sends the message, and gets the answers.</param>
@@ -44,7 +47,7 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
     /// <summary>Source: the move takes too long; abort it, unless it is accepted already.</summary>
     public sealed record GiveUp(MoveId Id, ShardId From) : MoveMessage(Id, From);
 
-    /// <summary>Source: this move is over, and so are all others of this group up to the floor.</summary>
+    /// <summary>Source: this move is over, and so are all moves from here to this target that began at or before log index Floor.</summary>
     public sealed record Over(MoveId Id, ShardId From, LogIndex Floor) : MoveMessage(Id, From);
 
     /// <summary>Target: the state of the move, as applied there.</summary>

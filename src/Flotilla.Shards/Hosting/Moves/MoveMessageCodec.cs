@@ -6,7 +6,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Hosting.Moves;
 
-/// <summary>Encodes each <see cref="MoveMessage"/> between nodes, and decodes it from any bytes. Append-only; pure.</summary>
+/// <summary>
+/// The wire format of the <see cref="MoveMessage"/>s with which two shards move slots. Decoding is safe on any bytes. The format is
+/// append-only: when a message gained a field, it got a new kind, so Decide and Answer have several kinds each.
+/// </summary>
 /// <remarks>
 /// <code>
 /// message = kind:u8  id  from:varint (1 or more)   by kind
@@ -119,8 +122,10 @@ public static class MoveMessageCodec
             case 4 or 8 or 12 or 13:
                 var decide = new MoveMessage.Decide(
                     id, from, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), reader.UInt128(), (long)reader.Varint(long.MaxValue));
-                decide = kind is 4 or 12 ? decide : decide with { Renewal = reader.Renewal() };
-                message = kind < 12 ? decide : decide with { ReachedWallMs = (long)reader.Varint(long.MaxValue) };
+                var hasRenewal = kind is 8 or 13;
+                var hasReachedWall = kind is 12 or 13;
+                decide = hasRenewal ? decide with { Renewal = reader.Renewal() } : decide;
+                message = hasReachedWall ? decide with { ReachedWallMs = (long)reader.Varint(long.MaxValue) } : decide;
                 break;
             case 5:
                 message = new MoveMessage.GiveUp(id, from);
@@ -135,7 +140,7 @@ public static class MoveMessageCodec
                     id, from, (TargetState)state, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), Digests(ref reader))
                 {
                     RequestsPause = kind is 9 or 11,
-                    Clock = kind < 10 ? null : new((long)reader.Varint(long.MaxValue), Encoded.UnZigZag(reader.Varint(long.MaxValue))),
+                    Clock = kind is 10 or 11 ? ReadClock(ref reader) : null,
                 };
                 break;
             default:
@@ -169,6 +174,14 @@ public static class MoveMessageCodec
         writer.Varint((uint)message.From.Value);
     }
 
+    private static ShardClock ReadClock(ref EncodedReader<MalformedPayloadException> reader)
+    {
+        var logTimeMs = (long)reader.Varint(long.MaxValue);
+        var offsetMs = Encoded.UnZigZag(reader.Varint(long.MaxValue));
+        return new ShardClock(logTimeMs, offsetMs);
+    }
+
+    // The count on the wire is one more than the number of digests, since 0 stands for null.
     private static UInt128[]? Digests(ref EncodedReader<MalformedPayloadException> reader)
     {
         var count = reader.Int32(0, Slot.Count + 1);

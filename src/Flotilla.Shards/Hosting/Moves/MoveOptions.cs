@@ -3,7 +3,13 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Hosting.Moves;
 
-/// <summary>Times and sizes of moves. They may differ between nodes, because no decision depends on them.</summary>
+/// <summary>
+/// The times and sizes for moving slots from one shard (the source) to another (the target). They may differ between nodes, because no
+/// replicated decision depends on them.
+/// <para>The source scans its records and sends them in <em>chunks</em>, which the target <em>stages</em>: it stores them without serving
+/// them. The source then sends the changes made meanwhile in <em>rounds</em>, freezes the slots, and hands them over. Finally it
+/// <em>purges</em> (deletes) its own copies.</para>
+/// </summary>
 public sealed record MoveOptions
 {
     /// <summary>
@@ -28,7 +34,7 @@ public sealed record MoveOptions
     /// <summary>From this size on, a staged slot is never dropped in one entry. Default 16 MiB.</summary>
     public long LargeSlotBytes { get; init; } = 16 << 20;
 
-    /// <summary>During a scan, changes are sent and a bookmark is made at least this often. Milliseconds, default 250.</summary>
+    /// <summary>During a scan, changes are sent and the progress is saved at least this often. Milliseconds, default 250.</summary>
     public double EarlyRoundMs { get; init; } = 250;
 
     /// <summary>Writes wait while a move lags behind them by so many bytes. Default 4 MiB.</summary>
@@ -62,7 +68,7 @@ public sealed record MoveOptions
     /// </summary>
     public double FrozenMs { get; init; } = 2000;
 
-    /// <summary>A move sends a backlog of this many bytes at once, whatever its allowance.</summary>
+    /// <summary>A move sends a backlog of this many bytes at once, whatever its rate limit.</summary>
     internal int UrgentBacklogBytes => MaxBacklogBytes / 4;
 
     internal bool IsLarge(Slot slot, ChecksummedStore store) => store.Counts.BytesOf(slot) >= LargeSlotBytes;

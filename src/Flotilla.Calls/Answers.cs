@@ -3,10 +3,16 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>Translates attempts at replicas and their outcomes into the inputs of <see cref="Verdicts"/>.</summary>
+/// <summary>
+/// Classifies a request and a shard's reply for the retry rules. <see cref="Verdicts"/> holds these rules, which the server shares with the
+/// .NET client. They depend on how a write is identified for deduplication (<see cref="Naming"/>), and on what the reply proves about the
+/// attempt (<see cref="Said"/>).
+/// </summary>
 public static class Answers
 {
-    /// <summary>The kind of identity by which a shard recognizes a retry of this attempt.</summary>
+    /// <summary>
+    /// How the shard would recognize a retry of this request: for example by a session, an idempotency key, or a version.
+    /// </summary>
     public static Naming NamingOf(in ReplicaRequest request) => !request.IsWrite ? Naming.Read : request.Command.WriteIdentity switch
     {
         null => Naming.Plain,

@@ -8,14 +8,15 @@ using Flotilla.Topology;
 namespace Flotilla.Calls;
 
 /// <summary>
-/// A batch of commands that are executed together. The writes for one shard make their first attempt as one <see cref="ShardBatch"/>, which
-/// usually completes them. Every other command becomes a <see cref="ClientCall"/>, so only calls decide about retries.
+/// Executes many commands together, more cheaply than one call for each. The writes for one shard make their first attempt as one
+/// <see cref="ShardBatch"/>, which usually completes them. Reads, and writes that the batch could not send or complete, each become a
+/// <see cref="ClientCall"/>. So only calls contain retry logic.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A write of a batch is sent as its own <see cref="WriteCall"/> would send it. So the shard can't tell the two apart.</item>
-/// <item>Only a result completes a write of a batch. After any other reply, a call takes over the write's identity and evaluates that
-/// reply.</item>
+/// <item>A write of a batch is complete only if the shard has executed it. After any other reply, a call takes over the write with its
+/// session and sequence number or its idempotency key, and decides whether to retry.</item>
 /// <item>The writes for a shard are sent either all as a batch or all as calls, so they arrive in order.</item>
 /// </list>
 /// </remarks>
@@ -26,6 +27,8 @@ namespace Flotilla.Calls;
 public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDoubt, int expected)
 {
     private readonly List<ShardBatch> _shards = [];
+
+    // For each command, where its outcome will be: in its call if it has one, and otherwise at a position in a shard's batch.
     private readonly List<(ShardBatch? Shard, int Position, ClientCall? Call)> _places = new(expected);
 
     /// <summary>The number of commands.</summary>
@@ -55,6 +58,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     /// </summary>
     public IReadOnlyList<ClientCall> Begin(Instant now)
     {
+        // Writes that may have been executed before are never batched, because only a call can handle that case.
         for (var i = 0; i < _shards.Count && !inDoubt; i++)
         {
             _shards[i].Begin(book, now);
@@ -125,7 +129,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
             }
         }
 
-        // 1.5 times an even share is usually enough.
+        // Preallocate for 1.5 times the commands that an even distribution would give this shard, which is usually enough.
         var share = shards > 1 ? Math.Max(1, _places.Capacity * 3 / 2 / shards) : _places.Capacity;
         _shards.Add(new ShardBatch(shard, terms.Forward, terms.Deadline, share));
         return _shards[^1];

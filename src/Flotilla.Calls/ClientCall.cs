@@ -22,9 +22,9 @@ public enum Step : byte
 }
 
 /// <summary>
-/// One client call as a deterministic state machine: the host reports what happened, and the call returns what to do next. The host owns
-/// the threads, the clock and the network. The call retries until it has an answer or its deadline passes
-/// (docs/internals/write-deduplication.md).
+/// Routes one client request to the right replica, and retries it until it has an answer or its deadline passes
+/// (docs/internals/write-deduplication.md). A call is a deterministic state machine. Its <i>host</i>, the code that owns the threads, the
+/// clock and the network, reports what happened, and the call returns the next <see cref="Step"/>.
 /// </summary>
 public abstract class ClientCall
 {
@@ -89,6 +89,7 @@ public abstract class ClientCall
             return End(in end, now);
         }
 
+        // Without forwarding, check whether the request now belongs to another node. If so, the client is redirected without a pause.
         if (!Wanted.Forward
             && _targets.Choose(RetryPolicy.Next(Wanted), default, RetryPolicy.Attempts) is { Location: Location.Elsewhere } elsewhere)
         {
@@ -101,10 +102,12 @@ public abstract class ClientCall
     /// <summary>Returns the step that sends the attempt to the target, unless a prerequisite such as a session is missing.</summary>
     private protected virtual Step Send(Instant now) => Step.Send;
 
-    /// <summary>Decides the next step from the outcome of an attempt; null to retry after a pause.</summary>
+    /// <summary>
+    /// The first hook after an attempt: returns the next step if the outcome decides it, or null to go on with the usual retry.
+    /// </summary>
     private protected abstract Step? Judge(in Outcome outcome, Instant now);
 
-    /// <summary>The final outcome, if the attempts so far together decide the call; null to continue.</summary>
+    /// <summary>The second hook, after the retry policy has recorded the attempt: returns a final outcome, or null to retry.</summary>
     private protected virtual Outcome? Ends(in Outcome outcome) => null;
 
     /// <summary>The outcome that the client gets when the call stops retrying.</summary>
@@ -131,7 +134,10 @@ public abstract class ClientCall
         return Step.Done;
     }
 
-    /// <summary>Waits for newer routing information than the last attempt had, or finishes the call.</summary>
+    /// <summary>
+    /// Handles a call that cannot be sent now. If another node would have to serve it but the client has disabled forwarding, the call ends
+    /// with a redirect or a refusal. Otherwise it waits for newer routing information.
+    /// </summary>
     private protected virtual Step Rest(Instant now)
     {
         if (_target.Location == Location.Elsewhere)

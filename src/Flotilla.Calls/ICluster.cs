@@ -4,13 +4,18 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>What a gateway knows about the cluster now.</summary>
+/// <summary>
+/// The current routing information of a <i>gateway</i>: a node or router that forwards the requests of clients to shards.
+/// </summary>
 public interface ICluster
 {
     /// <summary>This process: a node with replicas, or a router without any.</summary>
     NodeId Self { get; }
 
-    /// <summary>A change notification, which is replaced when slots move to other shards. Read it before the routes.</summary>
+    /// <summary>
+    /// A token that the host can wait on, and that is replaced when slots move to other shards. Read it before the routes, so that no
+    /// change is missed.
+    /// </summary>
     object? News { get; }
 
     /// <summary>The shard that owns a key's slot; null if it is not known yet.</summary>
@@ -47,7 +52,9 @@ public interface IRoute
     /// <summary>The voters in the in-sync set; null for all voters.</summary>
     IReadOnlyList<NodeId>? InSync { get; }
 
-    /// <summary>The voters of the open register epoch, any of which executes calls; empty if the shard uses its log.</summary>
+    /// <summary>
+    /// While the shard runs in a leaderless mode (quorum or async): the voters, any of which executes calls. Otherwise empty.
+    /// </summary>
     IReadOnlyList<NodeId> EpochVoters { get; }
 
     /// <summary>This process has a replica of the shard.</summary>
@@ -59,6 +66,6 @@ public interface IRoute
     /// <summary>This replica has not caught up since its start. A linearizable read would wait for that, perhaps for minutes.</summary>
     bool IsCatchingUpHere => false;
 
-    /// <summary>The nodes that this replica must hear from before the shard can begin.</summary>
+    /// <summary>For a new shard: the initial replicas that the local replica must still hear from before the shard can start.</summary>
     IReadOnlyList<NodeId> Awaited { get; }
 }

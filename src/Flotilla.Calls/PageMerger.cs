@@ -26,6 +26,7 @@ public static class PageMerger
         var end = EndOf(pages);
         while (true)
         {
+            // A k-way merge: find the page whose next record has the lowest key; -1 if all pages are used up.
             var first = -1;
             for (var i = 0; i < pages.Count; i++)
             {
@@ -71,6 +72,7 @@ public static class PageMerger
         return end;
     }
 
+    // Advances an index past the records whose slots are not to be used from this page.
     private static int SkipOthers(in PagePart part, int index)
     {
         while (part.Slots is { } slots && index < part.Page.Records.Count && !slots.Contains(Slot.Of(part.Page.Records[index].Key.Span)))

@@ -5,12 +5,16 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>A call that reads one key, or one page of a shard's records.</summary>
+/// <summary>
+/// A call that reads one key, or one page of a shard's records. Reads are safe to repeat, so it simply retries.
+/// <para>Mode async has a special case. A voter with a full disk refuses reads, because it lacks recent writes. After all voters were
+/// tried, the call falls back to a stale read, because outdated data is better than none.</para>
+/// </summary>
 public sealed class ReadCall : ClientCall
 {
-    private readonly bool _isStale;
+    private readonly bool _isStale; // The client itself has asked for a stale read.
     private bool _isBehind; // Async mode: a voter has reported a full disk, so it lacks the writes since the disk became full.
-    // All voters that answer are behind. The data of any of them is better than nothing, unless the shard has left async mode meanwhile.
+    // The current attempt is the stale read of the fallback. Its answer counts only if the shard is still in mode async.
     private bool _takesAny;
 
     /// <summary>A call that has not begun.</summary>
@@ -29,12 +33,14 @@ public sealed class ReadCall : ClientCall
     private protected override Outcome? Ends(in Outcome outcome)
     {
         _isBehind |= outcome.Code == ResultCode.NoSpace;
+
+        // Once all voters were tried, attempts alternate between the fallback and a normal read, in case the shard has left mode async.
         _takesAny = !_takesAny && _isBehind && RetryPolicy.Attempts >= Target.Route!.EpochVoters.Count;
         Wanted = Wanted with { Stale = _isStale || _takesAny };
         return null;
     }
 
-    // A retired shard has no records.
+    // A page of a shard that has no route any more is empty: the shard has retired, and has no records.
     private protected override Step Rest(Instant now) => Wanted.Page is not null && Target.Route is null
         ? End(new Outcome(default, new ScanPage(ResultCode.Ok, [], More: false), default, null), now)
         : base.Rest(now);

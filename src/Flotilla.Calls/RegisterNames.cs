@@ -3,7 +3,11 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>Chooses the identity that the attempts of a write carry in a register mode, so that the write takes effect only once.</summary>
+/// <summary>
+/// Makes retries of a write idempotent in the leaderless modes, quorum and async. These are also called <i>register modes</i>, and a period
+/// in such a mode is an <i>epoch</i>. A write's <i>name</i> is the identity that all its attempts carry. A write is <i>in doubt</i> if an
+/// earlier attempt may have been executed.
+/// </summary>
 /// <remarks>
 /// <para><b>The name of a register write is its version</b>: two attempts with the same version are one write, wherever they are made. If
 /// an attempt without a known version got no answer, the retry would need a new version and would be a second write. The value could then

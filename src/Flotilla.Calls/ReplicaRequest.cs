@@ -18,7 +18,10 @@ public readonly record struct ReplicaRequest(Command Command, ShardId Shard, boo
     /// <summary>The requested page of a shard's records; null for a command.</summary>
     public ScanRequest? Page { get => (ScanRequest?)_page; init => _page = value; }
 
-    /// <summary>For gets: decides by its length whether a value that needs its own memory may be kept. Null to keep any value.</summary>
+    /// <summary>
+    /// For gets: is called with the length of a value that would occupy memory of its own, and returns whether the memory budget allows
+    /// keeping it. Null to keep any value.
+    /// </summary>
     public Func<int, bool>? TryHold { get; init; }
 
     /// <summary>The request may change the shard's state.</summary>
@@ -28,7 +31,8 @@ public readonly record struct ReplicaRequest(Command Command, ShardId Shard, boo
     public bool NeedsLeader => IsWrite || Command.Kind == CommandKind.RedisWait;
 
     /// <summary>
-    /// Overrides the routing table: whether to treat the shard as having an open register epoch. Null to follow the table.
+    /// Overrides the routing table: true to treat the shard as being in a leaderless mode (quorum or async), false to treat it as using its
+    /// Raft log. Null to follow the table.
     /// </summary>
     public bool? AsOpen { get; init; }
 }

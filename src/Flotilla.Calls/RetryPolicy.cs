@@ -5,7 +5,13 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>The retry state of a call: where its next attempt goes, and after what pause. Most calls never need one.</summary>
+/// <summary>
+/// The retry state of one call: where its next attempt goes, after what pause, and which error the client gets if the time runs out. It
+/// follows redirects to a new leader or a new owner of the slot, and otherwise backs off exponentially. Most calls succeed at once, and
+/// never need one.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). While an epoch is <i>open</i>,
+/// any voter executes calls, and the shard's Raft log does not.</para>
+/// </summary>
 internal sealed class RetryPolicy
 {
     private const string NothingKnown = "this process has not learned yet which shards there are: no node of the cluster has answered it";
@@ -20,16 +26,16 @@ internal sealed class RetryPolicy
 
     private double _pauseMs = MinPauseMs;
     private double _movePauseMs = MinMovePauseMs;
-    private SlotEpoch _movedAt;
-    private double? _waitMs;
-    private string? _why;
-    private bool _isMoving;
+    private SlotEpoch _movedAt; // The slot epoch (count of moves) of the last redirect that was followed.
+    private double? _waitMs; // The pause before the next attempt; null for exponential backoff.
+    private string? _why; // Why the last attempt failed.
+    private bool _isMoving; // The last attempt failed because the slot is moving or has moved.
     private IRoute? _route;
     private int _votersTried; // The number of voters tried in a row, without a pause.
     private int _withoutSpace; // The number of consecutive replies that reported no free space for the write.
-    private bool? _asOpen;
+    private bool? _asOpen; // Whether an epoch is open according to a replica; null if none has contradicted the table.
     private bool _wasOpen; // Whether the routing table showed an open epoch when a replica last reported the other mode.
-    private int _turns;
+    private int _turns; // How often a replica has reported the other mode.
 
     /// <summary>The number of attempts so far, including those for which there was no target.</summary>
     public int Attempts { get; private set; }
@@ -95,8 +101,8 @@ internal sealed class RetryPolicy
     }
 
     /// <summary>
-    /// The shard now executes such calls with its registers instead of its log, or the reverse. The first repetition follows at once. Later
-    /// ones wait, because the replicas are still switching.
+    /// Records that the shard has switched between its Raft log and a leaderless mode, so that the next attempt uses the other path. The
+    /// first retry follows at once. Later ones wait, because the replicas are still switching.
     /// </summary>
     public void NoteOtherMode(in Target target, string? why)
     {
@@ -196,6 +202,7 @@ internal sealed class RetryPolicy
         return pause;
     }
 
+    // Counts an attempt. A wait of 0 means a retry at once, and null means exponential backoff.
     private void Note(in Target target, string? why, double? waitMs)
     {
         Attempts++;

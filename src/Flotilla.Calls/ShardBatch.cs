@@ -7,8 +7,9 @@ using Flotilla.Topology;
 namespace Flotilla.Calls;
 
 /// <summary>
-/// The first attempt at the writes that a <see cref="CallBatch"/> has for one shard's log. They share a target, and those without an
-/// idempotency key have consecutive numbers in one session.
+/// The writes of a <see cref="CallBatch"/> that go to one shard, sent together as their first attempt. So that retries can be deduplicated,
+/// each write needs a <i>name</i>: its idempotency key, or else a sequence number in a session at the shard. The writes without a key get
+/// consecutive numbers in one session.
 /// </summary>
 public sealed class ShardBatch
 {
@@ -18,8 +19,8 @@ public sealed class ShardBatch
     private Outcome[] _outcomes = [];
     private Target _target;
     private WriteSession? _session;
-    private int _unnamed;
-    private bool _hasRegisterNames;
+    private int _unnamed; // The number of writes that need a sequence number.
+    private bool _hasRegisterNames; // A write has an identity for the leaderless modes, which only a call of its own can handle.
 
     internal ShardBatch(ShardId shard, bool forwards, Instant deadline, int expected)
     {
@@ -40,7 +41,7 @@ public sealed class ShardBatch
 
     internal ShardId Shard { get; }
 
-    /// <summary>The writes have a target and names.</summary>
+    /// <summary><see cref="Begin"/> has succeeded, so the writes have a target and names.</summary>
     internal bool HasBegun => _outcomes.Length > 0;
 
     /// <summary>One of the writes as a request.</summary>
@@ -55,7 +56,10 @@ public sealed class ShardBatch
         return _commands.Count - 1;
     }
 
-    /// <summary>Chooses the target and names the writes, unless they must wait for something or go to registers.</summary>
+    /// <summary>
+    /// Chooses the target and names the writes. <see cref="HasBegun"/> stays false if the writes cannot go as a batch: the shard is
+    /// unreachable or in a leaderless mode, the slot has moved, or no session has enough free space.
+    /// </summary>
     internal void Begin(SessionBook book, Instant now)
     {
         _target = book.Targets.Choose(RequestOf(0), default, attempt: 0);

@@ -4,7 +4,11 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>A call that executes a repeatable step of a transaction at one shard. It does not follow a slot that has moved away.</summary>
+/// <summary>
+/// Sends one step of a transaction (a request of its two-phase commit) to one shard. Steps are idempotent, so the call retries after a lost
+/// reply or a temporary refusal, and needs no session. If the slot has moved to another shard, the call does not follow it, but returns the
+/// refusal.
+/// </summary>
 /// <param name="targets">Chooses the replica.</param>
 /// <param name="request">The step, and its shard.</param>
 public sealed class StepCall(ITargets targets, in ReplicaRequest request) : ClientCall(targets, in request)
@@ -20,6 +24,7 @@ public sealed class StepCall(ITargets targets, in ReplicaRequest request) : Clie
             return End(in outcome, now); // The step has already waited in the lock queue for nearly all of its timeout.
         }
 
+        // Null means a retry: there was no reply, the shard cannot serve right now, or it is switching modes.
         return Answers.SaidIn(in outcome) is Said.Nothing or Said.NotNow or Said.OtherMode ? null : End(in outcome, now);
     }
 }

@@ -21,7 +21,7 @@ public enum Location : byte
 /// <summary>Where an attempt goes, as chosen from the current routing information.</summary>
 /// <param name="Location">The kind of destination, which determines which other members apply.</param>
 /// <param name="Route">The shard; null while none is known.</param>
-/// <param name="Leader">The shard's presumed leader or, in a register mode, the voter that executes the call; none if unknown.</param>
+/// <param name="Leader">The shard's presumed leader or, in a leaderless mode, the voter that executes the call; none if unknown.</param>
 public readonly record struct Target(Location Location, IRoute? Route, NodeId Leader)
 {
     /// <summary>The node to ask (<see cref="Location.There"/>): the leader, or another one that passes the call on.</summary>
@@ -30,7 +30,9 @@ public readonly record struct Target(Location Location, IRoute? Route, NodeId Le
     /// <summary>The node is not asked as the leader.</summary>
     public bool AnyReplica { get; init; }
 
-    /// <summary>The node is asked as a voter of the open register epoch, in which any voter executes calls.</summary>
+    /// <summary>
+    /// The shard is in a leaderless mode (quorum or async), so the node is asked as one of the voters, any of which executes calls.
+    /// </summary>
     public bool IsOpen { get; init; }
 
     /// <summary>A change notification that signals newer routing information than this choice used. Only the host interprets it.</summary>

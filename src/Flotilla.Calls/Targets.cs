@@ -4,7 +4,11 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>Chooses targets from a gateway's routing information: the shard by the key's slot, then its local replica or leader.</summary>
+/// <summary>
+/// Chooses the node for each attempt of a call, from the routing information of this process. The key's slot selects the shard. The attempt
+/// then goes to the local replica if that can serve it, and otherwise to the shard's leader. For a shard in a leaderless mode,
+/// <see cref="VoterTargets"/> chooses.
+/// </summary>
 public sealed class Targets(ICluster cluster) : ITargets
 {
     // How long the stream to the leader may be down before another node is asked to relay the call.
@@ -53,12 +57,17 @@ public sealed class Targets(ICluster cluster) : ITargets
         return tail == leader ? default : tail;
     }
 
+    /// <summary>
+    /// Chooses the target for a shard that uses its Raft log. In order of preference: the local replica, the tail of a chain (for reads),
+    /// the leader, or another voter that relays the call.
+    /// </summary>
     private Target OfLog(in ReplicaRequest request, IRoute route, NodeId leader, int attempt)
     {
         if (RunsHere(request, route, leader, attempt))
         {
             return new Target(Location.Here, route, leader)
             {
+                // If a read fails at a follower, the leader is tried without a pause. All other retries back off.
                 WaitMs = request.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0,
             };
         }

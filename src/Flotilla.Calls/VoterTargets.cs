@@ -4,15 +4,15 @@ using Flotilla.Topology;
 namespace Flotilla.Calls;
 
 /// <summary>
-/// Chooses the node to ask while a shard is in a register mode, where any voter of the epoch executes calls. The first choice is the
-/// replica on this node. Otherwise each attempt goes to another voter. The key's slot determines the first one, so that a slot usually has
-/// one coordinator, and all voters coordinate some slots.
+/// Chooses the node to ask while a shard is in a leaderless mode (quorum or async), in which any voter executes calls. The first choice is
+/// the replica on this node. Otherwise each attempt goes to another voter. The key's slot determines the first one, so that the same voter
+/// usually coordinates a slot, and all voters coordinate some slots.
 /// </summary>
 /// <remarks>
-/// A dead voter causes no gap: its stream ends at once, and it is not asked again. A voter may also hang. If nothing arrives from it for
-/// <see cref="SilentMs"/> while a call waits, the call goes to another voter, and so do new calls until something arrives. The limit grows
-/// with each attempt, so that a slow cluster still answers. It is safe to ask another voter: reads can be repeated, unused names cost
-/// nothing, and a write keeps its name, so it takes effect once.
+/// A dead voter causes no delay: its connection ends at once, and it is not asked again. A voter may also hang. If nothing arrives from it
+/// for <see cref="SilentMs"/> while a call waits, the call goes to another voter, and so do new calls until something arrives. The limit
+/// grows with each attempt, so that a slow cluster still answers. It is safe to ask another voter: reads can be repeated, requesting a
+/// version for a write stores nothing, and a retried write keeps its version, so it takes effect once (<see cref="RegisterNames"/>).
 /// </remarks>
 internal sealed class VoterTargets(ICluster cluster)
 {
@@ -57,6 +57,10 @@ internal sealed class VoterTargets(ICluster cluster)
 
     private Target Here(IRoute route) => new(Location.Here, route, cluster.Self) { IsOpen = true };
 
+    /// <summary>
+    /// One of the other voters that can be reached, selected by <paramref name="index"/> modulo their number; none if there is none.
+    /// Suspects, which have recently failed to answer in time, count only with <paramref name="alsoSuspects"/>.
+    /// </summary>
     private NodeId Reachable(IReadOnlyList<NodeId> voters, int index, bool alsoSuspects)
     {
         var count = 0;

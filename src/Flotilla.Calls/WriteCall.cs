@@ -8,16 +8,18 @@ using Flotilla.Topology;
 namespace Flotilla.Calls;
 
 /// <summary>
-/// Executes a write once, although it may be sent repeatedly (RIFL: Lee et al., SOSP 2015). A plain write gets a number in a
-/// session of this process, the same for all attempts. A write with an idempotency key already has a name. <see cref="Verdicts"/>
-/// says what to do after each answer.
+/// Executes a write at most once, although it may be sent repeatedly (RIFL: Lee et al., SOSP 2015). All attempts carry the same
+/// <i>name</i>, by which the shard deduplicates them. The name is the client's idempotency key, or else a sequence number in a session of
+/// this process at the shard. <see cref="Verdicts"/> says what to do after each answer.
+/// <para>A write is <i>in doubt</i> if an earlier attempt may have been executed. Such a write must keep its name. Any other write may
+/// start <i>anew</i> under another name. A <i>register mode</i> is a leaderless mode (quorum or async), and a period in such a mode is an
+/// <i>epoch</i>.</para>
 /// </summary>
 /// <remarks>
-/// <para>Sometimes a write in doubt may start anew, although a shard that never had its slot may have an attempt under way. That
-/// shard has not executed the attempt, but it could do so if the slot arrives there. So once no other write needs the session, it
-/// is closed at that shard. From then on the shard's log executes nothing under the old name. If the next refusal says that the
-/// slot has still never been there, no attempt was executed or ever will be. (A shard that did have the slot knows where it went,
-/// and the write follows.)</para>
+/// <para>A write in doubt may have been sent to a shard that never had its slot. That shard has not executed the attempt, but it could
+/// execute a delayed one if the slot arrives there. So once no other write needs the session, it is closed at that shard. From then on the
+/// shard's log executes nothing under the old name. If the next refusal says that the slot has still never been there, no attempt was
+/// executed or ever will be. (A shard that did have the slot knows where it went, and the write follows.)</para>
 /// <para>In a register mode the log executes nothing, and a write's name is its version (<see cref="RegisterNames"/>). A write
 /// that is not in doubt uses the log or the registers, whichever the shard uses now. It may switch, because
 /// <see cref="ResultCode.InOtherMode"/> says that nothing was executed. That code also settles a write in doubt: a write in a
@@ -38,6 +40,7 @@ public sealed class WriteCall : ClientCall
 
     private readonly SessionBook _book;
     private readonly Command _command; // The client's original command.
+    // The caller has chosen the shard, so the write stays with that shard even if it starts anew.
     private readonly bool _isBound;
     private string? _doubt; // Why an earlier attempt may have been executed; null if none may.
     private bool _needsSession;

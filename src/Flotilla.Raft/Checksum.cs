@@ -2,7 +2,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Raft;
 
-/// <summary>The running checksum of all that a replica has applied (<c>Raft.Checksums.cs</c>). The default is none.</summary>
+/// <summary>
+/// A running checksum over all entries that a replica has applied, and their effects. Replicas compare it to detect that their data has
+/// diverged (<c>Raft.Checksums.cs</c>). The default value means that there is no checksum.
+/// </summary>
 /// <param name="Index">The last entry that it covers.</param>
 /// <param name="Value">The same at all replicas that applied the same entries with the same effects. Never 0.</param>
 public readonly record struct Checksum(LogIndex Index, ulong Value)

@@ -1,8 +1,8 @@
 namespace Flotilla.Raft;
 
 /// <summary>
-/// Numbers the persist effects of one replica since its start: 1, 2, 3 … The disk acknowledges this number, not a log index. An
-/// index could name an entry that was overwritten since (hazard 6).
+/// The sequence number of a write to the disk (<see cref="Effect.Persist"/>). A replica counts them from 1 at each start. The disk
+/// acknowledges this number and not a log index, because the entry at an index may have been overwritten meanwhile (hazard 6).
 /// </summary>
 public readonly record struct PersistSequence(ulong Value) : IComparable<PersistSequence>
 {
@@ -14,8 +14,10 @@ public readonly record struct PersistSequence(ulong Value) : IComparable<Persist
 }
 
 /// <summary>
-/// An action that a Raft group requests from its host. A closed union, printable and comparable. The host carries out the effects
-/// of one step in order, but a <see cref="Send"/> may have to wait for the disk.
+/// An action that a Raft replica requests from its <i>host</i>, the code that does its I/O. A closed union, printable and comparable. The
+/// host carries out the effects of one step in order, but a <see cref="Send"/> may have to wait for the disk.
+/// <para>A snapshot reaches a follower as a file or as a stream. A <i>stream</i> is a snapshot that the leader sends directly from a frozen
+/// read view of its state, without writing a file first.</para>
 /// </summary>
 public abstract record Effect
 {
@@ -96,9 +98,9 @@ public abstract record Effect
     public sealed record ReadSnapshot(NodeId To, SnapshotMeta Snapshot, long Offset, int MaxBytes) : Effect;
 
     /// <summary>
-    /// Stores a chunk of a file from the leader. The host reports <see cref="Snapshots.SnapshotFiles.ChunkStored"/>. One of another
-    /// file abandons the previous one. After the last chunk the host verifies the whole file, makes it durable, loads it, and
-    /// reports <see cref="Raft.SnapshotInstalled"/> instead. At most one store is in progress.
+    /// Stores a chunk of a snapshot file. The host reports <see cref="Snapshots.SnapshotFiles.ChunkStored"/>. A chunk of another file makes
+    /// the host abandon the previous file. After the last chunk the host verifies the whole file, makes it durable, loads it, and reports
+    /// <see cref="Raft.SnapshotInstalled"/> instead. At most one store is in progress.
     /// </summary>
     public sealed record StoreSnapshot(SnapshotMeta Snapshot, long Offset, ReadOnlyMemory<byte> Data, uint Crc) : Effect;
 

@@ -33,13 +33,19 @@ public readonly record struct HardState(Term Term, NodeId VotedFor, LogIndex Com
     public override string ToString() => $"{Term} vote={VotedFor} commit={Commit}";
 }
 
-/// <summary>The incarnation that a replica has stored for one peer.</summary>
+/// <summary>
+/// Which data directory a replica accepts for one peer. An <i>incarnation</i> is the random id of a node's data directory, so a wiped node
+/// has a new one.
+/// </summary>
 /// <param name="Peer">The peer.</param>
 /// <param name="Incarnation">The only data directory whose votes and acknowledgements count for it.</param>
 /// <param name="ReportedEmpty">This replica answered "I am empty" to that incarnation, and must always repeat this answer.</param>
 public readonly record struct KnownPeer(NodeId Peer, Incarnation Incarnation, bool ReportedEmpty);
 
-/// <summary>The durable state of the identity protocol (<c>Identity/Admission.cs</c>); small, and written as a whole.</summary>
+/// <summary>
+/// The durable state with which replicas keep a wiped node from voting twice (<c>Identity/Admission.cs</c>). It is small, and written as a
+/// whole.
+/// </summary>
 /// <param name="Admitted">This replica may vote and acknowledge.</param>
 /// <param name="Known">The stored incarnations of the other replicas, ordered by peer.</param>
 public sealed record IdentityState(bool Admitted, IReadOnlyList<KnownPeer> Known)

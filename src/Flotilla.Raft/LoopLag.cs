@@ -63,6 +63,8 @@ public sealed class LoopLagMeter
 
     private Instant _periodEnds;
     private Instant _delayEnded = new(long.MinValue / 2);
+
+    // The two longest delays of the previous period, and of the current one.
     private (int Longest, int Second) _before;
     private (int Longest, int Second) _now;
 
@@ -88,17 +90,22 @@ public sealed class LoopLagMeter
             _delayEnded = now;
         }
 
+        // The second longest delay of both periods together: a period's second longest, or the shorter of the two longest.
         var value = Math.Max(Math.Min(_before.Longest, _now.Longest), Math.Max(_before.Second, _now.Second));
         var isNews = value != Ms;
         Ms = value;
         return isNews;
     }
 
-    /// <summary>Adds a delay. Several threads may notice the same one.</summary>
+    /// <summary>
+    /// Updates the two longest delays of the current period. Several threads may notice the same delay. So a delay that overlaps the
+    /// previous one (<paramref name="isSame"/>) may raise the longest, but never counts as a second delay.
+    /// </summary>
     private void Add(int step, bool isSame) =>
         _now = step <= _now.Longest ? (_now.Longest, isSame ? _now.Second : Math.Max(step, _now.Second))
             : (step, isSame ? _now.Second : _now.Longest);
 
+    /// <summary>Rounds a delay up to a power of two.</summary>
     private static int StepOf(double ms)
     {
         var step = 2 * NormalMs;

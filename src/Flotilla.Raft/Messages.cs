@@ -3,13 +3,18 @@ using Flotilla.Raft.Identity;
 namespace Flotilla.Raft;
 
 /// <summary>
-/// A message between two replicas of one group. A closed union. The transport adds the group, the sender, the sender's
-/// incarnation and the cluster id. <paramref name="Term"/> is the sender's current term, but in a pre-vote it is the term that
-/// the sender would campaign in.
+/// A message between two replicas of one group. A closed union. The transport adds the group, the sender, the sender's incarnation and the
+/// cluster id. <paramref name="Term"/> is the sender's current term, but in a pre-vote it is the term that the sender would campaign in.
+/// <para>An <i>incarnation</i> is the random id of a node's data directory, so a wiped node has a new one. A <i>register record</i> is a
+/// disk record of the leaderless modes, whose writes bypass the Raft log. A <i>read round</i> is a numbered set of heartbeats with which
+/// the leader confirms that it still leads.</para>
 /// </summary>
 public abstract record Message(Term Term)
 {
-    /// <summary>What the sender remembers of the receiver (<c>Raft.Promises.cs</c>); none in messages that do not carry it.</summary>
+    /// <summary>
+    /// What the receiver has earlier reported to the sender as durable, so that the receiver can detect a rollback of its disk
+    /// (<c>Raft.Promises.cs</c>). Default in messages that do not carry it.
+    /// </summary>
     public Promise Promise { get; init; }
 
     /// <summary>
@@ -157,7 +162,10 @@ public sealed record InstallSnapshotReply(Term Term, ulong Id, long NextOffset, 
 /// <summary>The leader asks its successor to start an election at once (dissertation, section 3.10).</summary>
 public sealed record TimeoutNow(Term Term) : Message(Term);
 
-/// <summary>An idle leader asks its follower to become quiet. Sent instead of a heartbeat (<c>Raft.Quiet.cs</c>).</summary>
+/// <summary>
+/// An idle leader asks its follower to become <i>quiet</i>: to stop its election timer and rely on one heartbeat per node instead of one
+/// per group. Sent instead of a heartbeat (<c>Raft.Quiet.cs</c>).
+/// </summary>
 /// <param name="Term">The leader's term.</param>
 /// <param name="Index">The end of its log; all entries are committed.</param>
 /// <param name="Boot">The boot number of the leader's process, whose node heartbeats replace those of the group.</param>

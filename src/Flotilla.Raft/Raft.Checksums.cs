@@ -8,6 +8,8 @@ namespace Flotilla.Raft;
 /// Finds replicas that differ. Raft rules that out only if disks keep what they acknowledged and applying is deterministic. After a
 /// rollback that nobody noticed, two logs can hold different entries under one index and term. A defect can make two replicas apply
 /// one entry differently.
+/// <para>Replicas that differ form two <i>sides</i>. The leader records them by setting a flag, the <i>mark</i>, on the members of one side
+/// in the configuration.</para>
 /// <list type="number">
 /// <item><b>Checksums are compared at equal indexes.</b> The leader's messages carry its <see cref="Checksum"/>. A follower that has not
 /// reached that index keeps the checksum until it has, so a follower that is always behind is compared too. Each checksum covers all

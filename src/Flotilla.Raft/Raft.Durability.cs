@@ -1,9 +1,12 @@
 namespace Flotilla.Raft;
 
 /// <content>
-/// What waits for the disk. All changes between two calls of <see cref="TakeEffects"/> form one numbered persist, and a message
-/// that depends on them names that number. The disk acknowledges numbers, not log indexes. An entry may be overwritten while its
-/// first version is still being written, and an index could not tell the two apart (hazard 6).
+/// Writes Raft's state to the disk, and holds back messages until the state that they report is durable. All changes between two calls of
+/// <see cref="TakeEffects"/> form one numbered write, a <i>persist</i>, and a message that depends on them names that number. The disk
+/// acknowledges numbers, not log indexes. An entry may be overwritten while its first version is still being written, and an index could
+/// not tell the two apart (hazard 6).
+/// <para>The <i>commit hint</i> is the commit index on the disk. It may lag, and only speeds up a restart. The <i>identity</i> records
+/// whether this replica may vote, and which data directory it accepts for each peer (<c>Identity/Admission.cs</c>).</para>
 /// </content>
 public sealed partial class Raft
 {
@@ -13,11 +16,11 @@ public sealed partial class Raft
     private const int BytesForNextTerm = 128 << 10;
 
     private readonly List<PersistUnderWay> _underWay = [];
-    private readonly SortedDictionary<NodeId, ulong> _metIn = [];
+    private readonly SortedDictionary<NodeId, ulong> _metIn = []; // For each peer, the persist that stores its data directory's id.
     private List<Entry> _unpersisted = [];
-    private ulong _sequence;
+    private ulong _sequence; // The number of the last persist that was given to the host.
     private ulong _durableSequence;
-    private ulong _vowSequence;
+    private ulong _vowSequence; // The last persist that changed the term, the vote or the identity, or reset the log.
     private bool _hardStateDirty;
     private bool _identityDirty;
     private bool _commitHintDue;

@@ -6,12 +6,16 @@ namespace Flotilla.Raft;
 
 /// <content>
 /// Elections (the paper, 5.2 and 5.4.1), PreVote (dissertation, 9.6) and leader stickiness (4.2.3).
+/// <para>An <i>incarnation</i> is the random id of a node's data directory, so a wiped node has a new one. Votes count only from the
+/// incarnation that is the member. A replica without any state (an <i>empty</i> one) may have been wiped, so it first asks the others
+/// whether it may vote (<c>Identity/Admission.cs</c>).</para>
 /// <list type="number">
 /// <item>A pre-candidate raises no term, so a replica that cannot win does not disturb the others.</item>
 /// <item>Granting a pre-vote promises nothing and changes nothing, including the voter's own timer (hazard 4).</item>
 /// <item>A candidate counts its own vote once it is durable, as it does with all other votes (hazard 2).</item>
-/// <item>A vote holds for its whole term. So late ones count while the candidate asks for pre-votes, and it raises its term only if a
-/// voter has refused. Otherwise a voter that answers more slowly than candidates retry could never elect one.</item>
+/// <item>A vote is valid for its whole term. So a candidate that has timed out still counts late votes while it asks for pre-votes again,
+/// and raises its term only if a voter has refused. Otherwise no election could succeed with a voter that answers more slowly than
+/// candidates retry.</item>
 /// </list>
 /// </content>
 public sealed partial class Raft

@@ -1,20 +1,22 @@
 namespace Flotilla.Raft;
 
 /// <content>
-/// Handles a data directory with state that is not the member of its node's name: an earlier directory that was put back, or one of
-/// another cluster. Clusters that started with the same flags have the same group ids, but the same index and term name different
-/// entries.
+/// Protects a group from a node that runs with the wrong data directory: an earlier directory of that node that was put back, or a
+/// directory of another cluster. Clusters that started with the same flags have the same group ids, but their logs hold different entries
+/// under the same index and term.
+/// <para>An <i>incarnation</i> is the random id of a node's data directory, so a wiped node has a new one. Only an <i>admitted</i> replica
+/// may vote and acknowledge. A replica <i>expels</i> itself by durably giving up its admission.</para>
 /// <list type="number">
-/// <item>It decides nothing. Votes and acknowledgements count only from the incarnation that is the member or was met first. This
-/// holds on both sides, so the other members never elect it.</item>
-/// <item>It accepts no entries from the other members. A leader tells each follower which incarnation is the member. If that is
-/// another one, the replica expels itself durably before it looks at the entries. It believes a leader of its own term or a later
+/// <item>The foreign replica decides nothing. Votes and acknowledgements count only from the incarnation that is the member or was met
+/// first. This holds on both sides, so the other members never elect it.</item>
+/// <item>The foreign replica accepts no entries from the other members. A leader tells each follower which incarnation is the member. If
+/// that is another one, the replica expels itself durably before it looks at the entries. It believes a leader of its own term or a later
 /// one, and also a sender that it knows under another incarnation.</item>
 /// <item>A leader expels itself only for a later term. If two clusters are mixed, one of them has the majority, and never
 /// hears the other's leader.</item>
-/// <item>The log remains dangerous if an operator mistakes the directory for a wiped one and adds it. So, unlike an
-/// empty replica, only a leader that it knows can admit it.</item>
-/// <item>A mistake repairs itself. The replica has forgotten nothing, so it can safely return at any time. It is admitted again
+/// <item>The foreign log is still dangerous if an operator mistakes the directory for a wiped one and adds it as a member. So an expelled
+/// replica with state accepts admission only from a leader whose incarnation it knows. An empty replica accepts any leader.</item>
+/// <item>A mistaken expulsion repairs itself. The replica has forgotten nothing, so it can safely return at any time. It is admitted again
 /// once all others say that they have stored its incarnation, or once a leader that it knows names it.</item>
 /// </list>
 /// </content>

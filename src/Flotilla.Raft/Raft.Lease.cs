@@ -5,16 +5,17 @@ using Flotilla.Raft.Progress;
 namespace Flotilla.Raft;
 
 /// <content>
-/// Reads by lease (dissertation, 6.4.1), with <see cref="RaftOptions.ReadsByLease"/>. A read round proves that a majority had voted in no
-/// later term when the read arrived. A lease proves the same without a message. It assumes that no clock pauses, and that no
-/// voter's clock counts <see cref="GrantMs"/> before the leader's has counted <see cref="LeaseMs"/> (hazard 33).
+/// Reads by lease (dissertation, 6.4.1), with <see cref="RaftOptions.ReadsByLease"/>. Normally the leader confirms each read with a round
+/// of heartbeats, which proves that a majority had voted in no later term when the read arrived. A lease proves the same without a message:
+/// a majority of the voters has promised (<i>granted</i>) not to vote for some time, and is <i>bound</i> until then. It assumes that no
+/// clock pauses, and that no voter's clock counts <see cref="GrantMs"/> before the leader's has counted <see cref="LeaseMs"/> (hazard 33).
 /// <list type="number">
 /// <item><b>The lease counts from the request.</b> The leader puts its time into a heartbeat, and a follower grants by repeating that
 /// time in the same term. The leader compares it with a time that the host has read after the read arrived.</item>
 /// <item><b>A grant binds.</b> For <see cref="GrantMs"/> the follower neither votes nor campaigns, whatever it learns of the leader, of
 /// terms or of members, and also in a recovery. Vote requests wait until then, since a refusal would cost a whole retry.</item>
-/// <item><b>A start binds too,</b> because grants are not on the disk. This holds without the option, which the previous process may
-/// have had (hazard 32).</item>
+/// <item><b>A restart binds too,</b> because grants are not on the disk. This holds even if leases are off, because they may have been on
+/// in the previous process (hazard 32).</item>
 /// <item><b>A transfer ends the lease.</b> <see cref="TimeoutNow"/> and the vote requests that follow name the leader's last request.
 /// The leader no longer counts grants up to that one, and voters are free of them. Later grants bind, however late these messages
 /// arrive. So a leader whose transfer has failed can take a new lease (hazard 32).</item>

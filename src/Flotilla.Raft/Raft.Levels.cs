@@ -3,7 +3,8 @@ using Flotilla.Raft.Membership;
 namespace Flotilla.Raft;
 
 /// <content>
-/// Format levels (docs/operate/upgrade.md): members of two releases form one group until an operator ends the upgrade.
+/// Rolling upgrades (docs/operate/upgrade.md). The <i>format level</i> of a log says which formats and features its entries may use. The
+/// level stays at its old value while members of two releases form one group, and an operator raises it to end the upgrade.
 /// <list type="number">
 /// <item>The configuration names the level of the log. Entries that need a level come after the entry that raised it.</item>
 /// <item>A leader raises the level only after every member, including learners, has said that it can read it. Configurations
@@ -22,8 +23,8 @@ public sealed partial class Raft
     public int Level => Configuration.Level;
 
     /// <summary>
-    /// The members that are not among <paramref name="readers"/>. The level cannot be raised while there are any. This replica
-    /// checks its own process by itself.
+    /// The members that cannot read a level, according to <paramref name="readers"/>. The level cannot be raised while there are any. This
+    /// replica checks its own process by itself.
     /// </summary>
     public IReadOnlyList<NodeId> WhoCannotRead(int level, Func<NodeId, bool> readers) =>
         [

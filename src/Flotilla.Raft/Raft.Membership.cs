@@ -6,6 +6,9 @@ namespace Flotilla.Raft;
 
 /// <content>
 /// Membership changes with joint consensus (the paper, section 6; dissertation, 4.3).
+/// <para>A <i>joint</i> configuration has two halves: the old voters (C-old) and the new voters (C-new). An <i>incarnation</i> is the
+/// random id of a node's data directory, so a wiped node has a new one. A <i>farewell</i> is the period in which the leader still sends the
+/// log to a removed member.</para>
 /// <list type="number">
 /// <item>A configuration is in force as soon as it is appended.</item>
 /// <item>Voters change only through a joint configuration, which needs a majority of both halves for each election and commit. So

@@ -6,6 +6,9 @@ namespace Flotilla.Raft;
 /// <content>
 /// Detects that this data directory was rolled back, because a machine snapshot was restored or an older copy was put in its
 /// place. Such a replica has forgotten votes and entries that others rely on. Its next vote could lose acknowledged writes.
+/// <para>An <i>incarnation</i> is the random id of a node's data directory, so a wiped node has a new one. A <i>register record</i> is a
+/// disk record of the leaderless modes, whose writes bypass the Raft log. Those modes are called the replica's <i>registers</i>. A
+/// <i>witness</i> is a peer that remembers a report.</para>
 /// <para>Each replica remembers what the others have reported as durable (<see cref="Promise"/>), and repeats it to them: in the
 /// requests and replies of elections, in heartbeats, and in a leader's first entries. A replica that holds less than that was
 /// rolled back.</para>

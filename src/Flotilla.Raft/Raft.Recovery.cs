@@ -5,6 +5,8 @@ namespace Flotilla.Raft;
 /// <content>
 /// Recovery after the permanent loss of a majority. An operator makes one survivor the only voter and member, without asking
 /// other replicas. This may lose committed entries, and the operator is told so.
+/// <para>The other members are then called <i>lost</i>. To <i>shut out</i> a data directory is to bar it from the group for ever. A replica
+/// <i>expels</i> itself by durably recording that it may no longer vote or acknowledge.</para>
 /// <list type="number">
 /// <item><b>Only without a leader.</b> A replica refuses to recover if it hears a leader, is quiet (its leader need not send
 /// anything then), was expelled, or still asks what others remember of it.</item>
@@ -20,9 +22,10 @@ namespace Flotilla.Raft;
 /// Members accept nothing from them, and never add them again.</item>
 /// <item><b>A lost replica stops by itself.</b> If it contacts a member, or the only voter reaches it
 /// (<see cref="TellTheLost"/>), it learns in a recovery's term that another directory is the member. It expels itself
-/// and keeps that term, both durably. By 3, no other lost replica can admit it again.</item>
+/// and keeps that term, both durably. By invariant 3, no other lost replica can admit it again.</item>
 /// <item><b>The later recovery wins.</b> If the survivor is lost too and a lost replica is recovered, each has shut out the
-/// other. The one with the older terms expels itself as in 5. After each start it asks about this before it leads.</item>
+/// other. The one with the older terms expels itself as in invariant 5. After each start, a survivor asks the lost replicas about a later
+/// recovery before it leads.</item>
 /// </list>
 /// <para>No protocol can prevent this: lost replicas that return together, and reach no member, serve their old data to clients
 /// that reach them. The manual says to erase their disks. A release without this recovery is not mute, and may lead in a later

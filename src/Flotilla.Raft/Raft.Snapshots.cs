@@ -7,6 +7,8 @@ namespace Flotilla.Raft;
 /// <content>
 /// Snapshots (the paper, section 7; dissertation, chapter 5). The log is truncated behind a durable state, which is a checkpoint or a
 /// snapshot file. A follower that needs removed entries gets a snapshot in chunks (figure 13; the folder <c>Snapshots</c>).
+/// <para>A <i>checkpoint</i> is a durable state of the state machine that has no snapshot file. A <i>stream</i> is a snapshot that the
+/// leader sends directly from a frozen read view of its state, without writing a file first.</para>
 /// <list type="number">
 /// <item>A state is durable before the log deletes entries that it holds. So state and log together always hold the whole
 /// history.</item>
@@ -22,7 +24,7 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     private LogBase? _resetTo;
-    private LogIndex _unwanted;
+    private LogIndex _unwanted; // The disk needs the space of the entries up to this index (LetGo).
 
     /// <summary>The streams that this replica sends as the leader.</summary>
     public StreamSender StreamSender { get; }

@@ -8,6 +8,8 @@ namespace Flotilla.Raft;
 /// A swap replaces a voter with a new member, which receives a copy of the data first (docs/internals/placement.md). One entry adds the new
 /// member as a learner and marks both as moving, so that the next leader can finish the swap. One joint configuration then promotes the
 /// learner and removes the old voter.
+/// <para>The <i>copy</i> is that learner. The <i>marks</i> are flags and notes in the configuration, such as "moving" and "drained" (a
+/// voter that an operator is removing). Replicas <i>differ</i> if their checksums show that their data has diverged.</para>
 /// <list type="number">
 /// <item>A group has one such copy in progress at a time.</item>
 /// <item>The old voter leaves only once the learner has applied the entry that added it, and its checksum equals the leader's.</item>

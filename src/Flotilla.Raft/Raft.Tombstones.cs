@@ -4,8 +4,9 @@ using Flotilla.Raft.Membership;
 namespace Flotilla.Raft;
 
 /// <content>
-/// A removed replica is deleted, and its group may later add the same data directory again (hazard 17). Only a <see cref="Tombstone"/>
-/// remains in between.
+/// Deletes removed replicas safely. The group may later add the same data directory again, and the new replica would then have forgotten
+/// its votes and entries (hazard 17). So a node deletes a replica only after a <i>verdict</i> of the group's leader, and keeps a small
+/// record of it, the <see cref="Tombstone"/>.
 /// <list type="number">
 /// <item><b>Only a confirmed leader knows that a replica is not needed</b> (<see cref="Judge"/>). A configuration without the replica
 /// proves nothing, since a new member replays old ones. Nor does <see cref="NotMember"/>, which may be wrong.</item>

@@ -6,8 +6,11 @@ using Flotilla.Raft.Snapshots;
 namespace Flotilla.Raft;
 
 /// <summary>
-/// One replica of one group as a deterministic state machine: every input is a method that takes the time, every output
-/// an <see cref="Effect"/>. Not thread-safe: one loop owns it.
+/// One replica of one Raft group as a deterministic state machine: every input is a method that takes the time, and every output is an
+/// <see cref="Effect"/> for the <i>host</i>, the code that does the I/O. Not thread-safe: one event loop owns it.
+/// <para>An <i>incarnation</i> is the random id of a node's data directory, so a wiped node has a new one. A replica may vote and
+/// acknowledge only once it is <i>admitted</i>, which rules out that it has forgotten earlier votes. A <i>persist</i> is a numbered write
+/// to the disk.</para>
 /// </summary>
 /// <remarks>
 /// <para>Source: Ongaro and Ousterhout, "In search of an understandable consensus algorithm" (the paper), figure 2; and

@@ -19,11 +19,11 @@ public sealed class RaftLog
     /// <summary>The distance between the indexes at which the log's size in bytes is known.</summary>
     private const long MarkBytes = 1 << 20;
 
-    private readonly List<(LogIndex First, Term Term)> _runs;
+    private readonly List<(LogIndex First, Term Term)> _runs; // The first index of each term.
     private readonly List<(LogIndex Index, long Bytes)> _marks = []; // (i, b): b bytes were appended up to index i.
-    private readonly List<Entry> _window = [];
+    private readonly List<Entry> _window = []; // The entries in memory, from _head on. Earlier places are evicted and unused.
     private int _head;
-    private readonly long _recoveredCost;
+    private readonly long _recoveredCost; // The size of the uncommitted entries that were on the disk at the start.
     private long _windowBytes;
     private long _markedBytes;
 
@@ -91,6 +91,8 @@ public sealed class RaftLog
         for (; at <= end; at++)
         {
             bytes += _window[at].Cost;
+
+            // The second condition exempts the first entry, which is read even if it exceeds the limit alone.
             if (bytes > maxBytes && bytes > _window[at].Cost)
             {
                 break;
@@ -190,6 +192,8 @@ public sealed class RaftLog
         Invariant.Require(through >= Base.Index && through <= LastIndex, "a log is compacted within itself");
         Base = new LogBase(through, TermAt(through)!.Value);
         Evict(through, 0);
+
+        // Drop each run whose last entry is compacted.
         while (_runs.Count > 0 && (_runs.Count > 1 ? _runs[1].First.Previous : LastIndex) <= through)
         {
             _runs.RemoveAt(0);
@@ -268,6 +272,7 @@ public sealed class RaftLog
         return cost;
     }
 
+    /// <summary>Finds the run that contains an index, by binary search.</summary>
     private int RunOf(LogIndex index)
     {
         int low = 0, high = _runs.Count - 1;

@@ -134,7 +134,11 @@ public sealed record RaftOptions
     public bool ReadsByLease { get; init; }
 }
 
-/// <summary>What a replica finds on its disk when it starts.</summary>
+/// <summary>
+/// What a replica finds on its disk when it starts.
+/// <para>To <i>release</i> entries is to delete them behind a snapshot. A <i>register record</i> is a disk record of the leaderless modes,
+/// whose writes bypass the Raft log. A <i>rollback</i> means that the data directory was restored from an older image.</para>
+/// </summary>
 /// <param name="HardState">Term, vote and commit hint; all zero for an empty directory.</param>
 /// <param name="Identity">The identity state.</param>
 /// <param name="LastIndex">The last durable entry, or <see cref="LogBase.Index"/> of <paramref name="Base"/> if there is none.</param>

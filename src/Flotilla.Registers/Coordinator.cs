@@ -1,6 +1,12 @@
 namespace Flotilla.Registers;
 
-/// <summary>The coordinator role of a replica: carries out the requests of clients in one mode. Every voter is a coordinator.</summary>
+/// <summary>
+/// The base class for serving clients in the leaderless modes, quorum and async. The replica that receives a request is its coordinator,
+/// and any voter can be one.
+/// <para>A <i>register epoch</i> is the period in which such a mode is active. To end the epoch, the leader <i>seals</i> it, which stops
+/// writes, and then <i>merges</i> the overlays into the state through the Raft log. The <i>name</i> of a write is its version and expiry
+/// time. Retries carry the same name, so they count as one write.</para>
+/// </summary>
 internal abstract class Coordinator(RegisterContext context, RegisterAcceptor acceptor)
 {
     private HybridClock _clock;
@@ -34,12 +40,12 @@ internal abstract class Coordinator(RegisterContext context, RegisterAcceptor ac
     public abstract void Sealed();
 
     /// <summary>
-    /// The epoch has ended. Decides writes that the seal interrupted, from the state after the last merge entry; null if the
-    /// replica skipped that entry.
+    /// The epoch has ended. Answers the writes that the seal interrupted, by looking their keys up in <paramref name="merged"/>, the state
+    /// after the merge. That state is null if this replica skipped the last merge entry, and the results then stay unknown.
     /// </summary>
     public abstract void Ended(IMergedState? merged);
 
-    /// <summary>A version was received. Versions that are issued later are above it.</summary>
+    /// <summary>Advances the clock past a version that was received, so that versions issued later are higher.</summary>
     public void Saw(Stamp stamp)
     {
         if (stamp.Version.ModeEpoch == Terms.ModeEpoch)
@@ -51,8 +57,8 @@ internal abstract class Coordinator(RegisterContext context, RegisterAcceptor ac
     public void Saw(ulong counter) => _clock.Saw(counter);
 
     /// <summary>
-    /// Gives a first attempt a version above everything that was read and issued here. An attempt that already has a version
-    /// keeps it; returns null if that version is of another epoch.
+    /// Returns the name of a write. A write without a name gets a new version, above all that this replica has seen or issued. A write that
+    /// already has a name keeps it. Returns null if that name was issued in another epoch, or for another owner of the slot.
     /// </summary>
     protected RegisterName? NameOf(RegisterInput.Write write, long wallMs)
     {
@@ -61,12 +67,23 @@ internal abstract class Coordinator(RegisterContext context, RegisterAcceptor ac
         {
             // If the version is of an earlier epoch, this replica cannot know the result of the write.
             Saw(new Stamp(given.Version, Expired: false));
-            return given.Version.ModeEpoch == Terms.ModeEpoch && given.Version.SlotEpoch == slotEpoch ? given : null;
+            var isOfThisEpoch = given.Version.ModeEpoch == Terms.ModeEpoch && given.Version.SlotEpoch == slotEpoch;
+            return isOfThisEpoch ? given : null;
         }
 
         var version = new Data.Version(slotEpoch, Terms.ModeEpoch, _clock.Issue(wallMs), Stamp.SubOf(Self, Context.Boot, Terms.Mark));
-        var nowMs = Context.Now.WallMs;
-        return new RegisterName(version, write.TtlMs == 0 ? 0 : write.TtlMs > long.MaxValue - nowMs ? long.MaxValue : nowMs + write.TtlMs);
+        return new RegisterName(version, ExpiryOf(write.TtlMs, Context.Now.WallMs));
+    }
+
+    /// <summary>The time at which a value expires; 0 (never) if it has no TTL. A sum that would overflow becomes the latest time.</summary>
+    private static long ExpiryOf(long ttlMs, long nowMs)
+    {
+        if (ttlMs == 0)
+        {
+            return 0;
+        }
+
+        return ttlMs > long.MaxValue - nowMs ? long.MaxValue : nowMs + ttlMs;
     }
 
     /// <summary>The answer to a write with a version of another epoch. If this is its first attempt, it certainly had no effect.</summary>

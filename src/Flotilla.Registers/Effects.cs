@@ -1,8 +1,11 @@
 namespace Flotilla.Registers;
 
 /// <summary>
-/// An action that a register replica requests from its host. A closed union. The host carries out the effects of one batch of
-/// inputs in order, but a <see cref="Send"/> may have to wait for the disk.
+/// An action that a <see cref="RegisterReplica"/> requests from its host, because the replica does no I/O itself. A closed union. The host
+/// carries out the effects of one batch of inputs in order, but a <see cref="Send"/> may have to wait for the disk.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
+/// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log.</para>
 /// </summary>
 public abstract record RegisterEffect
 {
@@ -19,16 +22,16 @@ public abstract record RegisterEffect
     public sealed record Answered(CallId Call, RegisterAnswer Answer) : RegisterEffect;
 
     /// <summary>
-    /// The next part of a merge that <see cref="RegisterInput.Merge"/> requested: the newest item of each key, in the order of
-    /// keys, including tombstones. The next part follows after <see cref="RegisterInput.MergeOn"/>.
+    /// The next batch of merged items, which the leader must append to the log (see <see cref="RegisterInput.Merge"/>): the newest item of
+    /// each key, in key order, including tombstones. The replica returns the next batch after <see cref="RegisterInput.MergeOn"/>.
     /// </summary>
     /// <param name="Epoch">The epoch that ends.</param>
-    /// <param name="Items">The items to propose. The last part may be empty.</param>
-    /// <param name="IsLast">The epoch ends with this part.</param>
+    /// <param name="Items">The items to propose. The last batch may be empty.</param>
+    /// <param name="IsLast">The epoch ends with this batch.</param>
     public sealed record Merged(RegisterEpoch Epoch, IReadOnlyList<Item> Items, bool IsLast) : RegisterEffect;
 }
 
-/// <summary>The result of a call.</summary>
+/// <summary>The result of a client's read, write or scan in a leaderless mode.</summary>
 public abstract record RegisterAnswer
 {
     /// <summary>The write succeeded, as its mode defines it.</summary>

@@ -1,8 +1,9 @@
 namespace Flotilla.Registers;
 
 /// <summary>
-/// A register epoch: the part of a shard's log from an Open to the last merge entry. Its name is the index of the entry that
-/// began it (the Open, or the last Reopen). So epochs are ordered, and names are unique.
+/// Identifies a register epoch: a period in which a shard runs in a leaderless mode (quorum or async). In the shard's Raft log, an epoch
+/// lasts from an Open entry to the last Merge entry. The value is the log index of the Open entry, or of the last Reopen entry. So a later
+/// epoch has a higher value.
 /// </summary>
 public readonly record struct RegisterEpoch(ulong Value) : IComparable<RegisterEpoch>
 {
@@ -63,7 +64,10 @@ public readonly record struct CallId(ulong Value)
     public override string ToString() => $"c{Value}";
 }
 
-/// <summary>Numbers the persist effects of one replica since its start: 1, 2, 3 … 0 stands for "already durable".</summary>
+/// <summary>
+/// The sequence number of a write to the disk (a <i>persist</i>). A replica counts them from 1 at each start, so that a reply can wait
+/// until a certain write is durable. 0 means that there is nothing to wait for.
+/// </summary>
 public readonly record struct PersistNumber(ulong Value) : IComparable<PersistNumber>
 {
     /// <inheritdoc/>

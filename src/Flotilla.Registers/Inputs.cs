@@ -3,7 +3,13 @@ using Flotilla.Topology;
 
 namespace Flotilla.Registers;
 
-/// <summary>An input of a register replica. A closed union.</summary>
+/// <summary>
+/// An event that the host passes to a <see cref="RegisterReplica"/>: an applied log entry, a message, a client's request, a completed disk
+/// write, or a timer. A closed union.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
+/// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log.</para>
+/// </summary>
 public abstract record RegisterInput
 {
     /// <summary>
@@ -88,16 +94,16 @@ public abstract record RegisterInput
     /// <summary>This replica leads its group and is ending a sealed epoch, so it must read the overlays of the voters.</summary>
     /// <param name="Epoch">The epoch.</param>
     /// <param name="Needed">
-    /// How many voters must be read for each key: a majority or, at the end of async, all that are not excused.
+    /// How many voters must be read for each key: a majority or, at the end of async, all voters that the mode switch does not skip.
     /// </param>
     /// <param name="Among">The voters that count; null for all. The others are read too, but the merge does not wait for them.</param>
     /// <remarks>
-    /// Another input may change both values until the merge has returned keys (<see cref="RegisterReplica.HasHandedOut"/>). After
-    /// that it has no effect before <see cref="MergeOff"/>.
+    /// The host may repeat this input with other values until the merge has returned keys (<see cref="RegisterReplica.HasHandedOut"/>).
+    /// From then on the values are fixed, until <see cref="MergeOff"/> cancels the merge.
     /// </remarks>
     public sealed record Merge(RegisterEpoch Epoch, int Needed, IReadOnlyList<Voter>? Among = null) : RegisterInput;
 
-    /// <summary>The last part of the merge is in the log, and the next one may follow.</summary>
+    /// <summary>The previous batch of merged items is in the log, so the replica may return the next batch.</summary>
     public sealed record MergeOn(RegisterEpoch Epoch) : RegisterInput;
 
     /// <summary>Cancels the merge: this replica no longer leads, or the epoch is open again.</summary>
@@ -114,13 +120,14 @@ public abstract record RegisterInput
 /// <param name="Epoch">The epoch that begins.</param>
 /// <param name="Origin">The same epoch or, after a Reopen, the epoch whose Open it continues.</param>
 /// <param name="Kind">How its writes are acknowledged.</param>
-/// <param name="ModeEpoch">The mode epoch of all versions in it, higher than that of every version in the state.</param>
+/// <param name="ModeEpoch">A counter of mode switches that is part of every version written in this epoch. It makes these versions higher
+/// than all in the state.</param>
 /// <param name="Self">This replica as a voter; null if it is none, and serves nothing.</param>
 /// <param name="Voters">The number of voters, 1 to 64.</param>
 /// <param name="Slots">The slots that are served, with their slot epochs. They do not change during the epoch.</param>
 /// <param name="State">
 /// The state below the overlay. Until the seal it is equal at every replica, and only a recovery changes it: that renames versions, but
-/// keeps their order. The host fetches the key of a get.
+/// keeps their order. Before it passes on a <see cref="RegisterInput.Get"/>, the host loads the key's record into memory.
 /// </param>
 /// <param name="StateTimeMs">The log time of that state. Values that had expired by then do not exist.</param>
 public sealed record EpochTerms(

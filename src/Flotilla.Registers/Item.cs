@@ -1,8 +1,9 @@
 namespace Flotilla.Registers;
 
 /// <summary>
-/// The newest known write of one key: a value or a tombstone. Items of one key with equal stamps are equal. The memory never
-/// changes.
+/// The newest known write of one key in a leaderless mode (quorum or async): a value or a tombstone. Replicas store and exchange items, and
+/// keep the one with the higher <see cref="Registers.Stamp"/> (version). Items of one key with equal stamps are equal. The bytes of the key
+/// and the value must never be modified.
 /// </summary>
 /// <param name="Key">The key.</param>
 /// <param name="Stamp">Identifies the write; none if the key was never written.</param>

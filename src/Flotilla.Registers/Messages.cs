@@ -3,16 +3,19 @@ using Flotilla.Registers.Overlays;
 namespace Flotilla.Registers;
 
 /// <summary>
-/// A message between two voters of one epoch. A closed union. The transport adds the group, the sender and its incarnation. A
-/// replica answers only in the epoch that it has open, and ignores other messages; the sender retries. Messages may be lost,
+/// A message between two voters of a shard in a leaderless mode. A closed union. The transport adds the group, the sender and its
+/// incarnation. A replica answers only in the epoch that it has open, and ignores other messages; the sender retries. Messages may be lost,
 /// late, repeated and reordered.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. A <i>stamp</i> is the version of a
+/// write, plus a flag that says whether the value has expired. An <i>item</i> is a key with its stamp and its value or tombstone.</para>
 /// </summary>
 /// <param name="Epoch">The epoch of the sender.</param>
 public abstract record RegisterMessage(RegisterEpoch Epoch);
 
 /// <summary>
-/// Asks how new a key is at the receiver. The first phase of reads and writes (ABD 1995; Lynch and Shvartsman 1997 for several
-/// writers).
+/// Asks for the receiver's stamp of a key. This is the first phase of quorum reads and writes (the ABD algorithm: Attiya, Bar-Noy and Dolev
+/// 1995; Lynch and Shvartsman 1997 for several writers).
 /// </summary>
 /// <param name="Epoch">The epoch.</param>
 /// <param name="Question">Identifies the request.</param>
@@ -66,7 +69,8 @@ public sealed record RangeReply(RegisterEpoch Epoch, QuestionId Question, IReadO
 /// <param name="Epoch">The epoch.</param>
 /// <param name="Question">Identifies the request.</param>
 /// <param name="Item">The item.</param>
-/// <param name="ForRead">A read waits for it. A full disk stores it too, if it has some space left for reads.</param>
+/// <param name="ForRead">The item is the write-back of a read. A replica with a full disk still stores such items, up to a small
+/// limit.</param>
 public sealed record Store(RegisterEpoch Epoch, QuestionId Question, Item Item, bool ForRead = false) : RegisterMessage(Epoch);
 
 /// <summary>Answers <see cref="Store"/>: the item or a newer one is on the sender's disk.</summary>
@@ -108,7 +112,7 @@ public sealed record CompareReply(
 /// <param name="Slot">The slot.</param>
 /// <param name="After">The range starts after this key; empty for the first key.</param>
 /// <param name="Keys">All keys of the sender in the range, in order. The range ends with the last of them.</param>
-/// <param name="IsLast">The range ends with the slot instead.</param>
+/// <param name="IsLast">The range extends to the end of the slot, and not only to the last listed key.</param>
 public sealed record Page(
     RegisterEpoch Epoch,
     QuestionId Question,
@@ -147,8 +151,8 @@ public sealed record MergeQuery(
     StretchDigests? Known = null) : RegisterMessage(Epoch);
 
 /// <summary>
-/// Answers <see cref="MergeQuery"/>. A replica sends it only after it has applied the seal and <c>sealed(e)</c> is on its disk,
-/// so the overlay no longer changes.
+/// Answers <see cref="MergeQuery"/>. A replica sends it only after it has applied the Seal entry and recorded that on its disk, so the
+/// overlay no longer changes.
 /// </summary>
 /// <param name="Epoch">The epoch that ends.</param>
 /// <param name="Question">The request.</param>

@@ -20,8 +20,13 @@ public enum EpochStanding
 }
 
 /// <summary>
-/// The storage role of a replica: stores items and reports how new they are, like the servers in ABD. Owns the overlay and the
-/// milestones.
+/// The storage role of a replica in the leaderless modes: stores items and reports their stamps (versions), like a server in the ABD
+/// algorithm.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
+/// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log. The replica records on its
+/// disk when it has opened, sealed and ended an epoch e. These <i>milestones</i> are written <c>opened(e)</c>, <c>sealed(e)</c> and
+/// <c>ended(e)</c>. A <i>persist</i> is a numbered write to the disk.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants:</para>
@@ -42,6 +47,7 @@ public enum EpochStanding
 /// </remarks>
 internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovered)
 {
+    // The persist that contains the sealed milestone, and the bytes that were stored for reads since the disk became full.
     private ulong _sealedIn;
     private long _keptWhileFull;
 
@@ -85,6 +91,9 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             terms.Voters is > 0 and <= 64 && terms.Self.Value.Number < terms.Voters,
             "an epoch has 1 to 64 voters, and this replica is one of them");
         Invariant.Require(terms.Origin <= terms.Epoch, "an epoch goes on with an earlier one, or with none");
+
+        // An epoch is new if this replica has never opened it. It is known if this process already has its terms, perhaps from before a
+        // Reopen.
         var isNew = milestones.Opened < terms.Origin;
         var isKnown = Terms?.Origin == terms.Origin;
         if (milestones.Opened < terms.Epoch)
@@ -267,6 +276,9 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
         Terms = null;
     }
 
+    /// <summary>
+    /// Looks a key up in the frozen state below the overlay. A record that had expired when the epoch began is not found.
+    /// </summary>
     private bool TryState(ReadOnlyMemory<byte> key, out Record record) =>
         Terms!.State.TryGet(key.Span, out record) && (record.ExpiresAtMs == 0 || record.ExpiresAtMs > Terms.StateTimeMs);
 }

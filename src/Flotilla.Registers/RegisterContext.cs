@@ -1,19 +1,21 @@
 namespace Flotilla.Registers;
 
 /// <summary>
-/// What the roles of one replica share: the time, the numbering, and the collected effects. All records of one batch of inputs
-/// form one persist. Replies that depend on them wait for its number.
+/// The state that the components of one <see cref="RegisterReplica"/> share: the current time, counters, and the effects (disk writes,
+/// messages and answers) that they have collected for the host.
+/// <para>All records of one batch of inputs go to the disk in one numbered write, a <i>persist</i>. Replies and actions that depend on a
+/// record wait until the host reports that its persist is durable.</para>
 /// </summary>
 internal sealed class RegisterContext(RegisterOptions options, ulong boot, EpochMilestones milestones)
 {
-    private readonly SortedDictionary<(ulong After, ulong Order), Action> _waiting = [];
-    private readonly Queue<Action> _ready = new();
-    private readonly List<Action> _fetching = [];
+    private readonly SortedDictionary<(ulong After, ulong Order), Action> _waiting = []; // Actions that wait for a persist, in order.
+    private readonly Queue<Action> _ready = new(); // Actions that may run now.
+    private readonly List<Action> _fetching = []; // Actions that wait for records to be read from the disk.
     private List<RegisterRecord> _records = [];
     private List<RegisterEffect> _effects = [];
-    private ulong _persists;
-    private ulong _durable;
-    private ulong _questions;
+    private ulong _lastPersist;
+    private ulong _lastDurable;
+    private ulong _lastQuestion;
     private ulong _order;
 
     public RegisterOptions Options => options;
@@ -26,15 +28,16 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
     public EpochMilestones Milestones { get; private set; } = milestones;
 
     /// <summary>The persist that will contain the next record.</summary>
-    public ulong NextPersist => _persists + 1;
+    public ulong NextPersist => _lastPersist + 1;
 
     /// <summary>The last persist that was passed to the host.</summary>
-    public PersistNumber LastPersist => new(_persists);
+    public PersistNumber LastPersist => new(_lastPersist);
 
-    public QuestionId NextQuestion() => new(boot, ++_questions);
+    public QuestionId NextQuestion() => new(boot, ++_lastQuestion);
 
-    public bool IsDurable(ulong number) => number <= _durable;
+    public bool IsDurable(ulong number) => number <= _lastDurable;
 
+    /// <summary>Adds a record to the next persist, and returns the number of that persist.</summary>
     public ulong Record(RegisterRecord record)
     {
         _records.Add(record);
@@ -46,6 +49,7 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
         return NextPersist;
     }
 
+    /// <summary>Sends a message once the persist <paramref name="after"/> is durable; at once if it is 0.</summary>
     public void Send(Voter to, RegisterMessage message, ulong after = 0) =>
         _effects.Add(new RegisterEffect.Send(to, message, new PersistNumber(IsDurable(after) ? 0 : after)));
 
@@ -67,7 +71,8 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
     }
 
     /// <summary>
-    /// Runs an action when more records of the state have come from the disk. It is dropped if too many wait, so a timer must repeat it.
+    /// Runs an action when more records of the shard's state have been read from the disk. If too many actions wait already, this one is
+    /// dropped, so the caller must also retry on a timer.
     /// </summary>
     public void WhenFetched(Action then)
     {
@@ -83,12 +88,19 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
         _fetching.Clear();
     }
 
+    /// <summary>All persists up to this one are durable, so the actions that waited for them become ready.</summary>
     public void Persisted(ulong number)
     {
-        Invariant.Require(number <= _persists, "the disk acknowledges only what it was given");
-        _durable = Math.Max(_durable, number);
-        while (_waiting.Count > 0 && _waiting.First() is var (key, then) && key.After <= _durable)
+        Invariant.Require(number <= _lastPersist, "the disk acknowledges only what it was given");
+        _lastDurable = Math.Max(_lastDurable, number);
+        while (_waiting.Count > 0)
         {
+            var (key, then) = _waiting.First();
+            if (key.After > _lastDurable)
+            {
+                break;
+            }
+
             _ = _waiting.Remove(key);
             _ready.Enqueue(then);
         }
@@ -103,11 +115,12 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
         }
     }
 
+    /// <summary>Returns and clears the collected effects. The collected records come first, as one persist.</summary>
     public IReadOnlyList<RegisterEffect> Take()
     {
         if (_records.Count > 0)
         {
-            _effects.Insert(0, new RegisterEffect.Persist(new PersistNumber(++_persists), _records));
+            _effects.Insert(0, new RegisterEffect.Persist(new PersistNumber(++_lastPersist), _records));
             _records = [];
         }
 

@@ -1,6 +1,11 @@
 namespace Flotilla.Registers;
 
-/// <summary>The times and limits of a register replica. Times are in milliseconds.</summary>
+/// <summary>
+/// The timeouts and limits of a replica in the leaderless modes, quorum and async. Times are in milliseconds.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. Restarting the epoch merges the
+/// overlays into the state, and so empties them.</para>
+/// </summary>
 public sealed record RegisterOptions
 {
     /// <summary>The time until the first retry of an unanswered request. Later retries take longer.</summary>
@@ -67,7 +72,9 @@ public sealed record RegisterOptions
     /// </summary>
     public int MaxPageBytes { get; init; } = 4 << 20;
 
-    /// <summary>The maximum number of keys that a scan passes in one step, including omitted ones. Then other scans continue.</summary>
+    /// <summary>
+    /// The maximum number of keys that a scan examines in one step, including keys that it leaves out. Then the scan yields to other work.
+    /// </summary>
     public int MaxKeysPassed { get; init; } = 4096;
 
     /// <summary>The maximum number of groups of 128 slots that one comparison examines.</summary>

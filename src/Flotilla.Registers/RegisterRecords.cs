@@ -1,9 +1,16 @@
 namespace Flotilla.Registers;
 
-/// <summary>A record of a register epoch in the log. The order of the records matters. A closed union.</summary>
+/// <summary>
+/// What a replica writes to the node's write-ahead log in the leaderless modes, quorum and async. After a restart,
+/// <see cref="RegisterRecovery"/> replays these records in order. A closed union.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state.</para>
+/// </summary>
 public abstract record RegisterRecord
 {
-    /// <summary>A milestone of an epoch: see <see cref="EpochMilestones"/>.</summary>
+    /// <summary>
+    /// The replica has opened, sealed or ended an epoch. <see cref="EpochMilestones"/> explains why this must be durable.
+    /// </summary>
     /// <param name="Kind">The kind of milestone.</param>
     /// <param name="Epoch">Its epoch.</param>
     /// <param name="Index">The index of the log entry that it stands for.</param>

@@ -4,8 +4,11 @@ using Flotilla.Registers.Overlays;
 namespace Flotilla.Registers;
 
 /// <summary>
-/// The register state on a replica's disk: a checkpoint, if there is one, and then all later records, in order. Records from
-/// before the checkpoint may be repeated.
+/// Rebuilds a replica's state for the leaderless modes after a restart. It starts from a checkpoint, if there is one, and replays the
+/// records of the write-ahead log in order. Replaying records from before the checkpoint is harmless.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. <i>Milestones</i> record which
+/// epochs the replica has opened, sealed and ended.</para>
 /// </summary>
 public sealed class RegisterRecovery
 {
@@ -38,11 +41,15 @@ public sealed class RegisterRecovery
         switch (record)
         {
             case RegisterRecord.Milestone milestone:
-                // An Ended of an earlier epoch must not clear a later one's overlay, nor must an Opened from before the
-                // checkpoint.
-                var begins = milestone.Kind == MilestoneKind.Opened && milestone.Origin > Milestones.Opened;
-                var ends = milestone.Kind == MilestoneKind.Ended && milestone.Epoch >= Milestones.Opened;
-                Overlay = begins || ends ? new Overlay() : Overlay;
+                // The overlay is cleared when a new epoch begins or the current one ends. Replayed milestones of earlier epochs must not
+                // clear it, and neither must a Reopen, whose origin is already opened.
+                var beginsNewEpoch = milestone.Kind == MilestoneKind.Opened && milestone.Origin > Milestones.Opened;
+                var endsCurrentEpoch = milestone.Kind == MilestoneKind.Ended && milestone.Epoch >= Milestones.Opened;
+                if (beginsNewEpoch || endsCurrentEpoch)
+                {
+                    Overlay = new Overlay();
+                }
+
                 Milestones = Milestones.With(milestone);
                 break;
             case RegisterRecord.Held held when held.Epoch > Milestones.Ended:

@@ -8,8 +8,11 @@ namespace Flotilla.Registers;
 /// <summary>
 /// Leaderless replication of one shard on one node, as a deterministic state machine (docs/internals/registers.md). It stores items,
 /// carries out requests of clients, and lets the leader read its overlay when an epoch ends. Inputs go to <see cref="Step"/>, and
-/// <see cref="TakeEffects"/> returns the effects once per batch of inputs, so that they share one write to the disk. Not
-/// thread-safe.
+/// <see cref="TakeEffects"/> returns the effects once per batch of inputs, so that they share one write to the disk. Not thread-safe.
+/// <para>Each key is replicated on its own, and the literature calls such a key a <i>register</i>. A <i>register epoch</i> is a period in
+/// which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's state is frozen, and each replica stores new
+/// writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader <i>seals</i> it, which stops writes, and then
+/// <i>merges</i> the overlays into the state through the Raft log.</para>
 /// </summary>
 /// <remarks>
 /// It learns from the log only which epoch is open, sealed or ended. Replicas apply their logs at different times, so some learn
@@ -253,6 +256,9 @@ public sealed class RegisterReplica
 
     private Action<RegisterMessage, ulong> ReplyTo(Voter to) => (reply, after) => _context.Send(to, reply, after);
 
+    /// <summary>
+    /// Why a call for this key cannot be served now; null if it can. A slot epoch of 0 means that the shard does not own the slot.
+    /// </summary>
     private RegisterAnswer? Refusal(ReadOnlyMemory<byte> key) =>
         Standing != EpochStanding.Open ? new RegisterAnswer.NotOpen()
         : Terms!.Slots[Topology.Slot.Of(key.Span)].Value == 0 ? new RegisterAnswer.NotOwner()

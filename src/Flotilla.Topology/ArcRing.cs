@@ -1,8 +1,9 @@
 namespace Flotilla.Topology;
 
 /// <summary>
-/// Version 2 of the ring. The slots lie in order around it. So a shard owns a few ranges of slots, about one for each of its
-/// virtual nodes.
+/// Version 2 of the consistent-hash ring, which decides the shard that should own each slot. The slots lie in order around the ring, and
+/// each shard has virtual nodes at hashed points. So a shard owns a few ranges of slots, about one for each of its virtual nodes. A shard's
+/// <i>fair share</i> is the number of slots divided by the number of shards.
 /// </summary>
 /// <remarks>
 /// <para>Each virtual node takes the nearest slots on both sides, one after the other, until its
@@ -27,35 +28,37 @@ internal static class ArcRing
             return;
         }
 
-        // Each virtual node advances by one slot per step, and the one that is nearest to its next slot comes first. So slots are
-        // assigned in the order of their distances.
+        // Each virtual node has two arms, one in each direction. In each step, every arm tries to take its next slot. The arms are sorted
+        // by the distance to their first slot, so each slot goes to the nearest virtual node whose shard still has capacity.
         var arms = ArmsOf(shards);
-        var space = new int[shards.Length];
-        Array.Fill(space, CapacityOf(shards.Length));
-        var going = arms.Length;
-        for (int step = 0, left = Slot.Count; left > 0; step++)
+        var capacityLeft = new int[shards.Length];
+        Array.Fill(capacityLeft, CapacityOf(shards.Length));
+        var activeArms = arms.Length;
+        for (int step = 0, unassigned = Slot.Count; unassigned > 0; step++)
         {
+            // The arms of full shards are dropped, and the others move to the front of the array.
             var kept = 0;
-            for (var i = 0; i < going; i++)
+            for (var i = 0; i < activeArms; i++)
             {
                 var arm = arms[i];
-                if (space[arm.Shard] == 0)
+                if (capacityLeft[arm.Shard] == 0)
                 {
                     continue;
                 }
 
-                ref var owner = ref owners[(arm.Slot + (arm.Way * step)) & (Slot.Count - 1)];
+                var slot = (arm.Slot + (arm.Direction * step)) & (Slot.Count - 1); // The mask wraps around the ring.
+                ref var owner = ref owners[slot];
                 if (owner == default)
                 {
                     owner = shards[arm.Shard];
-                    space[arm.Shard]--;
-                    left--;
+                    capacityLeft[arm.Shard]--;
+                    unassigned--;
                 }
 
                 arms[kept++] = arm;
             }
 
-            going = kept;
+            activeArms = kept;
         }
     }
 
@@ -72,10 +75,11 @@ internal static class ArcRing
     /// </summary>
     private static int CapacityOf(int shards) => Math.Max((Slot.Count + shards - 1) / shards, Slot.Count * 11 / (shards * 10));
 
+    /// <summary>Both arms of all virtual nodes, sorted by the distance from the node's point to the arm's first slot.</summary>
     private static Arm[] ArmsOf(ShardId[] shards)
     {
         var arms = new Arm[shards.Length * Ring.VirtualNodes * 2];
-        var order = new ulong[arms.Length];
+        var sortKeys = new ulong[arms.Length];
         var at = 0;
         for (var shard = 0; shard < shards.Length; shard++)
         {
@@ -90,13 +94,13 @@ internal static class ArcRing
             }
         }
 
-        Array.Sort(order, arms);
+        Array.Sort(sortKeys, arms);
         return arms;
 
         // If distances are equal, the shard with the lower number comes first.
         void Add(Arm arm, uint distance)
         {
-            order[at] = ((ulong)distance << 32) | (uint)at;
+            sortKeys[at] = ((ulong)distance << 32) | (uint)at;
             arms[at++] = arm;
         }
     }
@@ -112,6 +116,6 @@ internal static class ArcRing
     /// <summary>One side of a virtual node.</summary>
     /// <param name="Shard">The index of its shard.</param>
     /// <param name="Slot">The nearest slot on that side.</param>
-    /// <param name="Way">The direction: 1 clockwise, -1 counterclockwise.</param>
-    private readonly record struct Arm(int Shard, int Slot, int Way);
+    /// <param name="Direction">The direction: 1 clockwise, -1 counterclockwise.</param>
+    private readonly record struct Arm(int Shard, int Slot, int Direction);
 }

@@ -6,7 +6,8 @@ namespace Flotilla.Topology;
 /// </summary>
 public static class Crc16
 {
-    // Row n is the checksum of a byte that n zero bytes follow. So four bytes need four lookups that don't wait for each other.
+    // Four rows of 256 entries ("slicing by 4"). Entry b of row n is the checksum of byte b followed by n zero bytes. So four bytes of
+    // input need four lookups that the CPU can do in parallel.
     private static readonly ushort[] Table = MakeTable();
 
     /// <summary>The checksum of <paramref name="data"/>; 0 for nothing.</summary>
@@ -16,6 +17,7 @@ public static class Crc16
         var crc = 0;
         for (; data.Length >= 4; data = data[4..])
         {
+            // The checksum so far is folded into the first two bytes. The first byte uses row 3, and the last one row 0.
             crc = table[768 + (byte)((crc >> 8) ^ data[0])] ^ table[512 + (byte)(crc ^ data[1])] ^ table[256 + data[2]] ^ table[data[3]];
         }
 
@@ -32,6 +34,7 @@ public static class Crc16
         var table = new ushort[4 * 256];
         for (var i = 0; i < table.Length; i++)
         {
+            // Row 0 starts from the byte itself. Each later row feeds one more zero byte into the entry of the previous row.
             var crc = i < 256 ? i << 8 : table[i - 256];
             for (var bit = 0; bit < 8; bit++)
             {

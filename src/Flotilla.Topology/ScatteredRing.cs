@@ -3,8 +3,9 @@ using System.Buffers.Binary;
 namespace Flotilla.Topology;
 
 /// <summary>
-/// Version 1 of the ring, for clusters that started with it. It must never change, because a replica without a snapshot replays
-/// its log from the slots that this ring assigned first. New clusters start with <see cref="ArcRing"/>.
+/// Version 1 of the consistent-hash ring, which decides the shard that should own each slot. Only clusters that started with it use it; new
+/// clusters start with <see cref="ArcRing"/>. It must never change, because a replica without a snapshot replays its log, starting from the
+/// slots that this ring assigned at the bootstrap.
 /// </summary>
 /// <remarks>
 /// Each slot lies at the CRC32 of its two bytes, so a shard owns some hundreds to two thousand ranges of slots. A slot belongs to
@@ -15,13 +16,15 @@ namespace Flotilla.Topology;
 /// </remarks>
 internal static class ScatteredRing
 {
-    private const int UsualNodes = 560;
+    private const int DefaultVirtualNodes = 560;
     private const int BucketShift = 18;
 
+    // All slots, sorted by their points on the ring.
     private static readonly (uint Point, ushort Slot)[] SlotPoints = MakeSlotPoints();
     private static readonly int[] SlotsBefore = MakeSlotsBefore();
 
-    private static ReadOnlySpan<ushort> ByNumber =>
+    // The number of virtual nodes of shards 1 to 100.
+    private static ReadOnlySpan<ushort> VirtualNodesByShard =>
     [
         560, 560, 560, 560, 560, 560, 511, 560, 560, 560, 560, 560, 560, 560, 560, 560, 560, 560, 560, 464,
         526, 394, 410, 465, 492, 530, 545, 560, 560, 467, 528, 505, 477, 507, 545, 522, 549, 560, 560, 443,
@@ -45,16 +48,18 @@ internal static class ScatteredRing
         foreach (var shard in shards)
         {
             var name = ShardName.Of(shard);
-            var count = shard.Value <= ByNumber.Length ? ByNumber[shard.Value - 1] : UsualNodes;
+            var count = shard.Value <= VirtualNodesByShard.Length ? VirtualNodesByShard[shard.Value - 1] : DefaultVirtualNodes;
             for (var i = 0; i < count; i++)
             {
-                Take(name.ChecksumOf(i), shard, distances, owners);
+                TakeNearestSlots(name.ChecksumOf(i), shard, distances, owners);
             }
         }
     }
 
-    private static void Take(uint point, ShardId shard, ulong[] distances, ShardId[] owners)
+    /// <summary>Gives a virtual node's shard the slots at or before its point, until it meets a slot with a nearer virtual node.</summary>
+    private static void TakeNearestSlots(uint point, ShardId shard, ulong[] distances, ShardId[] owners)
     {
+        // Find the first slot after the point. The table gives a position shortly before it.
         var at = SlotsBefore[point >> BucketShift];
         while (at < SlotPoints.Length && SlotPoints[at].Point <= point)
         {

@@ -1,7 +1,8 @@
 namespace Flotilla.Topology;
 
 /// <summary>
-/// The names of a shard's virtual nodes, <c>shard-&lt;id&gt;#&lt;i&gt;</c>, as CRC32. Their common part is computed only once.
+/// Hashes a shard's virtual nodes onto the consistent-hash ring. Virtual node i has the name <c>shard-&lt;id&gt;#&lt;i&gt;</c>, and its
+/// point is derived from the CRC32 of that name. This struct holds the CRC32 of the common prefix, so that it is computed only once.
 /// </summary>
 internal readonly struct ShardName
 {
@@ -12,10 +13,12 @@ internal readonly struct ShardName
     public static ShardName Of(ShardId shard)
     {
         Span<byte> name = stackalloc byte[32];
-        "shard-"u8.CopyTo(name);
-        shard.Value.TryFormat(name[6..], out var written);
-        name[6 + written] = (byte)'#';
-        return new ShardName(Crc32.Compute(name[..(7 + written)]));
+        var word = "shard-"u8;
+        word.CopyTo(name);
+        shard.Value.TryFormat(name[word.Length..], out var digits);
+        var separator = word.Length + digits;
+        name[separator] = (byte)'#';
+        return new ShardName(Crc32.Compute(name[..(separator + 1)]));
     }
 
     /// <summary>The checksum of the name of virtual node <paramref name="number"/>.</summary>

@@ -1,8 +1,10 @@
 namespace Flotilla.Topology;
 
 /// <summary>
-/// The slots that a shard owns, with their epochs. Immutable, compared by value, thread-safe. Takes 2 KiB and, if the epochs
-/// differ, 4 bytes per slot, because a node may hold thousands of these. A lookup takes the same short time for all content.
+/// The slots that a shard owns, each with its epoch. A slot's <i>epoch</i> counts its changes of owner, so of two claims to a slot, the one
+/// with the higher epoch is the later.
+/// <para>Immutable, compared by value, thread-safe. A node may hold thousands of these, so they are compact: 2 KiB, plus 4 bytes per slot
+/// if the epochs differ. A lookup takes constant time.</para>
 /// </summary>
 public sealed class SlotEpochs : IEquatable<SlotEpochs>
 {
@@ -27,8 +29,18 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     public bool IsUniform => _epochs.Length <= 1;
 
     /// <summary>The epoch of a slot; <see cref="SlotEpoch.None"/> if it is not owned.</summary>
-    public SlotEpoch this[Slot slot] =>
-        !Slots.Contains(slot) ? SlotEpoch.None : At(IsUniform ? 0 : Slots.CountBelow(slot));
+    public SlotEpoch this[Slot slot]
+    {
+        get
+        {
+            if (!Slots.Contains(slot))
+            {
+                return SlotEpoch.None;
+            }
+
+            return At(IsUniform ? 0 : Slots.CountBelow(slot));
+        }
+    }
 
     /// <summary>These slots, all with the same epoch, which is 1 or above.</summary>
     public static SlotEpochs Of(SlotSet slots, SlotEpoch epoch)
@@ -125,9 +137,13 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     {
         ArgumentNullException.ThrowIfNull(others);
         var slots = Slots.Union(others.Slots);
-        return IsUniform && others.IsUniform && !slots.IsEmpty && (Count == 0 || others.Count == 0 || _epochs[0] == others._epochs[0])
-            ? new SlotEpochs(slots, Count == 0 ? others._epochs : _epochs)
-            : Make(slots, slot => others[slot] is { IsNone: false } other ? other : this[slot]);
+        var hasOneEpoch = IsUniform && others.IsUniform && (Count == 0 || others.Count == 0 || _epochs[0] == others._epochs[0]);
+        if (hasOneEpoch && !slots.IsEmpty)
+        {
+            return new SlotEpochs(slots, Count == 0 ? others._epochs : _epochs);
+        }
+
+        return Make(slots, slot => others[slot] is { IsNone: false } other ? other : this[slot]);
     }
 
     /// <summary>Without these slots.</summary>
@@ -218,18 +234,26 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
         return new SlotEpochs(slots, epochs);
     }
 
+    /// <summary>Appends the runs of equal epochs among <paramref name="count"/> owned slots, starting with the one at an index.</summary>
     private void AddRuns(List<(SlotEpoch, int)> runs, int index, int count)
     {
         while (count > 0)
         {
-            var length = !IsUniform && _epochs.AsSpan(index, count).IndexOfAnyExcept(_epochs[index]) is > 0 and var other ? other : count;
+            var firstDifferent = IsUniform ? -1 : _epochs.AsSpan(index, count).IndexOfAnyExcept(_epochs[index]);
+            var length = firstDifferent > 0 ? firstDifferent : count;
             runs.Add((At(index), length));
             (index, count) = (index + length, count - length);
         }
     }
 
-    private SlotEpochs PartOf(SlotSet some) =>
-        some.Count == Count ? this
-        : IsUniform && !some.IsEmpty ? new SlotEpochs(some, _epochs)
-        : Make(some, slot => this[slot]);
+    /// <summary>The epochs of a subset of the owned slots.</summary>
+    private SlotEpochs PartOf(SlotSet some)
+    {
+        if (some.Count == Count)
+        {
+            return this;
+        }
+
+        return IsUniform && !some.IsEmpty ? new SlotEpochs(some, _epochs) : Make(some, slot => this[slot]);
+    }
 }

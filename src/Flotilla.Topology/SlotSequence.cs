@@ -23,8 +23,8 @@ public sealed class SlotSequence : IEnumerable<Slot>
     public struct Enumerator : IEnumerator<Slot>
     {
         private readonly ulong[] _bits;
-        private int _word = -1;
-        private ulong _rest;
+        private int _word = -1; // The index of the current 64-bit word; -1 before the first.
+        private ulong _rest; // The bits of the current word that were not returned yet.
 
         internal Enumerator(ulong[] bits) => _bits = bits;
 
@@ -48,7 +48,7 @@ public sealed class SlotSequence : IEnumerable<Slot>
             }
 
             Current = new Slot((ushort)((_word * 64) + BitOperations.TrailingZeroCount(_rest)));
-            _rest &= _rest - 1;
+            _rest &= _rest - 1; // Clears the lowest set bit.
             return true;
         }
 

@@ -12,6 +12,7 @@ public sealed class SlotSet : IEquatable<SlotSet>
 
     private const int Words = Slot.Count / 64;
 
+    // Slot n is bit (n & 63) of word (n >> 6).
     private readonly ulong[] _bits;
 
     // Created on first use: two threads may both create one, with the same result.
@@ -135,16 +136,26 @@ public sealed class SlotSet : IEquatable<SlotSet>
     public int CountBelow(Slot slot)
     {
         var word = slot.Value >> 6;
-        return word >= Words
-            ? Count
-            : (_below ??= MakeBelow())[word] + BitOperations.PopCount(_bits[word] & ((1UL << (slot.Value & 63)) - 1));
+        if (word >= Words)
+        {
+            return Count;
+        }
+
+        _below ??= MakeBelow();
+        var lowerBits = (1UL << (slot.Value & 63)) - 1;
+        return _below[word] + BitOperations.PopCount(_bits[word] & lowerBits);
     }
 
     /// <summary>The slots that are in either set.</summary>
     public SlotSet Union(SlotSet other)
     {
         ArgumentNullException.ThrowIfNull(other);
-        return other.IsEmpty ? this : IsEmpty ? other : Combine(other, static (a, b) => a | b);
+        if (other.IsEmpty)
+        {
+            return this;
+        }
+
+        return IsEmpty ? other : Combine(other, static (a, b) => a | b);
     }
 
     /// <summary>The slots of this set that are not in the other one.</summary>
@@ -158,7 +169,12 @@ public sealed class SlotSet : IEquatable<SlotSet>
     public SlotSet Intersect(SlotSet other)
     {
         ArgumentNullException.ThrowIfNull(other);
-        return IsEmpty ? this : other.IsEmpty ? other : Combine(other, static (a, b) => a & b);
+        if (IsEmpty)
+        {
+            return this;
+        }
+
+        return other.IsEmpty ? other : Combine(other, static (a, b) => a & b);
     }
 
     /// <summary>Whether both sets have a common slot.</summary>
@@ -227,6 +243,8 @@ public sealed class SlotSet : IEquatable<SlotSet>
     private SlotRange[] FindRanges()
     {
         var ranges = new List<SlotRange>();
+
+        // The carry is the highest bit of the previous word. An extra empty word at the end closes a range that includes the last slot.
         var (first, carry) = (0, 0UL);
         for (var i = 0; i <= Words; i++)
         {

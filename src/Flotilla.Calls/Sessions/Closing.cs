@@ -4,13 +4,17 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Calls.Sessions;
 
 /// <summary>
-/// Closes the session of a write in doubt at a shard that never had its slot, once all other writes of the session are answered.
+/// Closes a session in order to resolve a write whose result is unknown. A <i>session</i> lets a shard deduplicate retries: each write
+/// carries the session's id and a sequence number, and the shard remembers its result.
+/// <para>The write was sent to a shard that has never owned its slot. A delayed attempt could still be executed there if the slot arrives
+/// later. Closing the session rules that out, so the write can then be retried elsewhere without the risk of running twice. The session is
+/// closed only once its other writes are answered.</para>
 /// </summary>
 internal sealed class Closing
 {
     private readonly SessionBook _book;
     private readonly WriteSession _session;
-    private bool _isTrying;
+    private bool _isTrying; // A request to close the session is in flight.
 
     /// <summary>Begins to close a session, which issues no more sequence numbers from now on.</summary>
     public Closing(SessionBook book, WriteSession session)

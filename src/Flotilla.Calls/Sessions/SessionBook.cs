@@ -6,8 +6,10 @@ using Flotilla.Topology;
 namespace Flotilla.Calls.Sessions;
 
 /// <summary>
-/// The sessions of this process at all shards. Opening and closing a session are calls too (<see cref="TakeDue"/>). The host executes them
-/// alongside the calls of its clients, and steps one call at a time.
+/// The write sessions of this process at all shards. A <i>session</i> lets a shard deduplicate retries: each write carries the session's id
+/// and a sequence number, and the shard remembers its result.
+/// <para>Opening and closing a session are calls too. The host (the code that sends calls) gets them from <see cref="TakeDue"/>, and
+/// executes them alongside the calls of its clients. It steps one call at a time.</para>
 /// </summary>
 /// <param name="targets">Chooses where attempts are sent.</param>
 /// <param name="openingMs">The timeout for opening a session.</param>

@@ -12,7 +12,8 @@ internal enum TicketAnswer : byte
     Taken,
 
     /// <summary>
-    /// The write may begin without a session, as the shard has no capacity for one. It is not retried once it is in doubt.
+    /// The write may begin without a session, because the shard has no capacity for one. Without deduplication, it is not retried once an
+    /// attempt may have been executed.
     /// </summary>
     Plain,
 
@@ -33,8 +34,11 @@ internal readonly record struct Ticket(WriteSession? Session, WriteIdentity.InSe
 }
 
 /// <summary>
-/// The sessions of this process at one shard. One session is enough unless a write stays unanswered while more than a window of later
-/// writes complete. Then additional sessions are opened, each before it is needed.
+/// The write sessions of this process at one shard. A <i>session</i> lets a shard deduplicate retries: each write carries the session's id
+/// and a sequence number, and the shard remembers its result.
+/// <para>A session's <i>window</i> limits the distance between its oldest unanswered write and its newest write. One session is enough
+/// unless a write stays unanswered while a whole window of later writes complete. Then additional sessions are opened, each before it is
+/// needed.</para>
 /// </summary>
 /// <param name="shard">The shard.</param>
 /// <param name="window">The window of each session.</param>
@@ -53,7 +57,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     private readonly List<WriteSession> _sessions = [];
     private WriteSession? _current;
     private bool _isOpening;
-    private Instant _plainUntil;
+    private Instant _plainUntil; // Until this time, writes that find no session are sent without one.
     private bool _closed;
 
     /// <summary>The shard.</summary>
@@ -92,6 +96,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     {
         if (_current is not null && _current.Fits(writes))
         {
+            // These writes would fill at least half of the window, and no other session has much free space.
             if (!_current.Fits(writes + (window / 2) + 1) && !_sessions.Exists(IsSpare))
             {
                 Open(now); // Open the next session before it is needed.

@@ -6,7 +6,11 @@ using Flotilla.Topology;
 namespace Flotilla.Calls.Sessions;
 
 /// <summary>
-/// A session of this process at one shard. It issues sequence numbers, and tracks the mark: the number below which all writes are answered.
+/// The sender's side of one write session at one shard. A <i>session</i> lets a shard deduplicate retries: each write carries the session's
+/// id and a sequence number, and the shard remembers its result.
+/// <para>This class issues the sequence numbers, and tracks the low-water <i>mark</i>: the number below which all writes are answered. Each
+/// write carries the mark, so that the shard can forget older results. The <i>window</i> limits how far sequence numbers may run ahead of
+/// the mark.</para>
 /// </summary>
 /// <remarks>
 /// No write falls outside the shard's window: the shard applies the mark that a write carries before it checks the sequence number, and a
@@ -20,7 +24,8 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
 {
     private const int WordBits = 64;
 
-    // One bit for each sequence from the mark on; one word more, since the mark may lie within a word.
+    // A ring buffer with one bit for each sequence number from the mark on, set once that write is answered. It has spare words, because
+    // the mark may lie in the middle of a word.
     private readonly ulong[] _answered = new ulong[(window / WordBits) + 2];
     private ulong _next = first;
     private ulong _mark = first;

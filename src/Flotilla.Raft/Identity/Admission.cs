@@ -1,7 +1,9 @@
 namespace Flotilla.Raft.Identity;
 
 /// <summary>
-/// Decides whether this replica may vote, or may have forgotten an earlier vote because its disk was wiped (hazard 17).
+/// Decides whether this replica may vote (is <i>admitted</i>). A node whose disk was wiped has forgotten its votes and entries, and Raft is
+/// unsafe if it takes part as if nothing had happened (hazard 17). An <i>incarnation</i> is the random id of a node's data directory, so a
+/// wiped node has a new one. The <i>initial</i> replicas are those with which the group was bootstrapped.
 /// </summary>
 /// <remarks>
 /// <para>An <i>empty</i> replica never voted and stored no entry. It cannot know whether it is new or wiped, so it asks the other

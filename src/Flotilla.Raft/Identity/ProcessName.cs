@@ -1,20 +1,20 @@
 namespace Flotilla.Raft.Identity;
 
-/// <summary>Whether a second process may take over the stream of a node.</summary>
+/// <summary>What a peer does when a second process connects under the id of a node that is already connected.</summary>
 public enum Newcomer
 {
     /// <summary>
-    /// The host now probes the old process. The new process is refused if the old one answers, and replaces it once the old one is gone.
+    /// The new connection needs no further check. It comes from the same process, or one of the processes runs a release that has no
+    /// process ids.
     /// </summary>
     LetIn = 0,
 
     /// <summary>
-    /// The host now asks the old process a question. The new process is refused if the old one answers, and replaces it
-    /// once the old one is gone.
+    /// The host probes the old process. The new process is refused if the old one answers, and replaces it once it is gone.
     /// </summary>
     CheckTheOther = 1,
 
-    /// <summary>The new process is refused as long as the old one's stream is open.</summary>
+    /// <summary>The new process has another data directory. It is refused as long as the old process is connected.</summary>
     Refuse = 2,
 }
 

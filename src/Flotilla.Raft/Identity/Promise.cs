@@ -1,13 +1,16 @@
 namespace Flotilla.Raft.Identity;
 
-/// <summary>What a data directory has reported to another node as durable.</summary>
+/// <summary>
+/// What a replica has reported to a peer as durable. The peer remembers it and repeats it back, so that the replica can detect that its
+/// disk was restored from an older image (<c>Raft.Promises.cs</c>).
+/// </summary>
 /// <param name="Incarnation">The data directory; none if nothing is known.</param>
 /// <param name="Term">The highest term of its messages.</param>
 /// <param name="Index">
-/// The end of its durable log: up to the commit index or, in a message of its leader, up to what it acknowledged in that leader's
-/// term.
+/// The replica's log was durable up to this index. Only committed entries count, except in a message from the replica's leader, which
+/// counts all entries that the replica acknowledged in that leader's term.
 /// </param>
-/// <param name="Registers">The number of its last durable register record; 0 for none.</param>
+/// <param name="Registers">The number of its last durable record of the leaderless modes; 0 for none.</param>
 public readonly record struct Promise(Incarnation Incarnation, Term Term, LogIndex Index, ulong Registers = 0)
 {
     /// <summary>Combines two promises. If they are of different data directories, the later one counts.</summary>

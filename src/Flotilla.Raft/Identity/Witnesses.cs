@@ -19,7 +19,8 @@ public enum Presence
 }
 
 /// <summary>
-/// Tracks the voters that have not yet reported what they remember of a restarted replica, and how much longer the replica waits for each
+/// After a restart, a replica asks the other voters (its <i>witnesses</i>) what it had acknowledged to them, to detect that its disk was
+/// restored from an older image. This class tracks the voters that have not answered yet, and how much longer the replica waits for each
 /// (<c>Raft.Promises.cs</c>, invariant 5). Every voter begins as <see cref="Presence.Doubtful"/>.
 /// </summary>
 internal sealed class Witnesses(RaftOptions options)
@@ -27,8 +28,8 @@ internal sealed class Witnesses(RaftOptions options)
     /// <summary>The interval at which the voters are queried, in milliseconds.</summary>
     public const int QueryIntervalMs = 50;
 
-    private readonly SortedDictionary<NodeId, double> _leftMs = [];
-    private int _requested;
+    private readonly SortedDictionary<NodeId, double> _leftMs = []; // For each voter that has not answered, the remaining wait.
+    private int _requested; // The number of voters that were asked.
     private Instant _countedUntil;
 
     /// <summary>The voters that have not answered, ordered.</summary>
@@ -109,7 +110,7 @@ internal sealed class Witnesses(RaftOptions options)
     {
         AreAwaited = Awaited.Any();
 
-        // The replica and those that have answered are a majority.
+        // Once half of the other voters have answered, they form a majority with this replica. The check may then end.
         if (2 * _leftMs.Count <= _requested)
         {
             End();

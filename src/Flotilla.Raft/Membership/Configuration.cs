@@ -32,8 +32,8 @@ public enum Suffrage : byte
 public readonly record struct Member(NodeId Id, Suffrage Suffrage, Incarnation Incarnation, string Address)
 {
     /// <summary>
-    /// The marked members hold other data than the rest (<c>Raft.Checksums.cs</c>). That does not say which side is right. Only from
-    /// <see cref="FormatLevel.Checksums"/> on.
+    /// The replicas have diverged, and the marked members hold other data than the unmarked ones (<c>Raft.Checksums.cs</c>). That does not
+    /// say which side is right. Only from <see cref="FormatLevel.Checksums"/> on.
     /// </summary>
     public bool IsMarked { get; init; }
 
@@ -65,8 +65,11 @@ public readonly record struct Member(NodeId Id, Suffrage Suffrage, Incarnation I
 public readonly record struct RemovedMember(NodeId Id, Incarnation Incarnation);
 
 /// <summary>
-/// The members of a group (Raft paper, section 6; dissertation, chapter 4). Immutable. A joint configuration has two halves,
-/// C-old and C-new. Elections and commits need a majority of each.
+/// The members of a group (Raft paper, section 6; dissertation, chapter 4). Immutable. A joint configuration has two halves, C-old and
+/// C-new. Elections and commits need a majority of each.
+/// <para>An <i>incarnation</i> is the random id of a node's data directory, so a wiped node has a new one. A <i>recovery</i> makes one
+/// survivor the only member after a majority was lost. It <i>shuts out</i> the other data directories, which may never take part
+/// again.</para>
 /// </summary>
 /// <remarks>
 /// Invariants:
@@ -103,6 +106,9 @@ public sealed class Configuration : IEquatable<Configuration>
         ArgumentOutOfRangeException.ThrowIfLessThan(level, FormatLevel.First);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(level, FormatLevel.Max);
         Level = level;
+
+        // Besides removed nodes, the list holds notes that a data directory is kept or shut out. If the list is too long, these notes take
+        // priority, but kept directories get at most a quarter of it. The newest removed nodes fill the rest.
         RemovedMember[] gone = [.. removed ?? []];
         var kept = gone.Where(static member => member.Id == KeptName).TakeLast(MaxRemoved / 4);
         RemovedMember[] notes = [.. kept.Concat(gone.Where(static member => member.Id == ShutOutName)).TakeLast(MaxRemoved)];

@@ -16,8 +16,10 @@ internal enum Flow
 }
 
 /// <summary>
-/// What a leader knows about one follower in its term (Raft paper, figure 2: nextIndex and matchIndex), and the window of
-/// unacknowledged messages.
+/// What a leader knows about one follower in its term (Raft paper, figure 2: nextIndex and matchIndex), and the window of unacknowledged
+/// messages.
+/// <para>In mode chain, one follower may <i>relay</i> the leader's entries to the next. A <i>stream</i> is a snapshot that the leader sends
+/// directly from a frozen read view of its state, without writing a file first.</para>
 /// </summary>
 /// <remarks>
 /// Invariants: <c>Match &lt; Next</c>. <c>Match</c> never decreases within a term, because it stands for durable entries of this
@@ -196,9 +198,9 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         && MaySend(options, termStart);
 
     /// <summary>
-    /// The previous index of a heartbeat: the follower rejects the heartbeat if its log does not reach it. Entries that the
-    /// leader sent arrive before the heartbeat. Relayed entries may arrive after it, so the heartbeat includes them only once
-    /// they are late.
+    /// The previous index to put into a heartbeat. The follower rejects the heartbeat if its log does not reach that index, which is how
+    /// the leader detects lost entries. Entries that the leader sent directly arrive before the heartbeat, so they count at once. Relayed
+    /// entries may arrive after it, so they count only once they are overdue.
     /// </summary>
     public LogIndex Claim(RaftOptions options, Instant now) =>
         _inflightRelayed == 0 ? Next.Previous

@@ -1,9 +1,9 @@
 namespace Flotilla.Raft.Quiet;
 
 /// <summary>
-/// Identifies one series of node heartbeats: those of one loop of one process. A restarted node has another
-/// <paramref name="Boot"/>, and another data directory has another <paramref name="Incarnation"/>. So a heartbeat never stands
-/// for a leader whose process has exited.
+/// Identifies the sender of node heartbeats: one event loop of one process. An idle Raft group sends no heartbeats of its own, and its
+/// followers rely on these instead (<c>Raft.Quiet.cs</c>). A restarted node has another <paramref name="Boot"/>, and another data directory
+/// has another <paramref name="Incarnation"/>. So a heartbeat never vouches for a leader whose process has exited.
 /// </summary>
 /// <param name="Incarnation">The sender's data directory.</param>
 /// <param name="Boot">The boot number of the node, from 1 on. 0: the node sends no heartbeats.</param>

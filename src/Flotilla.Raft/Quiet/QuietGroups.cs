@@ -3,9 +3,11 @@ using Flotilla.Raft.Membership;
 namespace Flotilla.Raft.Quiet;
 
 /// <summary>
-/// The quiet groups of one loop (<c>Raft.Quiet.cs</c>). Tracks which nodes need its heartbeat, whose heartbeats it depends on,
-/// and which nodes have been silent for too long. Does no I/O: the host sends what <see cref="TakeBeat"/> returns, reports what
-/// it receives, and wakes what <see cref="TakeSilent"/> returns. Not thread-safe.
+/// Failure detection for the idle Raft groups of one event loop. An idle group becomes <i>quiet</i>: it stops its own heartbeats and
+/// timers, and relies on heartbeats between nodes, which all quiet groups share (<c>Raft.Quiet.cs</c>).
+/// <para>This class tracks which nodes need this loop's heartbeat, whose heartbeats the loop depends on, and which nodes have been silent
+/// for too long. It does no I/O: the host sends what <see cref="TakeBeat"/> returns, reports what it receives, and wakes the groups that
+/// <see cref="TakeSilent"/> returns. Not thread-safe.</para>
 /// </summary>
 /// <param name="self">This node, to which no heartbeats go.</param>
 /// <param name="options">The options of the groups, which are the same for all.</param>
@@ -71,6 +73,8 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         }
 
         var leads = raft.Role == Role.Leader;
+
+        // Register the group again if it has just become quiet, or if its term, role, members or leader have changed.
         if (known is null
             || known.Term != raft.Term
             || (known.Source is null) != leads
@@ -186,6 +190,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     private T[] GroupsOf(Predicate<Source> chosen) =>
         [.. _sources.Where(source => chosen(source)).SelectMany(static source => source.Groups)];
 
+    /// <summary>Whether this leader has lost contact with a majority of a group's voters.</summary>
     private bool IsForlorn(Configuration configuration)
     {
         var heard = configuration.Voters.Count(voter => voter == self || (_peers.TryGetValue(voter, out var peer) && !peer.IsSilent));
@@ -198,6 +203,9 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
             ? [source.Node]
             : standing.Configuration.Members.Select(static member => member.Id).Where(id => id != self);
 
+    /// <summary>
+    /// Counts one more quiet group in common with a node. <paramref name="led"/> is 1 if the group is led here, otherwise 0.
+    /// </summary>
     private void Share(NodeId node, int led, Instant now)
     {
         if (!_peers.TryGetValue(node, out var peer))

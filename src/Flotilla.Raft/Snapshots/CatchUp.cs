@@ -1,7 +1,8 @@
 namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
-/// Tracks a follower that has installed a snapshot, and now receives the entries written meanwhile. The leader keeps them.
+/// Tracks a follower that has installed a snapshot, and now receives the entries written meanwhile. The leader must keep those entries, and
+/// throttles writes if the follower cannot keep up. The <i>lead</i> measures how far the writers are ahead of the follower.
 /// </summary>
 /// <remarks>
 /// <list type="number">

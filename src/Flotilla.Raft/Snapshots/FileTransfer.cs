@@ -1,8 +1,8 @@
 namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
-/// The progress of sending one file to one follower. The leader sends one chunk at a time, when the follower has requested it
-/// and the rate limit allows it. The follower names the next offset, so an interruption costs only the chunk that was being sent.
+/// The progress of sending one snapshot file to one follower. The leader sends one chunk at a time, when the follower has requested it and
+/// the rate limit allows it. The follower names the next offset, so an interruption costs only the chunk that was being sent.
 /// </summary>
 internal sealed class FileTransfer(SnapshotMeta snapshot, Instant now) : SnapshotTransfer(snapshot, now)
 {

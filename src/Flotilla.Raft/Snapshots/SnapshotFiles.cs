@@ -3,7 +3,9 @@ using Flotilla.Raft.Progress;
 namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
-/// Keeps, sends and receives snapshots that are files. Only a group below <see cref="Primitives.FormatLevel.Streams"/> needs them.
+/// Keeps, sends and receives snapshots that are files (InstallSnapshot in the Raft paper). Only a group below
+/// <see cref="Primitives.FormatLevel.Streams"/> needs them; other groups stream their state without a file. The <i>host</i> is the code
+/// that does the I/O for Raft. A <i>checkpoint</i> is a durable state of the state machine that has no snapshot file.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -123,6 +125,9 @@ public sealed class SnapshotFiles
         DropUnused();
     }
 
+    /// <summary>
+    /// Deletes the files that are not being sent. The newest file stays if no checkpoint covers it, or if a follower waits for it.
+    /// </summary>
     internal void DropUnused()
     {
         var keepsNewest = _raft.SavedIndex > _raft.CheckpointIndex || (Sendable is not null && IsAwaited(_options.SnapshotTimeoutMs));

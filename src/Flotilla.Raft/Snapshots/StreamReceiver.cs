@@ -1,6 +1,10 @@
 namespace Flotilla.Raft.Snapshots;
 
-/// <summary>Receives the stream of a <see cref="StreamSender"/>, and hands its chunks to the host.</summary>
+/// <summary>
+/// The follower's side of a snapshot stream (<see cref="StreamSender"/>). A <i>stream</i> is a snapshot that the leader sends directly from
+/// a frozen read view of its state, without writing a file first. This class puts the chunks in order, and hands them to the <i>host</i>,
+/// the code that does the I/O, which imports them into a new store.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The host gets each chunk of one stream once and in order, and then one <see cref="Effect.EndImport"/>.</item>
@@ -80,6 +84,8 @@ public sealed class StreamReceiver
         }
 
         _heardAt = now;
+
+        // An empty chunk asks for the progress, and a duplicate gets the same reply. New chunks are acknowledged once stored.
         if (chunk.Data.IsEmpty || chunk.Offset < _receivedBytes || !_early.TryAdd(chunk.Offset, chunk.Data))
         {
             Reply(from, id, lacksChunks: chunk.Offset > _receivedBytes);

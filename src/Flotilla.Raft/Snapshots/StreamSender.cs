@@ -3,8 +3,11 @@ using Flotilla.Raft.Progress;
 namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
-/// Sends the leader's state to followers as streams: snapshots without a file, which the host reads from a read view of its state
-/// (docs/internals/raft.md).
+/// Sends snapshots to followers as streams (docs/internals/raft.md). A <i>stream</i> is a snapshot that the leader sends directly from a
+/// frozen read view of its state, without writing a file first. The <i>host</i> is the code that does the I/O for Raft.
+/// <para>The leader must keep all log entries that are written during a stream. The <i>lead</i> is how many more bytes the log has grown
+/// than the follower has received. If it gets large, the stream becomes <i>urgent</i> (is no longer throttled), and then writes are held
+/// back.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">

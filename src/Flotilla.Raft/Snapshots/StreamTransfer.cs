@@ -1,6 +1,10 @@
 namespace Flotilla.Raft.Snapshots;
 
-/// <summary>The leader's side of one stream. A view can be read only once, so chunks stay here until the follower has them.</summary>
+/// <summary>
+/// The leader's progress with one snapshot stream. A <i>stream</i> is a snapshot that the leader sends directly from a frozen read view of
+/// its state, without writing a file first. The view can be read only once, so this class keeps each chunk for retransmission until the
+/// follower has stored it.
+/// </summary>
 /// <param name="snapshot">The stream.</param>
 /// <param name="appendedBytes"><see cref="RaftLog.AppendedBytes"/> at its beginning.</param>
 /// <param name="now">The time.</param>

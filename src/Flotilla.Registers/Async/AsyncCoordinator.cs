@@ -3,8 +3,11 @@ using Flotilla.Registers.Scanning;
 namespace Flotilla.Registers.Async;
 
 /// <summary>
-/// Mode async: this replica alone serves reads and writes. It answers a write once its own disk has it, and then sends it to the
-/// others.
+/// Serves clients in mode async: leaderless, asynchronous replication in which the last writer wins. This replica acknowledges a write once
+/// its own disk has it, and sends it to the other voters afterwards.
+/// <para>A <i>register epoch</i> is the period in which the mode is active. The epoch's writes are stored in each replica's <i>overlay</i>,
+/// on top of the shard's frozen state. A <i>stamp</i> is the version of a write, plus a flag that says whether the value has expired. A
+/// <i>persist</i> is a numbered write to the disk.</para>
 /// </summary>
 /// <remarks>
 /// <para><b>Guarantees.</b> Replicas with the same items are equal, whatever the order of arrival, because the highest stamp of
@@ -20,11 +23,11 @@ namespace Flotilla.Registers.Async;
 /// </remarks>
 internal sealed class AsyncCoordinator : Coordinator
 {
-    private readonly SortedDictionary<ulong, Waiting> _waiting = [];
+    private readonly SortedDictionary<ulong, Waiting> _waiting = []; // The calls that wait for the disk, in the order of arrival.
     private readonly SortedDictionary<Voter, Outbox> _outboxes = [];
     private readonly Comparison _comparison;
     private readonly AsyncScans _scans;
-    private ulong _calls;
+    private ulong _lastCallNumber;
     private long _deadlineUs = Clocks.Never; // Never later than the earliest deadline in _waiting.
 
     public AsyncCoordinator(RegisterContext context, RegisterAcceptor acceptor)
@@ -38,8 +41,8 @@ internal sealed class AsyncCoordinator : Coordinator
             }
         }
 
-        _comparison = new Comparison(context, acceptor, _outboxes, Take);
-        _scans = new AsyncScans(context, acceptor, HoldExpired);
+        _comparison = new Comparison(context, acceptor, _outboxes, StoreLocally);
+        _scans = new AsyncScans(context, acceptor, StoreExpired);
     }
 
     public override int Calls => _waiting.Count + _scans.Count;
@@ -70,14 +73,14 @@ internal sealed class AsyncCoordinator : Coordinator
     public override void Get(RegisterInput.Get get)
     {
         var item = Acceptor.ItemOf(get.Key);
-        var number = Acceptor.Overlay.UnsyncedIn(get.Key);
+        var persist = Acceptor.Overlay.UnsyncedIn(get.Key);
         if (item.IsDue(Context.Now.WallMs))
         {
             item = item.AsExpired();
-            number = HoldExpired(item);
+            persist = StoreExpired(item);
         }
 
-        AnswerWhen(number, get.Call, get.Key, get.DeadlineUs, AnswerOf(in item), new RegisterAnswer.NoQuorum());
+        AnswerWhenDurable(persist, get.Call, get.Key, get.DeadlineUs, AnswerOf(in item), new RegisterAnswer.NoQuorum());
     }
 
     public override void Scan(RegisterInput.Scan scan) => _scans.Begin(scan);
@@ -87,8 +90,11 @@ internal sealed class AsyncCoordinator : Coordinator
         if (NameOf(write, Context.Now.WallMs) is not { } name)
         {
             Context.Answer(write.Call, OfAnotherEpoch(write));
+            return;
         }
-        else if (ItemOf(write, name) is var item && !Acceptor.Takes(in item, forRead: false))
+
+        var item = ItemOf(write, name);
+        if (!Acceptor.Takes(in item, forRead: false))
         {
             Context.Answer(write.Call, write.Retry is null ? new RegisterAnswer.NoSpace([Self]) : new RegisterAnswer.Indeterminate(name));
         }
@@ -98,9 +104,9 @@ internal sealed class AsyncCoordinator : Coordinator
         }
         else
         {
-            var number = HoldAndTell(item);
-            AnswerWhen(
-                number,
+            var persist = StoreAndReplicate(item);
+            AnswerWhenDurable(
+                persist,
                 write.Call,
                 write.Key,
                 write.DeadlineUs,
@@ -114,13 +120,13 @@ internal sealed class AsyncCoordinator : Coordinator
         switch (message)
         {
             case Spread spread:
-                var number = 0UL;
+                var persist = 0UL;
                 foreach (var item in spread.Items)
                 {
-                    number = Math.Max(number, Take(item));
+                    persist = Math.Max(persist, StoreLocally(item));
                 }
 
-                Context.Send(from, new SpreadReply(spread.Epoch, spread.Question), number);
+                Context.Send(from, new SpreadReply(spread.Epoch, spread.Question), persist);
                 break;
             case SpreadReply reply:
                 if (_outboxes[from].Answered(reply.Question))
@@ -139,10 +145,10 @@ internal sealed class AsyncCoordinator : Coordinator
     {
         if (_deadlineUs <= Context.Now.NowUs)
         {
-            foreach (var (number, waiting) in _waiting.Where(w => w.Value.DeadlineUs <= Context.Now.NowUs).ToArray())
+            foreach (var (callNumber, waiting) in _waiting.Where(w => w.Value.DeadlineUs <= Context.Now.NowUs).ToArray())
             {
-                _ = _waiting.Remove(number);
-                Context.Answer(waiting.Call, waiting.InVain);
+                _ = _waiting.Remove(callNumber);
+                Context.Answer(waiting.Call, waiting.OnTimeout);
             }
 
             _deadlineUs = _waiting.Count == 0 ? Clocks.Never : _waiting.Values.Min(static w => w.DeadlineUs);
@@ -160,69 +166,85 @@ internal sealed class AsyncCoordinator : Coordinator
         }
     }
 
-    // Writes that wait for the disk come before the seal's milestone there. They are answered once they are durable, and the merge
-    // reads them.
+    // A write that still waits for the disk was recorded before the seal, so it becomes durable first and the leader's merge will read it.
+    // Such a write is answered as usual. Only scans have to stop.
     public override void Sealed() => _scans.Stop();
 
     public override void Ended(IMergedState? merged)
     {
         _scans.Stop();
-        foreach (var (number, waiting) in _waiting.ToArray())
+        foreach (var (callNumber, waiting) in _waiting.ToArray())
         {
-            _ = _waiting.Remove(number);
-            Context.Answer(
-                waiting.Call,
-                waiting.InVain is not RegisterAnswer.Indeterminate { Name: var name } ? new RegisterAnswer.NotOpen()
-                : merged is null || !Terms.State.Fetch(waiting.Key.Span) ? waiting.InVain
-                : merged.VersionOf(waiting.Key.Span).CompareTo(name.Version) >= 0 ? new RegisterAnswer.Written(name.Version)
-                : new RegisterAnswer.NotOpen());
+            _ = _waiting.Remove(callNumber);
+            Context.Answer(waiting.Call, AnswerAfterEpoch(waiting, merged));
         }
     }
 
-    /// <summary>Stores an item from another replica. Returns the persist that makes it durable.</summary>
-    private ulong Take(Item item)
+    /// <summary>The answer to a call that was still waiting for the disk when the epoch ended.</summary>
+    private RegisterAnswer AnswerAfterEpoch(Waiting waiting, IMergedState? merged)
+    {
+        if (waiting.OnTimeout is not RegisterAnswer.Indeterminate { Name: var name })
+        {
+            return new RegisterAnswer.NotOpen(); // The call is a read, which the client can repeat in the next mode.
+        }
+
+        if (merged is null || !Terms.State.Fetch(waiting.Key.Span))
+        {
+            return waiting.OnTimeout; // The merged version of the key is not at hand, so the result of the write stays unknown.
+        }
+
+        var tookEffect = merged.VersionOf(waiting.Key.Span).CompareTo(name.Version) >= 0;
+        return tookEffect ? new RegisterAnswer.Written(name.Version) : new RegisterAnswer.NotOpen();
+    }
+
+    /// <summary>Stores an item in the overlay, and advances the clock to its version. Returns the persist that makes it durable.</summary>
+    private ulong StoreLocally(Item item)
     {
         Saw(item.Stamp);
         return Acceptor.Hold(in item);
     }
 
-    // If the disk has no space to store the expiry, the clock gives the same result at the next read. The item that was read must still be
-    // durable.
-    private ulong HoldExpired(Item item) =>
-        Acceptor.Takes(in item, forRead: true) ? HoldAndTell(item) : Acceptor.Overlay.UnsyncedIn(item.Key);
+    /// <summary>
+    /// Stores the tombstone of an expired value, and returns the persist that the read must wait for. If the disk is full, the tombstone is
+    /// not stored: the next read will find the value expired too. The read then waits until the value itself is durable.
+    /// </summary>
+    private ulong StoreExpired(Item item) =>
+        Acceptor.Takes(in item, forRead: true) ? StoreAndReplicate(item) : Acceptor.Overlay.UnsyncedIn(item.Key);
 
-    private ulong HoldAndTell(Item item)
+    /// <summary>Stores an item, and queues its key for all peers once it is durable. Returns the persist that makes it durable.</summary>
+    private ulong StoreAndReplicate(Item item)
     {
-        var number = Take(item);
-        Context.When(number, () =>
+        var persist = StoreLocally(item);
+        Context.When(persist, () =>
         {
             foreach (var (_, outbox) in _outboxes)
             {
                 outbox.Add(item.Key);
             }
         });
-        return number;
+        return persist;
     }
 
-    private void AnswerWhen(
-        ulong number,
+    /// <summary>Answers a call once a persist is durable. If the deadline passes first, the call gets the timeout answer instead.</summary>
+    private void AnswerWhenDurable(
+        ulong persist,
         CallId call,
         ReadOnlyMemory<byte> key,
         long deadlineUs,
         RegisterAnswer answer,
-        RegisterAnswer inVain)
+        RegisterAnswer onTimeout)
     {
-        var index = ++_calls;
+        var callNumber = ++_lastCallNumber;
         _deadlineUs = Math.Min(_deadlineUs, deadlineUs);
-        _waiting.Add(index, new Waiting(call, key, deadlineUs, inVain));
-        Context.When(number, () =>
+        _waiting.Add(callNumber, new Waiting(call, key, deadlineUs, onTimeout));
+        Context.When(persist, () =>
         {
-            if (_waiting.Remove(index))
+            if (_waiting.Remove(callNumber))
             {
                 Context.Answer(call, answer);
             }
         });
     }
 
-    private readonly record struct Waiting(CallId Call, ReadOnlyMemory<byte> Key, long DeadlineUs, RegisterAnswer InVain);
+    private readonly record struct Waiting(CallId Call, ReadOnlyMemory<byte> Key, long DeadlineUs, RegisterAnswer OnTimeout);
 }

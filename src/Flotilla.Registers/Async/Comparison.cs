@@ -4,9 +4,11 @@ using Flotilla.Topology;
 namespace Flotilla.Registers.Async;
 
 /// <summary>
-/// Anti-entropy: two replicas find and repair the differences between their overlays. Each peer has its turn, one at a time. They
-/// compare the digests of groups of slots, then those of the slots in groups that differ, and then the keys and stamps in slots
-/// that differ, page by page.
+/// Anti-entropy for mode async: two replicas find and repair the differences between their overlays. An <i>overlay</i> holds the writes
+/// that a replica has stored in this mode, each with a <i>stamp</i> (its version).
+/// <para>This replica compares with one peer at a time, in turn. As in a Merkle tree, they narrow the differences down: first by the
+/// digests of groups of slots, then by the digests of the slots in groups that differ, and then by the keys and stamps in slots that
+/// differ, page by page.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -16,7 +18,8 @@ namespace Flotilla.Registers.Async;
 /// <item>While overlays are equal and there are no writes, the pauses between comparisons grow up to <see cref="LongestPause"/>
 /// times the usual one. Most of hundreds of shards are idle. A replica that sends or receives a change returns to the usual
 /// pause.</item>
-/// <item>A replica whose memory is overfull takes no part, because it would get the items that it lacks.</item>
+/// <item>A replica whose memory is overfull takes no part, because a comparison would send it the items that it lacks, and so use even more
+/// memory.</item>
 /// </list>
 /// </remarks>
 internal sealed class Comparison
@@ -27,22 +30,22 @@ internal sealed class Comparison
     private readonly RegisterContext _context;
     private readonly RegisterAcceptor _acceptor;
     private readonly SortedDictionary<Voter, Outbox> _outboxes;
-    private readonly Func<Item, ulong> _take;
+    private readonly Func<Item, ulong> _store;
     private readonly Voter[] _peers;
-    private readonly Queue<ushort> _slots = new();
-    private int _turn;
-    private long _nextAtUs;
-    private (Voter With, QuestionId Question, int Tries, long AgainAtUs)? _underWay;
-    private bool _pages;
-    private bool _more;
-    private ReadOnlyMemory<byte> _after;
+    private readonly Queue<ushort> _slots = new(); // The slots that differ. The first one is being compared.
+    private int _turn; // The index in _peers of the current or next peer.
+    private long _nextAtUs; // When the next comparison starts.
+    private (Voter With, QuestionId Question, int Tries, long AgainAtUs)? _underWay; // The unanswered request; null if none.
+    private bool _comparesKeys; // The comparison has passed from digests to pages of keys.
+    private bool _hasMoreGroups; // The peer has reported as many differing groups as it may, so there may be others.
+    private ReadOnlyMemory<byte> _after; // The next page starts after this key; empty at the start of a slot.
     private int _pause = 1; // A multiple of the usual pause.
-    private int _equal; // The number of successive comparisons without a difference.
-    private ulong _changes;
+    private int _equalInARow; // The number of successive comparisons without a difference.
+    private ulong _changes; // The overlay's number of changes at the last tick.
 
-    public Comparison(RegisterContext context, RegisterAcceptor acceptor, SortedDictionary<Voter, Outbox> outboxes, Func<Item, ulong> take)
+    public Comparison(RegisterContext context, RegisterAcceptor acceptor, SortedDictionary<Voter, Outbox> outboxes, Func<Item, ulong> store)
     {
-        (_context, _acceptor, _outboxes, _take) = (context, acceptor, outboxes, take);
+        (_context, _acceptor, _outboxes, _store) = (context, acceptor, outboxes, store);
         _peers = [.. outboxes.Keys];
         _nextAtUs = context.Now.NowUs + (long)(context.Options.CompareMs * 1000);
     }
@@ -74,15 +77,15 @@ internal sealed class Comparison
         if (_changes != Digests.Changes)
         {
             _changes = Digests.Changes;
-            Differs();
+            ResetPause();
         }
 
         if (IsPaused(_underWay?.With ?? _peers[_turn]))
         {
             if (_underWay is not null || _nextAtUs <= _context.Now.NowUs)
             {
-                Finish(goOn: false);
-                Differs(); // There may be differences, so compare soon after there is memory again.
+                Finish(keepsPeer: false);
+                ResetPause(); // There may be differences, so compare soon after there is memory again.
             }
         }
         else if (_underWay is { } underWay)
@@ -91,8 +94,8 @@ internal sealed class Comparison
             {
                 if (underWay.Tries >= MaxTries)
                 {
-                    Finish(goOn: false);
-                    Differs(); // There may be differences, so compare soon after the peer is reachable again.
+                    Finish(keepsPeer: false);
+                    ResetPause(); // There may be differences, so compare soon after the peer is reachable again.
                 }
                 else
                 {
@@ -102,7 +105,7 @@ internal sealed class Comparison
         }
         else if (_nextAtUs <= _context.Now.NowUs)
         {
-            (_pages, _more) = (false, false);
+            (_comparesKeys, _hasMoreGroups) = (false, false);
             _slots.Clear();
             Send(_peers[_turn], _context.NextQuestion(), tries: 0);
         }
@@ -123,11 +126,11 @@ internal sealed class Comparison
             case Page page:
                 Answer(from, page);
                 break;
-            case CompareReply reply when !_pages && IsAwaited(from, reply.Question):
+            case CompareReply reply when !_comparesKeys && IsAwaited(from, reply.Question):
                 FindSlots(reply);
                 Continue(from);
                 break;
-            case PageReply reply when _pages && IsAwaited(from, reply.Question):
+            case PageReply reply when _comparesKeys && IsAwaited(from, reply.Question):
                 Repair(from, reply);
                 Continue(from);
                 break;
@@ -141,7 +144,7 @@ internal sealed class Comparison
 
     private void Send(Voter to, QuestionId question, int tries)
     {
-        _context.Send(to, _pages ? PageOf(question) : new Compare(Epoch, question, Digests.Groups()));
+        _context.Send(to, _comparesKeys ? PageOf(question) : new Compare(Epoch, question, Digests.Groups()));
         var waitMs = Math.Min(_context.Options.SlowRetryMs, _context.Options.RetryMs * Math.Pow(2, tries));
         _underWay = (to, question, tries, _context.Now.NowUs + (long)(waitMs * 1000));
     }
@@ -150,40 +153,50 @@ internal sealed class Comparison
     {
         if (_slots.Count == 0)
         {
-            Finish(_more);
+            Finish(_hasMoreGroups);
         }
         else
         {
-            _pages = true;
+            _comparesKeys = true;
             Send(with, _context.NextQuestion(), tries: 0);
         }
     }
 
-    private void Finish(bool goOn)
+    /// <summary>Ends the comparison and schedules the next one: soon with the same peer, or after the pause with the next peer.</summary>
+    private void Finish(bool keepsPeer)
     {
         _underWay = null;
-        if (++_equal > _peers.Length)
+
+        // After a whole round of peers without a difference, the pause doubles.
+        _equalInARow++;
+        if (_equalInARow > _peers.Length)
         {
-            (_equal, _pause) = (0, Math.Min(LongestPause, _pause * 2));
+            (_equalInARow, _pause) = (0, Math.Min(LongestPause, _pause * 2));
         }
 
-        _turn = goOn ? _turn : (_turn + 1) % _peers.Length;
-        _nextAtUs = _context.Now.NowUs + (long)((goOn ? _context.Options.RetryMs : _pause * _context.Options.CompareMs) * 1000);
+        if (!keepsPeer)
+        {
+            _turn = (_turn + 1) % _peers.Length;
+        }
+
+        var waitMs = keepsPeer ? _context.Options.RetryMs : _pause * _context.Options.CompareMs;
+        _nextAtUs = _context.Now.NowUs + (long)(waitMs * 1000);
     }
 
     // There was a write or a difference, so return to the usual pause.
-    private void Differs()
+    private void ResetPause()
     {
-        (_equal, _pause) = (0, 1);
+        (_equalInARow, _pause) = (0, 1);
         _nextAtUs = Math.Min(_nextAtUs, _context.Now.NowUs + (long)(_context.Options.CompareMs * 1000));
     }
 
+    /// <summary>Queues the slots whose digests differ from those in the peer's reply.</summary>
     private void FindSlots(CompareReply reply)
     {
-        _more = reply.Groups.Count >= _context.Options.MaxGroups;
+        _hasMoreGroups = reply.Groups.Count >= _context.Options.MaxGroups;
         if (reply.Groups.Count > 0)
         {
-            Differs();
+            ResetPause();
         }
 
         _after = default;
@@ -222,7 +235,7 @@ internal sealed class Comparison
     {
         foreach (var item in reply.Newer)
         {
-            _ = _take(item);
+            _ = _store(item);
         }
 
         foreach (var key in reply.Wanted)
@@ -263,7 +276,10 @@ internal sealed class Comparison
         _context.Send(from, new CompareReply(Epoch, compare.Question, groups, slots));
     }
 
-    // Both lists are in order, and either may end before the slot does. The next page continues after the nearer end.
+    /// <summary>
+    /// Compares the peer's page of keys with this replica's keys. Both lists are sorted, and either may end before the slot does. The
+    /// comparison stops where the first incomplete list ends, and the peer's next page continues from there.
+    /// </summary>
     private void Answer(Voter from, Page page)
     {
         if (page.Slot >= Slot.Count)
@@ -272,42 +288,46 @@ internal sealed class Comparison
         }
 
         var mine = new List<ReadOnlyMemory<byte>>();
-        var all = Digests.Keys(page.Slot, page.After.Span, _context.Options.MaxItems, mine);
+        var mineIsComplete = Digests.Keys(page.Slot, page.After.Span, _context.Options.MaxItems, mine);
         var newer = new List<Item>();
         var wanted = new List<ReadOnlyMemory<byte>>();
         var through = page.After;
-        var isLast = all && page.IsLast;
-        var number = 0UL;
-        for (int i = 0, j = 0, bytes = 0; i < mine.Count || j < page.Keys.Count;)
+        var isLast = mineIsComplete && page.IsLast;
+        var persist = 0UL;
+        var (i, j, bytes) = (0, 0, 0);
+        while (i < mine.Count || j < page.Keys.Count)
         {
-            var order = i == mine.Count ? 1 : j == page.Keys.Count ? -1 : KeyOrder.Instance.Compare(mine[i], page.Keys[j].Key);
-            if ((order > 0 && i == mine.Count && !all)
-                || (order < 0 && j == page.Keys.Count && !page.IsLast)
-                || bytes >= _context.Options.MaxBytes)
+            var mineEnded = i == mine.Count;
+            var theirsEnded = j == page.Keys.Count;
+            if ((mineEnded && !mineIsComplete) || (theirsEnded && !page.IsLast) || bytes >= _context.Options.MaxBytes)
             {
                 isLast = false;
                 break;
             }
 
-            through = order <= 0 ? mine[i] : page.Keys[j].Key;
-            var here = order <= 0 ? _acceptor.Overlay.StampOf(through.Span) : Stamp.None;
-            var there = order >= 0 ? page.Keys[j].Stamp : Stamp.None;
+            // The lowest remaining key is in one of the lists, or in both.
+            var order = mineEnded || theirsEnded ? 0 : KeyOrder.Instance.Compare(mine[i], page.Keys[j].Key);
+            var isInMine = !mineEnded && order <= 0;
+            var isInTheirs = !theirsEnded && order >= 0;
+            through = isInMine ? mine[i] : page.Keys[j].Key;
+            var here = isInMine ? _acceptor.Overlay.StampOf(through.Span) : Stamp.None;
+            var there = isInTheirs ? page.Keys[j].Stamp : Stamp.None;
             if (here > there)
             {
                 _ = _acceptor.Overlay.TryGet(through, out var item);
                 newer.Add(item);
                 bytes += item.Cost;
-                number = Math.Max(number, _acceptor.Overlay.UnsyncedIn(through));
+                persist = Math.Max(persist, _acceptor.Overlay.UnsyncedIn(through));
             }
             else if (there > here)
             {
                 wanted.Add(through);
             }
 
-            i += order <= 0 ? 1 : 0;
-            j += order >= 0 ? 1 : 0;
+            i += isInMine ? 1 : 0;
+            j += isInTheirs ? 1 : 0;
         }
 
-        _context.Send(from, new PageReply(page.Epoch, page.Question, newer, wanted, through, isLast), number);
+        _context.Send(from, new PageReply(page.Epoch, page.Question, newer, wanted, through, isLast), persist);
     }
 }

@@ -3,8 +3,9 @@ using Flotilla.Registers.Overlays;
 namespace Flotilla.Registers.Async;
 
 /// <summary>
-/// The changes that one peer still has to get. It holds keys, not items. So only the newest value of a frequently written key is
-/// sent, and an absent peer costs a limited amount of memory. A batch is repeated until the peer confirms it.
+/// The replication queue for one peer in mode async: the keys whose writes the peer has not confirmed yet. The queue holds only keys, and
+/// values are read from the overlay (this replica's store of async writes) when they are sent. So only the newest value of a frequently
+/// written key is sent, and an absent peer costs a limited amount of memory. A batch is repeated until the peer confirms it.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -16,12 +17,12 @@ namespace Flotilla.Registers.Async;
 /// </remarks>
 internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor, Voter to)
 {
-    private const int TriesAtFullTimeout = 2;
+    private const int TriesBeforeSilent = 2;
 
     private readonly Queue<ReadOnlyMemory<byte>> _queue = new();
     private readonly SortedSet<ReadOnlyMemory<byte>> _queued = new(KeyOrder.Instance);
     private readonly List<Batch> _underWay = [];
-    private bool _droppedSome;
+    private bool _droppedSome; // The queue was full and has dropped a key since the peer's last reply.
 
     /// <summary>The number of keys that wait or were sent without a reply.</summary>
     public int Count => _queue.Count + _underWay.Sum(static b => b.Keys.Count);
@@ -40,7 +41,8 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
         }
     }
 
-    private bool IsSilent => _underWay.Count > 0 && _underWay[0].Tries > TriesAtFullTimeout;
+    /// <summary>The oldest batch was sent several times without a reply, so the peer is probably down.</summary>
+    private bool IsSilent => _underWay.Count > 0 && _underWay[0].Tries > TriesBeforeSilent;
 
     private bool CanSend => _queue.Count > 0 && _underWay.Count < context.Options.MaxBatches && !IsSilent;
 
@@ -57,13 +59,14 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
     }
 
     /// <summary>
-    /// The peer has a batch on its disk. Returns true if keys were dropped while the peer was silent, so overlays should be
-    /// compared.
+    /// Removes a batch that the peer has confirmed as durable. Returns true if keys were dropped since the peer's previous reply. The
+    /// caller should then start anti-entropy to find those keys.
     /// </summary>
     public bool Answered(QuestionId question)
     {
         var wasSilent = IsSilent;
-        if (_underWay.RemoveAll(batch => batch.Question == question) == 0)
+        var confirmed = _underWay.RemoveAll(batch => batch.Question == question);
+        if (confirmed == 0)
         {
             return false;
         }
@@ -84,7 +87,8 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
     public void Tick()
     {
         var isSilent = IsSilent;
-        for (var i = 0; i < (isSilent ? 1 : _underWay.Count); i++)
+        var repeatable = isSilent ? 1 : _underWay.Count; // A silent peer gets only the oldest batch.
+        for (var i = 0; i < repeatable; i++)
         {
             if (_underWay[i].AgainAtUs <= context.Now.NowUs)
             {
@@ -92,23 +96,24 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
             }
         }
 
-        for (var i = 1; isSilent && i < _underWay.Count; i++)
+        for (var i = repeatable; i < _underWay.Count; i++)
         {
             _underWay[i].AgainAtUs = Clocks.Never; // Until the peer confirms the first batch.
         }
 
         while (CanSend)
         {
-            var batch = new Batch(context.NextQuestion(), Take());
+            var batch = new Batch(context.NextQuestion(), DequeueBatch());
             _underWay.Add(batch);
             Send(batch);
         }
     }
 
-    private List<ReadOnlyMemory<byte>> Take()
+    private List<ReadOnlyMemory<byte>> DequeueBatch()
     {
         var keys = new List<ReadOnlyMemory<byte>>();
-        for (var bytes = 0; keys.Count < context.Options.MaxItems && bytes < context.Options.MaxBytes && _queue.TryDequeue(out var key);)
+        var bytes = 0;
+        while (keys.Count < context.Options.MaxItems && bytes < context.Options.MaxBytes && _queue.TryDequeue(out var key))
         {
             _ = _queued.Remove(key);
             keys.Add(key);
@@ -122,7 +127,7 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
     // keys were chosen. Items that no longer fit go back to the queue, so that the message stays below the peer's limit.
     private void Send(Batch batch)
     {
-        var number = 0UL;
+        var persist = 0UL;
         var items = new List<Item>(batch.Keys.Count);
         var taken = 0;
         for (var bytes = 0; taken < batch.Keys.Count && bytes < context.Options.MaxBytes; taken++)
@@ -134,19 +139,23 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
                 bytes += item.Cost;
             }
 
-            number = Math.Max(number, acceptor.Overlay.UnsyncedIn(key));
+            persist = Math.Max(persist, acceptor.Overlay.UnsyncedIn(key));
         }
 
-        // These few keys may exceed the queue's limit. They were counted in it before.
-        foreach (var key in batch.Keys.Skip(taken).Where(_queued.Add))
+        // The keys that no longer fit return to the queue even if it is full. There are few, and the queue had accepted them before.
+        foreach (var key in batch.Keys.Skip(taken))
         {
-            _queue.Enqueue(key);
+            if (_queued.Add(key))
+            {
+                _queue.Enqueue(key);
+            }
         }
 
         batch.Keys.RemoveRange(taken, batch.Keys.Count - taken);
 
-        context.Send(to, new Spread(acceptor.Terms!.Epoch, batch.Question, items), number);
-        var waitMs = Math.Min(context.Options.SlowRetryMs, context.Options.RetryMs * Math.Pow(2, batch.Tries++));
+        context.Send(to, new Spread(acceptor.Terms!.Epoch, batch.Question, items), persist);
+        var waitMs = Math.Min(context.Options.SlowRetryMs, context.Options.RetryMs * Math.Pow(2, batch.Tries));
+        batch.Tries++;
         batch.AgainAtUs = context.Now.NowUs + (long)(waitMs * 1000);
     }
 

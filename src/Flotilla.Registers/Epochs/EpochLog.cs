@@ -19,13 +19,18 @@ public interface IMergeTarget
     void Remove(ReadOnlyMemory<byte> key);
 }
 
-/// <summary>The decisions of the log about register epochs, a part of the shard's state.</summary>
-/// <param name="ModeEpoch">The mode epoch of new versions. Every Open and every end of an epoch raises it.</param>
+/// <summary>
+/// Whether a shard is in a register epoch (a period in mode quorum or async), and how far that epoch has come. This is part of the shard's
+/// replicated state.
+/// </summary>
+/// <param name="ModeEpoch">A counter that is part of each record's version. It rises when a register epoch begins and when it ends, so
+/// writes after a mode switch have higher versions than writes before it.</param>
 /// <param name="Epoch">The epoch that has begun and not ended; none if there is none.</param>
-/// <param name="Origin">The Open that began it. Differs from <paramref name="Epoch"/> after a Reopen.</param>
-/// <param name="Kind">How its writes are acknowledged.</param>
-/// <param name="Voters">Its voters, in order.</param>
-/// <param name="IsSealed">It is sealed, and will be merged.</param>
+/// <param name="Origin">The identifier that the epoch got from its Open entry. Differs from <paramref name="Epoch"/> after a
+/// Reopen.</param>
+/// <param name="Kind">Whether the epoch runs in mode quorum or async.</param>
+/// <param name="Voters">The epoch's voters, ordered by name.</param>
+/// <param name="IsSealed">The epoch accepts no more writes, and will be merged.</param>
 /// <param name="Next">
 /// The mode after the end of the epoch (<see cref="EpochStep.Seal"/>). Null if the seal names none, or if it is not sealed.
 /// </param>
@@ -52,8 +57,12 @@ public sealed record EpochState(
 }
 
 /// <summary>
-/// Applies each <see cref="EpochStep"/> to a shard's state: the log's side of the modes quorum and async. Deterministic, so all
+/// Applies the Raft log entries that begin and end register epochs (<see cref="EpochStep"/>) to a shard's state. Deterministic, so all
 /// replicas that have applied the same entries are equal. Not thread-safe.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
+/// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log. If the merge cannot
+/// finish, a Reopen entry lets writes continue.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants:</para>
@@ -98,7 +107,7 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
     {
         switch (step)
         {
-            case EpochStep.Open open when !State.IsRunning && mayOpen && AreVoters(open.Voters):
+            case EpochStep.Open open when !State.IsRunning && mayOpen && AreValidVoters(open.Voters):
                 State = new EpochState(
                     State.ModeEpoch + 1,
                     new RegisterEpoch(index),
@@ -168,6 +177,8 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
         }
 
         hash.Add(State.Origin.Value);
+
+        // The kind, the sealed flag and the next mode are packed into one word, a byte for each.
         hash.Add(((ulong)State.Kind << 16) | ((State.IsSealed ? 1UL : 0) << 8) | (State.Next is { } next ? (ulong)next : 0));
         hash.Add((ulong)State.Voters.Count);
         foreach (var voter in State.Voters)
@@ -190,9 +201,9 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
     {
         var version = records.VersionOf(key);
         return _tombstones.Count > 0
-            && _tombstones.TryGetValue(key.ToArray(), out var gone)
-            && gone.Version.CompareTo(version) > 0
-                ? gone.Version
+            && _tombstones.TryGetValue(key.ToArray(), out var tombstone)
+            && tombstone.Version.CompareTo(version) > 0
+                ? tombstone.Version
                 : version;
     }
 
@@ -217,7 +228,8 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
             timeMs);
     }
 
-    private static bool AreVoters(IReadOnlyList<string> voters)
+    /// <summary>Whether a list has 1 to 64 names, in ascending order and without duplicates.</summary>
+    private static bool AreValidVoters(IReadOnlyList<string> voters)
     {
         for (var i = 1; i < voters.Count; i++)
         {
@@ -230,18 +242,21 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
         return voters.Count is > 0 and <= 64;
     }
 
-    /// <summary>Whether a merge has an effect now.</summary>
+    /// <summary>Whether a merge entry would have an effect now: it belongs to the current epoch, and that epoch is sealed.</summary>
     public bool Takes(EpochStep.Merge merge) => merge?.Epoch == State.Epoch && State is { IsRunning: true, IsSealed: true };
 
-    /// <summary>Applies one item of such a merge ahead of its step, for a caller that may have to wait for records in between.</summary>
+    /// <summary>
+    /// Applies one item of a merge entry, unless the state has the same or a newer write. A caller that may have to wait for records from
+    /// the disk can apply the items one by one before it calls <see cref="Apply"/>. It must check <see cref="Takes"/> first.
+    /// </summary>
     public void Merge(in Item item)
     {
         IsMerging = true;
         var version = records.VersionOf(item.Key.Span);
-        var there = _tombstones.TryGetValue(item.Key, out var gone) && gone.Version.CompareTo(version) >= 0
-            ? gone
+        var current = _tombstones.TryGetValue(item.Key, out var tombstone) && tombstone.Version.CompareTo(version) >= 0
+            ? tombstone
             : new Stamp(version, Expired: false);
-        if (item.Stamp <= there)
+        if (item.Stamp <= current)
         {
             return;
         }

@@ -3,8 +3,11 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Registers.Epochs;
 
 /// <summary>
-/// A log entry that begins, changes or ends a register epoch. A closed union. The state at the time of applying decides whether
-/// it has an effect (<see cref="EpochLog"/>). Repeated and late steps, and those of a replaced leader, have none.
+/// A log entry that begins, changes or ends a register epoch. A closed union. The state at the time of applying decides whether it has an
+/// effect (<see cref="EpochLog"/>). Repeated and late steps, and those of a replaced leader, have none.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. To end the epoch, the leader
+/// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log.</para>
 /// </summary>
 public abstract record EpochStep
 {
@@ -30,7 +33,8 @@ public abstract record EpochStep
     /// <param name="IsLast">This entry ends the epoch.</param>
     public sealed record Merge(RegisterEpoch Epoch, IReadOnlyList<Item> Items, bool IsLast) : EpochStep
     {
-        /// <summary>In the last part: voters that were not read. Writes that only they held are lost. Ordered and unique.</summary>
+        /// <summary>Only in the last entry: the voters whose overlays were not read. Writes that only they held are lost. Ordered and
+        /// unique.</summary>
         public IReadOnlyList<string> Lost { get; init; } = [];
     }
 

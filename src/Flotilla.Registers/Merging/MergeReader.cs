@@ -3,8 +3,11 @@ using Flotilla.Registers.Overlays;
 namespace Flotilla.Registers.Merging;
 
 /// <summary>
-/// Reads the overlays of a sealed epoch for the leader that ends it. Returns the newest item of each key, in the order of keys,
-/// in parts.
+/// Collects the writes of a leaderless mode from the voters, so that the leader can copy them into the Raft log. It is a k-way merge of
+/// sorted streams: it returns the newest item of each key, in key order, in batches that are called <i>parts</i>.
+/// <para>A <i>register epoch</i> is a period in which a shard runs in a leaderless mode (quorum or async). During an epoch the shard's
+/// state is frozen, and each replica stores new writes in its own <i>overlay</i> on top of that state. The merge begins once the epoch is
+/// <i>sealed</i>, which stops writes.</para>
 /// </summary>
 /// <remarks>
 /// <para><b>Completeness.</b> A key is returned once the required number of voters has been read up to it. These may be different
@@ -30,9 +33,15 @@ internal sealed class MergeReader
     private readonly RegisterAcceptor _acceptor;
     private readonly Source[] _sources;
     private readonly Source _own;
+
+    // All keys up to this position have been returned to the leader.
     private Position _handedOut;
+
+    // The voters that count, and how many of them must be read for each key.
     private Source[] _counted = [];
     private int _needed;
+
+    // Whether the leader is ready for the next part, and whether the merge was cancelled.
     private bool _isWaitedFor = true;
     private bool _isOff;
 
@@ -66,7 +75,7 @@ internal sealed class MergeReader
         }
     }
 
-    /// <summary>The last part is in the log.</summary>
+    /// <summary>The previous part is in the log, so the next one may be returned.</summary>
     public void Continue() => _isWaitedFor = true;
 
     /// <summary>Cancels the merge. Answers of this replica's own disk that are still to come are ignored.</summary>
@@ -81,6 +90,9 @@ internal sealed class MergeReader
             && (reply.Items.Count == 0 || requested.Known?.EndsBefore(reply.Items[^1].Key.Span) != true))
         {
             source.Add(reply.Items, Later(source.Through, _handedOut));
+
+            // A partial reply covers the keys up to its last item. A complete reply covers the whole requested range, which ends where the
+            // leader's digests end, or else at the end of the overlay.
             source.Through = !reply.IsLast ? new Position(reply.Items[^1].Key)
                 : requested.Known is { Through: { IsEmpty: false } end } ? new Position(end)
                 : Position.End;
@@ -133,8 +145,10 @@ internal sealed class MergeReader
         }
     }
 
+    /// <summary>Emits the next part, if the leader waits for one and enough voters have been read beyond the previous part.</summary>
     private void HandOut()
     {
+        // The furthest position that the required number of voters have reached.
         var read = _counted.Select(static s => s.Through).OrderDescending().ElementAt(_needed - 1);
         if (_isOff || !_isWaitedFor || (read <= _handedOut && !read.IsEnd))
         {
@@ -190,6 +204,7 @@ internal sealed class MergeReader
         return found;
     }
 
+    /// <summary>Removes the buffered items of all voters up to and including a position.</summary>
     private void Drop(Position through)
     {
         foreach (var source in _sources)
@@ -220,7 +235,7 @@ internal sealed class MergeReader
         public static bool operator <=(Position a, Position b) => a.CompareTo(b) <= 0;
     }
 
-    /// <summary>The part of one voter's overlay that was read.</summary>
+    /// <summary>The state of reading one voter's overlay: how far it was read, the buffered items, and the unanswered request.</summary>
     private sealed class Source(Voter voter)
     {
         private readonly List<Item> _items = [];
@@ -237,6 +252,7 @@ internal sealed class MergeReader
         /// <summary>The item with the lowest key.</summary>
         public Item First => _items[_next];
 
+        /// <summary>How far the voter's overlay has been read.</summary>
         public Position Through { get; set; }
 
         public bool IsDone => Through.IsEnd;

@@ -3,9 +3,11 @@ using Flotilla.Data;
 namespace Flotilla.Registers.Overlays;
 
 /// <summary>
-/// The writes of an epoch at one replica, above the log's state: the newest item of each key. It is in memory, and the disk holds
-/// the same as <see cref="RegisterRecord.Held"/> records. Items are only replaced by newer ones, so repeated, late and reordered
-/// items change nothing.
+/// One replica's store for the writes of a leaderless mode (quorum or async). While such a mode is active, the shard's state is frozen, and
+/// the overlay on top of it holds the newest item (value or tombstone) of each key written since.
+/// <para>The overlay is in memory, and the disk holds the same data as <see cref="RegisterRecord.Held"/> records. A <i>persist</i> is a
+/// numbered write of such records. An item is replaced only by one with a higher <i>stamp</i> (version), so repeated, late and reordered
+/// items change nothing.</para>
 /// </summary>
 /// <remarks>
 /// Uses the copy-on-write tree, so a checkpoint copies no items. In the tree each value starts with a byte of
@@ -15,9 +17,11 @@ public sealed class Overlay
 {
     private const byte Gone = 1;
     private const byte Expired = 2;
-    private const int MaxParts = 4;
+    private const int MaxDigestedReplies = 4; // Digests cover at most this many times the items of one reply.
 
     private readonly BTree _items = new();
+
+    // The keys whose items are not durable yet, each with its persist: by key for lookups, and in the order of the persists for removal.
     private readonly SortedDictionary<ReadOnlyMemory<byte>, ulong> _unsynced = new(KeyOrder.Instance);
     private readonly Queue<(ulong Number, ReadOnlyMemory<byte> Key)> _syncing = new();
     private byte[] _scratch = [];
@@ -115,8 +119,9 @@ public sealed class Overlay
         Read(_items, after, maxItems, maxBytes, into);
 
     /// <summary>
-    /// As <see cref="Read(ReadOnlySpan{byte}, int, int, List{Item})"/>, but only within the range of <paramref name="known"/>,
-    /// and only the groups whose digests differ.
+    /// Reads the items that a merging leader may lack. <paramref name="known"/> has digests of the leader's items in a key range, by groups
+    /// of keys. Only keys of that range whose group differs here are read; all keys if it is null. The other parameters and the result are
+    /// those of <see cref="Read(ReadOnlySpan{byte}, int, int, List{Item})"/>.
     /// </summary>
     public bool Read(ReadOnlySpan<byte> after, StretchDigests? known, int maxItems, int maxBytes, List<Item> into)
     {
@@ -125,10 +130,11 @@ public sealed class Overlay
             return Read(after, maxItems, maxBytes, into);
         }
 
-        // If the overlay has far more items in the range than the leader can have read, the leader lacks most of them.
-        var digester = new Digester(after.ToArray(), new StretchDigests(known.Through), MaxParts * maxItems);
+        // If the overlay has far more items in the range than the leader can have read, the leader lacks most of them. Then the digests are
+        // not worth finishing, and all groups count as different.
+        var digester = new Digester(after.ToArray(), new StretchDigests(known.Through), MaxDigestedReplies * maxItems);
         _items.Visit(after, ref digester);
-        var groups = digester.IsCut ? ulong.MaxValue : known.DifferFrom(digester.Digests);
+        var groups = digester.HasGivenUp ? ulong.MaxValue : known.DifferFrom(digester.Digests);
         if (groups == 0)
         {
             return true;
@@ -192,6 +198,7 @@ public sealed class Overlay
         return new Item(key, new Stamp(version, (flags & Expired) != 0), (flags & Gone) != 0, value[1..].ToArray(), expiresAtMs);
     }
 
+    /// <summary>Adds every visited item to the slot digests.</summary>
     private readonly struct Filler(SlotDigests digests) : IRecordVisitor
     {
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
@@ -201,6 +208,7 @@ public sealed class Overlay
         }
     }
 
+    /// <summary>Copies every visited item into an overlay.</summary>
     private readonly struct Loader(Overlay overlay) : IRecordVisitor
     {
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
@@ -210,13 +218,14 @@ public sealed class Overlay
         }
     }
 
+    /// <summary>Computes the digests of a key range, and gives up if the range has too many items.</summary>
     private struct Digester(byte[] after, StretchDigests digests, int maxItems) : IRecordVisitor
     {
         private int _items;
 
         public readonly StretchDigests Digests => digests;
 
-        public bool IsCut { get; private set; }
+        public bool HasGivenUp { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
         {
@@ -227,7 +236,7 @@ public sealed class Overlay
 
             if (digests.EndsBefore(key) || _items >= maxItems)
             {
-                IsCut = !digests.EndsBefore(key);
+                HasGivenUp = !digests.EndsBefore(key);
                 return false;
             }
 
@@ -237,6 +246,9 @@ public sealed class Overlay
         }
     }
 
+    /// <summary>
+    /// Collects items up to the limits. With <c>known</c>, it collects only keys in that range and in the bit mask <c>groups</c>.
+    /// </summary>
     private struct Reader(
         byte[] after,
         int maxItems,

@@ -5,9 +5,10 @@ using Flotilla.Topology;
 namespace Flotilla.Registers.Overlays;
 
 /// <summary>
-/// Digests for the comparison of two overlays. A slot's digest is the sum, modulo 2^64, of a hash of each key with its stamp. So
-/// an update costs the same in any overlay, and the order of changes does not matter. A group's digest is the sum of its slots'
-/// digests. Also lists the keys of each slot.
+/// A two-level hash tree over a replica's overlay (its writes in mode async), so that anti-entropy can find the slots in which two replicas
+/// differ. It also lists the keys of each slot.
+/// <para>A slot's digest is the sum, modulo 2^64, of a hash of each key with its stamp (version). So a write updates the digest in constant
+/// time, and the order of writes does not matter. A group's digest is the sum of the digests of its slots.</para>
 /// </summary>
 /// <remarks>
 /// Digests only help to find differences. Different slots have equal digests with a probability of about 2^-64 per comparison.
@@ -54,9 +55,11 @@ public sealed class SlotDigests
             change -= HashOf(key, before);
         }
 
-        (_slots[slot / GroupSlots] ??= new ulong[GroupSlots])[slot % GroupSlots] += change;
+        var group = slot / GroupSlots;
+        var slotsOfGroup = _slots[group] ??= new ulong[GroupSlots];
+        slotsOfGroup[slot % GroupSlots] += change;
         Changes++;
-        _groups[slot / GroupSlots] += change;
+        _groups[group] += change;
     }
 
     /// <summary>
@@ -84,6 +87,7 @@ public sealed class SlotDigests
         return hash.Value;
     }
 
+    /// <summary>The slot followed by the key, in a shared buffer that the next call overwrites.</summary>
     private ReadOnlySpan<byte> Prefixed(ushort slot, ReadOnlySpan<byte> key)
     {
         if (_scratch.Length < SlotBytes + key.Length)

@@ -3,9 +3,10 @@ using Flotilla.Topology;
 namespace Flotilla.Registers.Overlays;
 
 /// <summary>
-/// Short digests of the items in a range of keys. With them another replica can send only the items that differ. A hash assigns
-/// each key to one of 64 groups. A group's digest is the sum, modulo 2^128, of a hash of each key with its stamp. So one
-/// different key costs the transfer of its group, about one key in 64.
+/// Digests of the items in a range of keys (a <i>stretch</i>). When a leaderless mode ends, the leader collects the writes of the other
+/// replicas. It sends them these digests of its own writes, so that they need to return only what differs.
+/// <para>A hash assigns each key to one of 64 groups. A group's digest is the sum, modulo 2^128, of a hash of each key with its stamp
+/// (version). If one key differs, its whole group is transferred, which is about 1/64 of the range.</para>
 /// </summary>
 /// <remarks>
 /// A merge relies on equal sums meaning equal groups. Different groups have equal sums with a probability of 2^-128 (as in moves
@@ -48,6 +49,7 @@ public sealed class StretchDigests
     /// <summary>Adds a key of the range. Each key may be added once.</summary>
     public void Add(ReadOnlySpan<byte> key, Stamp stamp)
     {
+        // Two 64-bit hashes with different seeds form one 128-bit hash. The first one, of the key alone, also selects the group.
         var (first, second) = (new StableHash(1), new StableHash(2));
         first.Add(key);
         second.Add(key);
@@ -70,7 +72,7 @@ public sealed class StretchDigests
         return groups;
     }
 
-    /// <summary>Whether a key belongs to one of these groups.</summary>
+    /// <summary>Whether a key belongs to one of the groups in a bit mask from <see cref="DifferFrom"/>.</summary>
     public static bool IsIn(ulong groups, ReadOnlySpan<byte> key)
     {
         var hash = new StableHash(1);

@@ -5,8 +5,12 @@ using Flotilla.Registers.Scanning;
 namespace Flotilla.Registers.Quorum;
 
 /// <summary>
-/// Mode quorum: reads and writes by majorities, without a leader (ABD with several writers). Each key is linearizable, also if
-/// replicas crash and return. Requests succeed while a majority of the replicas is alive.
+/// Serves clients in mode quorum: reads and writes by majorities, without a leader. This is the ABD algorithm (Attiya, Bar-Noy and Dolev)
+/// with several writers. Each key is linearizable, also if replicas crash and return. Requests succeed while a majority of the replicas is
+/// alive.
+/// <para>An <i>epoch</i> is the period in which the mode is active. To end it, the leader <i>seals</i> it, which stops writes, and
+/// <i>merges</i> the replicas' writes into the shard's state. A <i>stamp</i> is the version of a write, plus a flag that says whether the
+/// value has expired. Sets of voters are bit masks.</para>
 /// </summary>
 /// <remarks>
 /// <para><b>A write</b> asks a majority for the key's version, and stores a higher version on a majority. <b>A read</b> asks a
@@ -185,6 +189,7 @@ internal sealed class QuorumCoordinator : Coordinator
         {
             Finish(
                 operation,
+                // Only a write in its second phase may have had an effect. The merged version of its key decides, if it is at hand.
                 operation is not { IsStoring: true, Write: not null } ? new RegisterAnswer.NotOpen()
                 : merged is null || !Terms.State.Fetch(operation.Key.Span) ? new RegisterAnswer.Indeterminate(operation.Name)
                 : merged.VersionOf(operation.Key.Span).CompareTo(operation.Name.Version) >= 0
@@ -270,6 +275,7 @@ internal sealed class QuorumCoordinator : Coordinator
             && (reply.Item is not { } item || (item.Stamp == reply.Stamp && KeyOrder.Instance.Compare(item.Key, operation.Key) == 0));
     }
 
+    /// <summary>Handles a voter's reply to the first phase, and begins the second phase once a majority has replied.</summary>
     private void Answered(Operation operation, Voter from, QueryReply reply)
     {
         Saw(reply.Stamp);
@@ -343,6 +349,7 @@ internal sealed class QuorumCoordinator : Coordinator
         }
     }
 
+    /// <summary>Begins the second phase: stores an item on a majority. The voters in <paramref name="holders"/> already have it.</summary>
     private void Store(Operation operation, Item item, ulong holders)
     {
         operation.IsStoring = true;
@@ -355,6 +362,7 @@ internal sealed class QuorumCoordinator : Coordinator
         }
     }
 
+    /// <summary>Answers the client if a majority has the item on disk. Returns whether it did.</summary>
     private bool FinishIfHeld(Operation operation)
     {
         if (BitOperations.PopCount(operation.Holders) < Majority)

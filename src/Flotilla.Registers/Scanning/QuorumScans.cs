@@ -4,8 +4,11 @@ using Flotilla.Registers.Overlays;
 namespace Flotilla.Registers.Scanning;
 
 /// <summary>
-/// Scans in mode quorum. The coordinator reads the overlays of a majority, one range of keys at a time, and merges them over the
-/// state below, which is equal everywhere.
+/// Serves range scans in mode quorum. Each voter keeps the writes of this mode in an <i>overlay</i> on top of the shard's frozen state,
+/// which is equal everywhere. The coordinator reads the overlays of a majority, one range of keys at a time, and merges them over that
+/// state.
+/// <para><c>toSelf</c> delivers this replica's reply to its own query. <c>store</c> writes an item back to a majority (read repair), and
+/// reports the result to <see cref="Stored"/>.</para>
 /// </summary>
 /// <remarks>
 /// <para><b>Each key is linearizable,</b> as in a get. A voter's reply says for each key that it covers how new the key is on its
@@ -47,8 +50,11 @@ internal sealed class QuorumScans(
         if (answer is not (RegisterAnswer.Found or RegisterAnswer.Absent))
         {
             Finish(scan, answer);
+            return;
         }
-        else if (--scan.Unsettled == 0 && !scan.IsOver)
+
+        scan.Unsettled--;
+        if (scan.Unsettled == 0 && !scan.IsOver)
         {
             FinishOrRequest(scan);
         }
@@ -121,6 +127,7 @@ internal sealed class QuorumScans(
 
     private bool HasMajority(Scan scan) => scan.Replies.Count(static r => r is not null) >= Majority;
 
+    /// <summary>Extends the page with the range that a majority has answered, and writes back the items that too few voters hold.</summary>
     private void Decide(Scan scan)
     {
         if (Waits(scan))
@@ -129,21 +136,24 @@ internal sealed class QuorumScans(
         }
 
         var newest = Merge(scan, out var through);
-        var toSettle = scan.Page.Extend(Terms, newest, through, Majority, Context.Now.WallMs);
+        var toWriteBack = scan.Page.Extend(Terms, newest, through, Majority, Context.Now.WallMs);
         (scan.Question, scan.Replies, scan.RequestAtUs) = (default, [], Clocks.Never);
-        scan.Unsettled = toSettle.Count;
-        if (toSettle.Count == 0)
+        scan.Unsettled = toWriteBack.Count;
+        if (toWriteBack.Count == 0)
         {
             FinishOrRequest(scan);
         }
 
-        foreach (var item in toSettle)
+        foreach (var item in toWriteBack)
         {
             store(scan, item);
         }
     }
 
-    /// <summary>The newest item of each key, up to the first key that a reply does not cover.</summary>
+    /// <summary>
+    /// Merges the sorted replies into the newest item of each key. The result ends at <paramref name="through"/>, the last key that all
+    /// replies cover; that is null if they all reach the end.
+    /// </summary>
     private static List<Newest> Merge(Scan scan, out ReadOnlyMemory<byte>? through)
     {
         through = null;
@@ -152,14 +162,18 @@ internal sealed class QuorumScans(
             if (reply is { IsLast: false })
             {
                 var end = reply.Items[^1].Key;
-                through = through is { } nearest && KeyOrder.Instance.Compare(nearest, end) <= 0 ? nearest : end;
+                if (through is not { } nearest || KeyOrder.Instance.Compare(end, nearest) < 0)
+                {
+                    through = end;
+                }
             }
         }
 
         var newest = new List<Newest>();
-        var at = new int[scan.Replies.Length];
+        var at = new int[scan.Replies.Length]; // For each voter, the index of its next item.
         while (true)
         {
+            // Find the lowest remaining key, and its newest item.
             Item? best = null;
             foreach (var (reply, i) in scan.Replies.Select(static (r, i) => (r, i)))
             {
@@ -176,6 +190,7 @@ internal sealed class QuorumScans(
                 return newest;
             }
 
+            // Advance all replies past that key, and note which voters have the newest item.
             var holders = 0UL;
             for (var i = 0; i < at.Length; i++)
             {
@@ -183,7 +198,8 @@ internal sealed class QuorumScans(
                     && at[i] < reply.Items.Count
                     && KeyOrder.Instance.Compare(reply.Items[at[i]].Key, found.Key) == 0)
                 {
-                    holders |= reply.Items[at[i]++].Stamp == found.Stamp ? 1UL << i : 0;
+                    holders |= reply.Items[at[i]].Stamp == found.Stamp ? 1UL << i : 0;
+                    at[i]++;
                 }
             }
 

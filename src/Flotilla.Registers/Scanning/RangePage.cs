@@ -9,13 +9,14 @@ namespace Flotilla.Registers.Scanning;
 internal readonly record struct Newest(Item Item, ulong Holders);
 
 /// <summary>
-/// A page of a scan in progress. Merges items of the overlays over the state below. The newest item of each key counts.
-/// Tombstones, expired values and slots of other shards are left out.
+/// Builds one page of a range scan in a leaderless mode (quorum or async). In these modes the shard's <i>state</i> is frozen, and newer
+/// writes are in the replicas' <i>overlays</i>. The page merges both in key order, and the newest item of each key counts. Tombstones,
+/// expired values and keys in slots of other shards are left out.
 /// </summary>
 /// <remarks>
-/// It passes each key once, and stops after a limited number, so that no step takes long even if most keys are left out. Each key
-/// on the page counts as a read, and so does each missing key. So <see cref="Extend"/> returns the items that must be stored on a
-/// majority first.
+/// To <i>pass</i> a key is to examine it, whether or not it is shown. A step passes a limited number of keys, so that it is short even if
+/// most keys are left out. Showing a key is a read, and so is leaving it out as absent. A quorum read may return only what a majority
+/// holds, so <see cref="Extend"/> returns the items that must be written back first.
 /// </remarks>
 internal sealed class RangePage
 {
@@ -56,7 +57,10 @@ internal sealed class RangePage
 
     private bool _more;
 
-    /// <summary>Whether <see cref="Extend"/> can pass a record of the state, or its end. If not, the next ones are requested.</summary>
+    /// <summary>
+    /// Whether the next record of the state is in memory, or there is none, so that <see cref="Extend"/> can make progress. Otherwise this
+    /// starts reading the next records from the disk.
+    /// </summary>
     public bool Fetch(EpochTerms terms)
     {
         var first = new KeysOf(1);
@@ -77,10 +81,11 @@ internal sealed class RangePage
         var walk = new Walk(this, terms, overlay, through, majority, wallMs);
         var visitor = new Visitor(walk);
         walk.Finish(terms.State.VisitVisible(_prefix.Span, Next.Span, ref visitor));
-        return walk.ToSettle;
+        return walk.ToWriteBack;
     }
 
-    private void Cut()
+    /// <summary>Ends the page because it is full. More keys may follow.</summary>
+    private void EndAsFull()
     {
         (_more, IsDone) = (true, true);
     }
@@ -100,18 +105,18 @@ internal sealed class RangePage
         int majority,
         long wallMs)
     {
-        private int _at;
+        private int _nextOverlay; // The index of the next overlay item.
         private int _passed;
         private bool _stopped;
 
-        public List<Newest> ToSettle { get; } = [];
+        public List<Newest> ToWriteBack { get; } = [];
 
         /// <summary>Passes a record of the state, and all overlay items up to it. Returns false to stop.</summary>
         public bool Pass(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
         {
-            for (; _at < overlay.Count && overlay[_at].Item.Key.Span.SequenceCompareTo(key) < 0; _at++)
+            for (; _nextOverlay < overlay.Count && overlay[_nextOverlay].Item.Key.Span.SequenceCompareTo(key) < 0; _nextOverlay++)
             {
-                if (!PassHeld(overlay[_at]))
+                if (!PassOverlayItem(overlay[_nextOverlay]))
                 {
                     return false;
                 }
@@ -122,38 +127,39 @@ internal sealed class RangePage
                 return false;
             }
 
-            var isThere = expiresAtMs == 0 || expiresAtMs > terms.StateTimeMs;
-            if (_at < overlay.Count && overlay[_at].Item.Key.Span.SequenceEqual(key))
+            // A record that had expired before the state was frozen does not exist.
+            var exists = expiresAtMs == 0 || expiresAtMs > terms.StateTimeMs;
+            if (_nextOverlay < overlay.Count && overlay[_nextOverlay].Item.Key.Span.SequenceEqual(key))
             {
-                var held = overlay[_at++];
-                if (!isThere || new Stamp(version, Expired: false) < held.Item.Stamp)
+                var held = overlay[_nextOverlay++];
+                if (!exists || new Stamp(version, Expired: false) < held.Item.Stamp)
                 {
-                    return PassHeld(held);
+                    return PassOverlayItem(held);
                 }
             }
 
-            if (!isThere || !IsOwned(key))
+            if (!exists || !IsOwned(key))
             {
-                return GoesOn(key);
+                return CountPassed(key);
             }
 
-            var isDue = expiresAtMs != 0 && wallMs >= expiresAtMs;
-            if (page._items.Count == page._limit || (!isDue && !HasCapacity(key.Length + value.Length)))
+            var isExpired = expiresAtMs != 0 && wallMs >= expiresAtMs;
+            if (page._items.Count == page._limit || (!isExpired && !HasCapacity(key.Length + value.Length)))
             {
                 return Stop();
             }
 
             var stamp = new Stamp(version, Expired: false);
-            if (isDue)
+            if (isExpired)
             {
-                ToSettle.Add(new Newest(Item.Gone(key.ToArray(), stamp with { Expired = true }), 0));
+                ToWriteBack.Add(new Newest(Item.Gone(key.ToArray(), stamp with { Expired = true }), 0));
             }
             else
             {
                 Add(Item.Of(key.ToArray(), stamp, value.ToArray(), expiresAtMs));
             }
 
-            return GoesOn(key);
+            return CountPassed(key);
         }
 
         /// <summary>Passes the overlay items after the last record of the state.</summary>
@@ -161,9 +167,9 @@ internal sealed class RangePage
         public void Finish(byte[]? unknown)
         {
             bool IsKnown(ReadOnlyMemory<byte> key) => unknown is null || key.Span.SequenceCompareTo(unknown) < 0;
-            for (; !_stopped && _at < overlay.Count; _at++)
+            for (; !_stopped && _nextOverlay < overlay.Count; _nextOverlay++)
             {
-                if (!IsKnown(overlay[_at].Item.Key) || !PassHeld(overlay[_at]))
+                if (!IsKnown(overlay[_nextOverlay].Item.Key) || !PassOverlayItem(overlay[_nextOverlay]))
                 {
                     break;
                 }
@@ -184,35 +190,36 @@ internal sealed class RangePage
             }
             else if (page._items.Count == page._limit)
             {
-                page.Cut();
+                page.EndAsFull();
             }
             else
             {
-                page.Next = Behind(end.Span);
+                page.Next = Successor(end.Span);
             }
         }
 
-        private bool PassHeld(in Newest held)
+        /// <summary>Passes an item of the overlays. Returns false to stop.</summary>
+        private bool PassOverlayItem(in Newest held)
         {
             var key = held.Item.Key.Span;
             if (!IsOwned(key))
             {
-                return GoesOn(key);
+                return CountPassed(key);
             }
 
-            var isDue = held.Item.IsDue(wallMs);
-            var isHeld = !isDue && BitOperations.PopCount(held.Holders) >= majority;
-            var isShown = !isDue && !held.Item.IsGone;
+            var isExpired = held.Item.IsDue(wallMs);
+            var isOnMajority = !isExpired && BitOperations.PopCount(held.Holders) >= majority;
+            var isShown = !isExpired && !held.Item.IsGone;
 
             // The page does not cover keys after its end, so nothing has to be stored for them.
-            if ((isShown && !HasCapacity(key.Length + held.Item.Value.Length)) || (page._items.Count == page._limit && !isHeld))
+            if ((isShown && !HasCapacity(key.Length + held.Item.Value.Length)) || (page._items.Count == page._limit && !isOnMajority))
             {
                 return Stop();
             }
 
-            if (!isHeld)
+            if (!isOnMajority)
             {
-                ToSettle.Add(isDue ? new Newest(held.Item.AsExpired(), 0) : held);
+                ToWriteBack.Add(isExpired ? new Newest(held.Item.AsExpired(), 0) : held);
             }
 
             if (isShown)
@@ -220,7 +227,7 @@ internal sealed class RangePage
                 Add(held.Item);
             }
 
-            return GoesOn(key);
+            return CountPassed(key);
         }
 
         private bool IsOwned(ReadOnlySpan<byte> key) => terms.Slots[Slot.Of(key)].Value != 0;
@@ -237,25 +244,28 @@ internal sealed class RangePage
         private bool Stop()
         {
             _stopped = true;
-            page.Cut();
+            page.EndAsFull();
             return false;
         }
 
-        // Counts a passed key. Stops after a limited number, and continues after it in the next step.
-        private bool GoesOn(ReadOnlySpan<byte> key)
+        /// <summary>
+        /// Counts a passed key. Returns false if this step has done enough, and the next step then continues after the key.
+        /// </summary>
+        private bool CountPassed(ReadOnlySpan<byte> key)
         {
             page.Passed++;
-            if (++_passed < page._options.MaxKeysPassed && ToSettle.Count < page._options.MaxItems)
+            if (++_passed < page._options.MaxKeysPassed && ToWriteBack.Count < page._options.MaxItems)
             {
                 return true;
             }
 
             _stopped = true;
-            page.Next = Behind(key);
+            page.Next = Successor(key);
             return false;
         }
 
-        private static byte[] Behind(ReadOnlySpan<byte> key)
+        /// <summary>The smallest key after the given key: that key with a zero byte appended.</summary>
+        private static byte[] Successor(ReadOnlySpan<byte> key)
         {
             var next = new byte[key.Length + 1];
             key.CopyTo(next);

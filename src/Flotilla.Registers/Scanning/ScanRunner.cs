@@ -34,8 +34,9 @@ internal sealed class Scan(RegisterInput.Scan call, RangePage page)
 }
 
 /// <summary>
-/// The scans of one coordinator. Only a limited number runs at once, so that their pages fit into memory. Others wait in order. A
-/// scan changes nothing, so if it is interrupted, the answer can say that it had no effect.
+/// Schedules the range scans of one replica in a leaderless mode (quorum or async), and handles their deadlines and retries. A subclass
+/// reads the keys. Only a limited number of scans run at once, so that their pages fit into memory, and the others wait in order. A scan
+/// changes no data, so an interrupted scan can simply be refused.
 /// </summary>
 internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acceptor)
 {
@@ -60,8 +61,8 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
     {
         Count++;
         _queued.Enqueue(new Scan(call, new RangePage(context.Options, call.From, call.Prefix, call.Limit, call.MaxBytes)));
-        IsDueAt(call.DeadlineUs);
-        StartSome();
+        TickNoLaterThan(call.DeadlineUs);
+        StartQueued();
     }
 
     public void Tick()
@@ -71,7 +72,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
             return;
         }
 
-        foreach (var scan in Open().Where(s => s.DeadlineUs <= context.Now.NowUs).ToArray())
+        foreach (var scan in Unanswered().Where(s => s.DeadlineUs <= context.Now.NowUs).ToArray())
         {
             Finish(scan, new RegisterAnswer.NoQuorum());
         }
@@ -89,16 +90,16 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
         }
 
         _dueUs = Clocks.Never;
-        foreach (var scan in Open())
+        foreach (var scan in Unanswered())
         {
-            IsDueAt(Math.Min(scan.DeadlineUs, scan.RequestAtUs));
+            TickNoLaterThan(Math.Min(scan.DeadlineUs, scan.RequestAtUs));
         }
     }
 
-    /// <summary>The epoch is sealed or over, so no voter answers any more.</summary>
+    /// <summary>Refuses all unanswered scans, because the leaderless mode is ending and no voter answers any more.</summary>
     public void Stop()
     {
-        foreach (var scan in Open().ToArray())
+        foreach (var scan in Unanswered().ToArray())
         {
             Finish(scan, new RegisterAnswer.NotOpen());
         }
@@ -107,7 +108,10 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
     /// <summary>Starts or continues a scan.</summary>
     protected abstract void Continue(Scan scan);
 
-    /// <summary>Whether a scan must wait for records of the state. It continues when some arrive, or after a pause.</summary>
+    /// <summary>
+    /// Returns true if the next records of the shard's state are not in memory. In that case it starts reading them, and schedules the scan
+    /// to continue when records arrive, or after a timeout.
+    /// </summary>
     protected bool Waits(Scan scan)
     {
         scan.IsFetching = !scan.Page.Fetch(Terms);
@@ -127,10 +131,11 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
         return true;
     }
 
+    /// <summary>Schedules the next call of <see cref="Continue"/> for a scan.</summary>
     protected void RequestAt(Scan scan, long us)
     {
         scan.RequestAtUs = us;
-        IsDueAt(us);
+        TickNoLaterThan(us);
     }
 
     protected void Finish(Scan scan, RegisterAnswer answer)
@@ -141,15 +146,16 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
             Count--;
             _ = _running.Remove(scan);
             context.Answer(scan.Call, answer);
-            StartSome();
+            StartQueued();
         }
     }
 
-    private IEnumerable<Scan> Open() => _running.Concat(_queued.Where(static s => !s.IsOver));
+    private IEnumerable<Scan> Unanswered() => _running.Concat(_queued.Where(static s => !s.IsOver));
 
-    private void IsDueAt(long us) => _dueUs = Math.Min(_dueUs, us);
+    private void TickNoLaterThan(long us) => _dueUs = Math.Min(_dueUs, us);
 
-    private void StartSome()
+    /// <summary>Starts queued scans while there is capacity, and discards those that have timed out in the queue.</summary>
+    private void StartQueued()
     {
         while (_queued.TryPeek(out var next)
             && (next.IsOver || (_running.Count < context.Options.MaxScans && acceptor.Standing == EpochStanding.Open)))

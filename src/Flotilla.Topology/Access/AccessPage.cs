@@ -5,8 +5,8 @@ using Flotilla.Topology.Sealing;
 namespace Flotilla.Topology.Access;
 
 /// <summary>
-/// One page of the document of users and permissions. A page is always replaced as a whole. It travels in gossip as an item of its own, so
-/// that a change of one user sends a few KiB and not the whole document. Immutable.
+/// One page of the cluster's users and permissions. That data is split into numbered pages (<see cref="AccessPages"/>), and gossip spreads
+/// each page separately. So a change of one user sends a few KiB, and not all users. A page is always replaced as a whole. Immutable.
 /// </summary>
 public sealed class AccessPage : GossipItem
 {
@@ -27,7 +27,7 @@ public sealed class AccessPage : GossipItem
     /// <summary>The content of the page. It is opaque to all layers below the node.</summary>
     public ReadOnlyMemory<byte> Content { get; }
 
-    /// <summary>Seals a page: number, version and content.</summary>
+    /// <summary>Creates a page, and encodes it with a checksum for gossip.</summary>
     public static AccessPage Of(int number, ulong version, ReadOnlySpan<byte> content)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThanOrEqual((uint)number, (uint)AccessPages.Count, nameof(number));
@@ -38,10 +38,13 @@ public sealed class AccessPage : GossipItem
         to.Varint(version);
         to.Append(content);
         var bytes = Seal.Close(Kind, to.Written.Span);
-        return new AccessPage(number, version, bytes, bytes.AsMemory(bytes.Length - Seal.ChecksumBytes - content.Length, content.Length));
+
+        // The content is the last field before the checksum. The page refers to it there, instead of keeping a second copy.
+        var contentStart = bytes.Length - Seal.ChecksumBytes - content.Length;
+        return new AccessPage(number, version, bytes, bytes.AsMemory(contentStart, content.Length));
     }
 
-    /// <summary>Opens a sealed page and copies its bytes. Returns null and the reason if it is invalid.</summary>
+    /// <summary>Verifies and decodes an encoded page, and copies its bytes. Returns null and the reason if it is invalid.</summary>
     public static AccessPage? TryOpen(ReadOnlyMemory<byte> bytes, out string? problem)
     {
         var copy = bytes.ToArray();

@@ -4,10 +4,14 @@ using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Access;
 
-/// <summary>The document of users and permissions: up to <see cref="Count"/> pages, each with a version of its own. Immutable.</summary>
+/// <summary>
+/// The cluster's users and permissions (the <i>document</i>), split into up to <see cref="Count"/> pages so that a change replicates only
+/// the pages that it touches. A hash of a name selects its page, and each page has its own version. Immutable.
+/// </summary>
 /// <remarks>
-/// <para>The document's version is the sum of its pages' versions. So a change says by its version on which document it builds.</para>
-/// <para>In a log entry and in an image the document, or the pages that a change replaces, are written as</para>
+/// <para>The document's version is the sum of its pages' versions. A change raises the version of each page that it replaces by one, so its
+/// resulting version shows which version of the document it was based on.</para>
+/// <para>A snapshot holds the whole document, and a log entry holds the pages that a change replaces. Both use this format:</para>
 /// <code>
 /// document = 0xFF  count × (number  version  content:bytes), numbers ascending     since format level 6
 ///          | the content of page 0, which never begins with 0xFF                   page 0 alone
@@ -21,7 +25,7 @@ public sealed class AccessPages
     /// <summary>The longest change, in bytes: some pages of ordinary length, or two of the longest.</summary>
     public const int MaxChangeBytes = 512 * 1024;
 
-    private const byte Format = 0xFF;
+    private const byte PagedFormat = 0xFF;
 
     private readonly AccessPage?[] _pages;
 
@@ -81,7 +85,7 @@ public sealed class AccessPages
     public IEnumerable<AccessPage> NewerThan(AccessPages others) =>
         Present.Where(page => page.Version > (others[page.Number]?.Version ?? 0));
 
-    /// <summary>Whether no page is older than these <see cref="Versions"/>.</summary>
+    /// <summary>Whether each page here has at least the version in a list (see <see cref="Versions"/>).</summary>
     public bool Cover(ImmutableArray<ulong> versions)
     {
         for (var i = 0; i < versions.Length; i++)
@@ -95,7 +99,7 @@ public sealed class AccessPages
         return true;
     }
 
-    /// <summary>Whether no page is newer than these <see cref="Versions"/>.</summary>
+    /// <summary>Whether each page here has at most the version in a list (see <see cref="Versions"/>).</summary>
     public bool AreCoveredBy(ImmutableArray<ulong> versions) =>
         Present.All(page => page.Number < versions.Length && page.Version <= versions[page.Number]);
 
@@ -104,7 +108,7 @@ public sealed class AccessPages
     {
         ArgumentNullException.ThrowIfNull(pages);
         var to = new EncodedWriter(pages.Sum(static page => page.Content.Length + 16) + 8);
-        to.Byte(Format);
+        to.Byte(PagedFormat);
         to.Varint((uint)pages.Count);
         foreach (var page in pages.OrderBy(static page => page.Number))
         {
@@ -136,12 +140,12 @@ public sealed class AccessPages
             var pages = new AccessPage[from.Varint(Count)];
             for (var i = 0; i < pages.Length; i++)
             {
-                var (number, its) = ((int)from.Varint(Count - 1), from.Varint(ulong.MaxValue));
+                var (number, pageVersion) = ((int)from.Varint(Count - 1), from.Varint(ulong.MaxValue));
                 var content = from.Bytes();
                 from.Require(
-                    its > 0 && content.Length <= AccessPage.MaxContentBytes && (i == 0 || number > pages[i - 1].Number),
+                    pageVersion > 0 && content.Length <= AccessPage.MaxContentBytes && (i == 0 || number > pages[i - 1].Number),
                     "a page of users has no version, is too long or out of order");
-                pages[i] = AccessPage.Of(number, its, content.Span);
+                pages[i] = AccessPage.Of(number, pageVersion, content.Span);
             }
 
             return from.Remaining == 0 ? pages : null;
@@ -152,17 +156,35 @@ public sealed class AccessPages
         }
     }
 
-    /// <summary>The first pages that fit into one change.</summary>
+    /// <summary>The longest prefix of these pages that fits into one change (<see cref="MaxChangeBytes"/>).</summary>
     public static IReadOnlyList<AccessPage> Part(IEnumerable<AccessPage> pages)
     {
-        var space = MaxChangeBytes - 16;
-        return [.. pages.TakeWhile(page => (space -= page.Content.Length + 16) >= 0)];
+        const int headerBytes = 16; // An upper bound for the header of the change, and for that of each page.
+        var space = MaxChangeBytes - headerBytes;
+        var fitting = new List<AccessPage>();
+        foreach (var page in pages)
+        {
+            space -= page.Content.Length + headerBytes;
+            if (space < 0)
+            {
+                break;
+            }
+
+            fitting.Add(page);
+        }
+
+        return fitting;
     }
 
-    /// <summary>Whether a document names its pages. Otherwise it is the content of page 0, as earlier releases read it.</summary>
-    public static bool AreNamedIn(ReadOnlyMemory<byte> document) => !document.IsEmpty && document.Span[0] == Format;
+    /// <summary>
+    /// Whether a document has the format with numbered pages. Otherwise it is only the content of page 0, the format before level 6.
+    /// </summary>
+    public static bool AreNamedIn(ReadOnlyMemory<byte> document) => !document.IsEmpty && document.Span[0] == PagedFormat;
 
     /// <summary>The version that a document of this version has after a change, which raises each page by one.</summary>
-    public static ulong VersionAfter(ulong version, ReadOnlyMemory<byte> change) =>
-        version + (AreNamedIn(change) ? (ulong)(Read(version, change)?.Count ?? 0) : 1);
+    public static ulong VersionAfter(ulong version, ReadOnlyMemory<byte> change)
+    {
+        var changedPages = AreNamedIn(change) ? Read(version, change)?.Count ?? 0 : 1;
+        return version + (ulong)changedPages;
+    }
 }

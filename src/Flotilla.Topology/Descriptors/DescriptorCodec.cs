@@ -5,9 +5,13 @@ using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Descriptors;
 
-/// <summary>Encodes and decodes descriptors. Any bytes can be decoded safely. Pure and thread-safe.</summary>
+/// <summary>
+/// Encodes and decodes a <see cref="ShardDescriptor"/>, the state that a shard's leader publishes by gossip. Any bytes can be decoded
+/// safely. Pure and thread-safe.
+/// </summary>
 /// <remarks>
-/// <para>A descriptor is sealed (<see cref="Seal"/>) with the kind 'S'. Numbers are varints unless a type is given.
+/// <para>A descriptor is <i>sealed</i>: wrapped in an envelope with a checksum (<see cref="Seal"/>), with the kind 'S'. Numbers are varints
+/// unless a type is given.
 /// <see cref="TextEncoding"/> describes texts.</para>
 /// <code>
 /// body     = shard  group:u64  term  index  state:u8  mode:u8  100  leader:text  configurationIndex
@@ -183,6 +187,8 @@ public static class DescriptorCodec
         var voters = ReadMembers(ref from);
         var learners = ReadMembers(ref from);
         var inSync = from.Varint(ulong.MaxValue);
+
+        // No bit may be set beyond the last voter. With 64 voters all bits are valid, and a shift by 64 would not clear them.
         from.Require(voters.Length == MaxMembers || inSync >> voters.Length == 0, "who is in sync does not vote");
         var former = new FormerMember[from.Count(MaxFormer, minBytes: 10)];
         for (var i = 0; i < former.Length; i++)

@@ -1,8 +1,9 @@
 namespace Flotilla.Topology.Descriptors;
 
 /// <summary>
-/// The version of a descriptor: the term of the leader that published it, and the index that this leader had applied. A term has
-/// one leader, whose applied index only grows. The leader of a later term publishes once its no-op is applied.
+/// Orders the descriptors (published states) of one shard, so that gossip keeps the newest. It is the Raft term of the leader that
+/// published the descriptor, and the index that this leader had applied. A term has one leader, whose applied index only grows. The leader
+/// of a later term publishes only after it has applied its no-op entry, so it knows all that earlier leaders published.
 /// </summary>
 /// <param name="Term">The Raft term.</param>
 /// <param name="Index">The applied index.</param>

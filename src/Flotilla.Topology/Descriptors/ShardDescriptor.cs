@@ -99,8 +99,8 @@ public readonly record struct MoveProgress(
     ulong BeganMs = 0);
 
 /// <summary>
-/// The published state of a shard. Only its leader writes it, and gossip spreads it. The authority is the shard's log, not the
-/// descriptor. Immutable and thread-safe.
+/// What the rest of the cluster needs to know about a shard: its leader, members, mode and slots. Only the shard's leader writes a
+/// descriptor, and gossip spreads it. It may be outdated; the shard's log is the authority. Immutable and thread-safe.
 /// </summary>
 public sealed record ShardDescriptor
 {
@@ -130,10 +130,10 @@ public sealed record ShardDescriptor
     /// <summary>The learners, ordered by node id.</summary>
     public ImmutableArray<ShardMember> Learners { get; init; } = [];
 
-    /// <summary>The learner that the cluster has added by itself, and the voter whose place it takes; ordered.</summary>
+    /// <summary>While automatic placement moves a replica: the new learner, and the voter that it will replace; ordered.</summary>
     public ImmutableArray<string> Moving { get; init; } = [];
 
-    /// <summary>The voters that an operator removes, and that wait for a successor; ordered.</summary>
+    /// <summary>The voters that an operator is removing, and that stay until another node has a copy; ordered.</summary>
     public ImmutableArray<string> Drained { get; init; } = [];
 
     /// <summary>The in-sync set: voters that must acknowledge writes in the modes sync and chain, ordered.</summary>
@@ -160,8 +160,8 @@ public sealed record ShardDescriptor
     public ImmutableArray<TransferProgress> Transfers { get; init; } = [];
 
     /// <summary>
-    /// The voters of the current register epoch, ordered. Each of them serves clients, instead of the leader. Empty if there is
-    /// no epoch.
+    /// While the shard runs in a leaderless mode (a period called a <i>register epoch</i>): the voters, ordered. Each of them then serves
+    /// clients, instead of only the leader. Empty at all other times.
     /// </summary>
     public ImmutableArray<string> EpochVoters { get; init; } = [];
 
@@ -186,7 +186,7 @@ public sealed record ShardDescriptor
     /// </summary>
     public AccessPages Access { get; init; } = AccessPages.Empty;
 
-    /// <summary>A register epoch is open.</summary>
+    /// <summary>A register epoch is open: the shard serves clients in a leaderless mode, quorum or async.</summary>
     public bool IsOpen => !EpochVoters.IsEmpty;
 
     /// <summary>The shard number.</summary>

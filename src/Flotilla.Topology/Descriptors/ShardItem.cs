@@ -3,8 +3,8 @@ using Flotilla.Topology.Gossip;
 namespace Flotilla.Topology.Descriptors;
 
 /// <summary>
-/// A descriptor with its original bytes. Nodes forward these bytes, so that fields of later releases survive on nodes that do not
-/// know them.
+/// A shard's entry in the gossip table: its decoded descriptor (published state), together with the original bytes. Nodes forward these
+/// bytes, so that fields of later releases survive on nodes that do not know them.
 /// </summary>
 public sealed class ShardItem : GossipItem
 {
@@ -19,7 +19,7 @@ public sealed class ShardItem : GossipItem
     /// <summary>The shard.</summary>
     public ShardKey Key => Descriptor.Key;
 
-    /// <summary>Seals a descriptor.</summary>
+    /// <summary>Creates the item of a descriptor by encoding it.</summary>
     /// <exception cref="ArgumentException">The descriptor is invalid.</exception>
     public static ShardItem Of(ShardDescriptor descriptor)
     {
@@ -27,7 +27,7 @@ public sealed class ShardItem : GossipItem
         return new ShardItem(descriptor, DescriptorCodec.Encode(descriptor));
     }
 
-    /// <summary>Opens a sealed descriptor and copies its bytes. Returns null and the reason if it is invalid.</summary>
+    /// <summary>Verifies and decodes an encoded descriptor, and copies its bytes. Returns null and the reason if it is invalid.</summary>
     public static ShardItem? TryOpen(ReadOnlyMemory<byte> bytes, out string? problem) =>
         DescriptorCodec.TryDecode(bytes, out var descriptor, out problem) ? new ShardItem(descriptor!, bytes.ToArray()) : null;
 
@@ -40,9 +40,14 @@ public sealed class ShardItem : GossipItem
     {
         ArgumentNullException.ThrowIfNull(one);
         ArgumentNullException.ThrowIfNull(other);
-        var c = (one.Descriptor.State == ShardState.Retired).CompareTo(other.Descriptor.State == ShardState.Retired);
-        c = c == 0 ? one.Descriptor.Version.CompareTo(other.Descriptor.Version) : c;
-        return c == 0 ? one.Bytes.Span.SequenceCompareTo(other.Bytes.Span) : c;
+        var byRetirement = (one.Descriptor.State == ShardState.Retired).CompareTo(other.Descriptor.State == ShardState.Retired);
+        if (byRetirement != 0)
+        {
+            return byRetirement;
+        }
+
+        var byVersion = one.Descriptor.Version.CompareTo(other.Descriptor.Version);
+        return byVersion != 0 ? byVersion : one.Bytes.Span.SequenceCompareTo(other.Bytes.Span);
     }
 
     internal override bool IsOfSame(GossipItem other) => other is ShardItem shard && shard.Key == Key;

@@ -4,18 +4,32 @@ using Flotilla.Topology.Sealing;
 namespace Flotilla.Topology.Descriptors;
 
 /// <summary>
-/// Encodes slots with their epochs. First the slots: form 0 none; 1 ranges (count, then for each range the gap before it and its
-/// length - 1); 2 a bitmap of 2048 bytes. Then the epochs, in the order of the slots: the lowest epoch, and the difference of
-/// each one to it: form 0 all 0; 1 runs (difference, length - 1); 2 one number per slot. The writer chooses the shorter form.
-/// Slots take at most 2 KiB, and epochs about 1 byte per slot (at most 5).
+/// Encodes the slots that a shard owns, and the epoch of each (the count of its changes of owner). Slots and epochs each have several
+/// forms, and the writer chooses the shortest. Slots take at most 2 KiB, and epochs about 1 byte per slot (at most 5).
 /// </summary>
+/// <remarks>
+/// Each form begins with one byte. Numbers are varints. Epochs are in slot order, and are written as differences from the lowest.
+/// <code>
+/// all    = 0 (no slots)  |  slots  lowestEpoch  epochs
+/// slots  = 1  count × (gap before the range  length - 1)  |  2  a bitmap of 2048 bytes
+/// epochs = 0 (all equal)  |  1  runs of (difference  length - 1)  |  2  one difference for each slot
+/// </code>
+/// </remarks>
 internal static class SlotEpochsCodec
 {
+    private const byte NoSlots = 0;
+    private const byte SlotRanges = 1;
+    private const byte SlotBitmap = 2;
+
+    private const byte EqualEpochs = 0;
+    private const byte EpochRuns = 1;
+    private const byte EpochPerSlot = 2;
+
     public static void Write(EncodedWriter to, SlotEpochs slots)
     {
         if (slots.Count == 0)
         {
-            to.Byte(0);
+            to.Byte(NoSlots);
             return;
         }
 
@@ -26,13 +40,13 @@ internal static class SlotEpochsCodec
     public static SlotEpochs Read(ref EncodedReader<MalformedBodyException> from)
     {
         var form = from.Byte();
-        from.Require(form <= 2, "the slots have no known form");
-        if (form == 0)
+        from.Require(form <= SlotBitmap, "the slots have no known form");
+        if (form == NoSlots)
         {
             return SlotEpochs.Empty;
         }
 
-        var slots = form == 1 ? ReadRuns(ref from) : SlotSet.OfBitmap(from.Take(SlotSet.BitmapBytes).Span);
+        var slots = form == SlotRanges ? ReadRuns(ref from) : SlotSet.OfBitmap(from.Take(SlotSet.BitmapBytes).Span);
         from.Require(!slots.IsEmpty, "there are epochs without slots");
         return SlotEpochs.OfEach(slots, ReadEpochs(ref from, slots.Count));
     }
@@ -52,12 +66,12 @@ internal static class SlotEpochsCodec
 
         if (runs.Length <= SlotSet.BitmapBytes)
         {
-            to.Byte(1);
+            to.Byte(SlotRanges);
             to.Append(runs.Written.Span);
             return;
         }
 
-        to.Byte(2);
+        to.Byte(SlotBitmap);
         to.Append(slots.Bitmap());
     }
 
@@ -83,28 +97,28 @@ internal static class SlotEpochsCodec
         to.Varint(lowest);
         if (slots.IsUniform)
         {
-            to.Byte(0);
+            to.Byte(EqualEpochs);
             return;
         }
 
         var runs = new EncodedWriter();
-        var eachBytes = 0;
+        var perSlotBytes = 0; // The size of the form with one difference for each slot.
         foreach (var (epoch, count) in owned)
         {
             var before = runs.Length;
             runs.Varint(epoch.Value - lowest);
-            eachBytes += count * (runs.Length - before);
+            perSlotBytes += count * (runs.Length - before);
             runs.Varint((uint)count - 1);
         }
 
-        if (runs.Length <= eachBytes)
+        if (runs.Length <= perSlotBytes)
         {
-            to.Byte(1);
+            to.Byte(EpochRuns);
             to.Append(runs.Written.Span);
             return;
         }
 
-        to.Byte(2);
+        to.Byte(EpochPerSlot);
         foreach (var (_, epoch) in slots.Entries())
         {
             to.Varint(epoch.Value - lowest);
@@ -116,8 +130,8 @@ internal static class SlotEpochsCodec
         var lowest = (uint)from.Varint(uint.MaxValue);
         from.Require(lowest > 0, "a slot is owned under no epoch");
         var form = from.Byte();
-        from.Require(form <= 2, "the epochs have no known form");
-        if (form == 0)
+        from.Require(form <= EpochPerSlot, "the epochs have no known form");
+        if (form == EqualEpochs)
         {
             return [lowest];
         }
@@ -126,7 +140,7 @@ internal static class SlotEpochsCodec
         for (var i = 0; i < slots;)
         {
             var epoch = lowest + (uint)from.Varint(uint.MaxValue - lowest);
-            var run = form == 1 ? (int)from.Varint(Slot.Count) + 1 : 1;
+            var run = form == EpochRuns ? (int)from.Varint(Slot.Count) + 1 : 1;
             from.Require(run <= slots - i, "there are more epochs than slots");
             epochs.AsSpan(i, run).Fill(epoch);
             i += run;

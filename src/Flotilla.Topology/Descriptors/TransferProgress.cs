@@ -4,7 +4,7 @@ using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Descriptors;
 
-/// <summary>The node that gets a replica, or else the shard that gets slots.</summary>
+/// <summary>The receiver of a transfer: a node that gets a replica or, if <c>Node</c> is null, a shard that gets slots.</summary>
 public readonly record struct TransferTarget(string? Node, ShardId Shard)
 {
     /// <summary>"node n4" or "shard 5".</summary>

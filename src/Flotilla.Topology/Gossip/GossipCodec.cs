@@ -8,8 +8,8 @@ namespace Flotilla.Topology.Gossip;
 
 /// <summary>Encodes and decodes gossip messages. Any bytes can be decoded safely. Pure and thread-safe.</summary>
 /// <remarks>
-/// Everything is sealed (<see cref="Seal"/>), and the letter is its kind. Counts and lengths are varints, other integers are
-/// little-endian.
+/// Each message and each item in it is <i>sealed</i>: wrapped in an envelope with a checksum (<see cref="Seal"/>). The letters below are
+/// the kinds that the envelopes name. Counts and lengths are varints, other integers are little-endian.
 /// <code>
 /// D digest       cluster:u64  salt:u64  bits:u8  2^bits × hash:u16
 /// F difference   cluster:u64  bits:u8  count × bucket:u16  items
@@ -30,6 +30,11 @@ public static class GossipCodec
     private const byte DigestKind = (byte)'D';
     private const byte DifferenceKind = (byte)'F';
     private const byte NewsKind = (byte)'W';
+
+    // The sizes of the fixed fields at the start of each kind of message: the cluster id, the salt, and the number of bits.
+    private const int NewsHeadBytes = sizeof(ulong);
+    private const int DifferenceHeadBytes = sizeof(ulong) + sizeof(byte);
+    private const int DigestHeadBytes = sizeof(ulong) + sizeof(ulong) + sizeof(byte);
 
     // The size of the shortest sealed item, including its length.
     private const int MinItemBytes = Seal.MinLength + 1;
@@ -90,12 +95,12 @@ public static class GossipCodec
     /// <summary>The size of the result of <see cref="Encode"/>, in bytes.</summary>
     public static int LengthOf(GossipMessage message) => message switch
     {
-        GossipMessage.Digest(_, var table) => Seal.LengthOf(17 + (2 * table.Hashes.Length)),
+        GossipMessage.Digest(_, var table) => Seal.LengthOf(DigestHeadBytes + (sizeof(ushort) * table.Hashes.Length)),
         GossipMessage.Difference(_, _, var buckets, var items) =>
             Seal.LengthOf(
-                9 + Encoded.VarintSize((uint)buckets.Length) + (2 * buckets.Length)
+                DifferenceHeadBytes + Encoded.VarintSize((uint)buckets.Length) + (sizeof(ushort) * buckets.Length)
                 + Encoded.VarintSize((uint)items.Length) + items.Sum(LengthOf)),
-        GossipMessage.News(_, var items) => Seal.LengthOf(8 + Encoded.VarintSize((uint)items.Length) + items.Sum(LengthOf)),
+        GossipMessage.News(_, var items) => Seal.LengthOf(NewsHeadBytes + Encoded.VarintSize((uint)items.Length) + items.Sum(LengthOf)),
         _ => throw new ArgumentException($"There is no such message: {message?.GetType()}.", nameof(message)),
     };
 
@@ -145,11 +150,7 @@ public static class GossipCodec
         for (var i = 0; i < count; i++)
         {
             var bytes = from.Take((int)from.Varint(DescriptorCodec.MaxBytes));
-            string? problem = "it ends too early";
-            GossipItem? item = bytes.IsEmpty ? null
-                : bytes.Span[0] == NodeItem.Kind ? NodeItem.TryOpen(bytes, out problem)
-                : bytes.Span[0] == AccessPage.Kind ? AccessPage.TryOpen(bytes, out problem)
-                : ShardItem.TryOpen(bytes, out problem);
+            var item = TryOpenItem(bytes, out var problem);
             if (item is null)
             {
                 leftOut ??= "an item was left out: " + problem;
@@ -160,6 +161,23 @@ public static class GossipCodec
         }
 
         return items.ToImmutable();
+    }
+
+    /// <summary>Decodes one item, whose first byte is its kind. Returns null and the reason if it is invalid.</summary>
+    private static GossipItem? TryOpenItem(ReadOnlyMemory<byte> bytes, out string? problem)
+    {
+        if (bytes.IsEmpty)
+        {
+            problem = "it ends too early";
+            return null;
+        }
+
+        return bytes.Span[0] switch
+        {
+            NodeItem.Kind => NodeItem.TryOpen(bytes, out problem),
+            AccessPage.Kind => AccessPage.TryOpen(bytes, out problem),
+            _ => ShardItem.TryOpen(bytes, out problem),
+        };
     }
 
     private static GossipMessage Read(byte kind, ref EncodedReader<MalformedBodyException> from, out string? leftOut)

@@ -1,6 +1,9 @@
 namespace Flotilla.Topology.Gossip;
 
-/// <summary>A descriptor or node record in gossip: its sealed bytes and their content. Immutable.</summary>
+/// <summary>
+/// One entry of the table that gossip replicates: a shard's descriptor, a node's record, or a page of users. An item keeps its encoded
+/// bytes, which nodes forward unchanged. Of two items about the same subject, the newer one is kept. Immutable.
+/// </summary>
 public abstract class GossipItem
 {
     private readonly byte[] _bytes;
@@ -14,13 +17,13 @@ public abstract class GossipItem
         Hash = hash.Value;
     }
 
-    /// <summary>The sealed bytes.</summary>
+    /// <summary>The encoded item, including its envelope with the checksum.</summary>
     public ReadOnlyMemory<byte> Bytes => _bytes;
 
     /// <summary>A hash of the bytes. Different items have the same hash with a probability of 2^-64.</summary>
     internal ulong Hash { get; }
 
-    /// <summary>A hash of the shard or node, whatever the item says about it. It selects the bucket.</summary>
+    /// <summary>A hash of the item's subject, which is the same for all its versions. It selects the item's bucket in the table.</summary>
     internal ulong KeyHash { get; }
 
     /// <summary>Whether the other item is about the same shard or node.</summary>

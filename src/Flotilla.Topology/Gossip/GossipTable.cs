@@ -149,20 +149,24 @@ public sealed class GossipTable
             var index = BucketOf(item.KeyHash, BucketBits);
             var bucket = (buckets ?? _buckets)[index];
             var old = bucket.Find(item);
-            var isFull = item is ShardItem ? shardCount >= MaxShards : item is NodeItem && nodeCount >= MaxNodes;
-            if (old is null ? isFull : item.CompareTo(old) <= 0)
+            var isFull = (item is ShardItem && shardCount >= MaxShards) || (item is NodeItem && nodeCount >= MaxNodes);
+            var isIgnored = old is null ? isFull : item.CompareTo(old) <= 0;
+            if (isIgnored)
             {
                 continue;
             }
 
             buckets ??= _buckets.AsSpan().ToArray();
             buckets[index] = bucket.With(item, old);
-            shardCount += old is null && item is ShardItem ? 1 : 0;
-            nodeCount += old is null && item is NodeItem ? 1 : 0;
-            count += old is null ? 1 : 0;
-            if (old is not null)
+            if (old is null)
             {
-                taken.Remove(old); // An older item of the same message.
+                shardCount += item is ShardItem ? 1 : 0;
+                nodeCount += item is NodeItem ? 1 : 0;
+                count++;
+            }
+            else
+            {
+                taken.Remove(old); // The replaced item may have come earlier in the same list.
             }
 
             taken.Add(item);
@@ -194,6 +198,9 @@ public sealed class GossipTable
         }
     }
 
+    /// <summary>
+    /// A digest may use fewer buckets than the table. Returns the consecutive table buckets that make up one of its buckets.
+    /// </summary>
     private ReadOnlySpan<Bucket> PartsOf(int bucket, int bits)
     {
         var each = 1 << (BucketBits - bits);

@@ -21,9 +21,10 @@ public sealed record GossipOptions(ulong ClusterId, string? Self, ulong Incarnat
 }
 
 /// <summary>
-/// Gossip without I/O. Holds the table, decides what to send, and processes received messages. The caller provides time (by
-/// calling <see cref="Exchange"/> every second) and randomness, and transports the messages. They may be lost, repeated and
-/// reordered. Not thread-safe, but its tables are.
+/// The gossip protocol as a deterministic state machine without I/O. Gossip gives every process a copy of the cluster's metadata: a table
+/// with a <i>descriptor</i> (published state) for each shard, a record for each node, and the users.
+/// <para>The caller provides time (by calling <see cref="Exchange"/> every second) and randomness, and transports the messages. Messages
+/// may be lost, repeated and reordered. Not thread-safe, but its tables are.</para>
 /// </summary>
 /// <remarks>
 /// Changes spread in two ways. They are sent to all known nodes at once. Nodes that miss this learn of them by anti-entropy: each
@@ -74,9 +75,9 @@ public sealed class Gossiper
         var output = new Step(this);
         var item = ShardItem.Of(descriptor);
         output.Merge(descriptor.FormatLevel < DescriptorCodec.AccessPagesLevel ? [item] : [item, .. descriptor.Access.Present]);
-        if (Table.Find(item) is ShardItem standing && !standing.IsSame(item))
+        if (Table.Find(item) is ShardItem current && !current.IsSame(item))
         {
-            output.Find(new GossipProblem.Superseded(standing.Descriptor));
+            output.Report(new GossipProblem.Superseded(current.Descriptor));
         }
 
         if (isUrgent)
@@ -98,7 +99,7 @@ public sealed class Gossiper
         if (_options.Self is { } self)
         {
             var known = Table.FindNode(self);
-            var said = new NodeRecord(
+            var record = new NodeRecord(
                 self,
                 _options.Incarnation,
                 _options.Boot,
@@ -110,13 +111,17 @@ public sealed class Gossiper
                 Traits = traits,
                 IsShuttingDown = isShuttingDown,
             };
-            if (known is not null && said.Revision <= known.Record.Revision)
+            if (known is not null && record.Revision <= known.Record.Revision)
             {
-                said = said with { Revision = known.Record.Revision };
-                said = said == known.Record ? said : said with { Revision = known.Record.Revision + 1 };
+                // Keep the known revision if the content is unchanged. Otherwise use the next revision.
+                record = record with { Revision = known.Record.Revision };
+                if (record != known.Record)
+                {
+                    record = record with { Revision = known.Record.Revision + 1 };
+                }
             }
 
-            _own = said == known?.Record ? known : NodeItem.Of(said);
+            _own = record == known?.Record ? known : NodeItem.Of(record);
             output.Merge([_own]);
             output.Broadcast(output.Changed);
         }
@@ -135,6 +140,7 @@ public sealed class Gossiper
             return GossipOutput.Nothing;
         }
 
+        // Multiplying and keeping the high 64 bits maps the random number evenly to an index.
         var peer = reachable[(int)((UInt128)StableHash.Mix(random) * (ulong)reachable.Count >> 64)];
         var digest = TableDigest.Of(Table, StableHash.Mix(~random));
         return new GossipOutput([new GossipSend([peer], new GossipMessage.Digest(ClusterId, digest))], [], []);
@@ -150,7 +156,7 @@ public sealed class Gossiper
         var output = new Step(this);
         if (message.ClusterId != 0 && ClusterId != 0 && message.ClusterId != ClusterId)
         {
-            output.Find(new GossipProblem.Foreign(from, message.ClusterId));
+            output.Report(new GossipProblem.Foreign(from, message.ClusterId));
             return output.Done();
         }
 
@@ -172,7 +178,7 @@ public sealed class Gossiper
                 throw new ArgumentException($"There is no such message: {message.GetType()}.", nameof(message));
         }
 
-        output.Contradict();
+        output.ReassertOwnRecord();
         return output.Done();
     }
 
@@ -186,7 +192,7 @@ public sealed class Gossiper
 
         public GossipOutput Done() => new(_sends.ToImmutable(), Changed, _problems.ToImmutable());
 
-        public void Find(GossipProblem problem) => _problems.Add(problem);
+        public void Report(GossipProblem problem) => _problems.Add(problem);
 
         public void Merge(IReadOnlyList<GossipItem> items)
         {
@@ -197,7 +203,7 @@ public sealed class Gossiper
             {
                 if (items.Any(item => gossiper.Table.Find(item) is null))
                 {
-                    Find(new GossipProblem.Full());
+                    Report(new GossipProblem.Full());
                 }
             }
 
@@ -205,7 +211,7 @@ public sealed class Gossiper
             {
                 foreach (var shard in gossiper.Table.Doubled.Except(before.Doubled))
                 {
-                    Find(new GossipProblem.DoubledShard(shard));
+                    Report(new GossipProblem.DoubledShard(shard));
                 }
             }
         }
@@ -221,17 +227,17 @@ public sealed class Gossiper
         }
 
         /// <summary>
-        /// Sends all items of this table in the buckets that differ, split into messages. The salt selects the first bucket. So
-        /// if there is more than one step may send, each bucket comes first at some time.
+        /// Answers a digest with all items of this table in the buckets that differ, split into messages. One step sends a limited number
+        /// of bytes. The digest's random salt selects the first bucket, so that no bucket is always left out.
         /// </summary>
         public void Answer(string to, TableDigest digest)
         {
             var buckets = digest.BucketsThatDifferFrom(gossiper.Table);
             var items = new List<GossipItem>();
             var chunk = new Chunk(gossiper._options.MessageBytes);
-            var left = gossiper._options.StepBytes;
+            var bytesLeft = gossiper._options.StepBytes;
             var start = buckets.Count == 0 ? 0 : (int)(digest.Salt % (ulong)buckets.Count);
-            for (var n = 0; n < buckets.Count && left > 0; n++)
+            for (var n = 0; n < buckets.Count && bytesLeft > 0; n++)
             {
                 var bucket = buckets[(start + n) % buckets.Count];
                 items.Clear();
@@ -243,7 +249,7 @@ public sealed class Gossiper
                         SendDifference();
                     }
 
-                    left -= chunk.Add(item);
+                    bytesLeft -= chunk.Add(item);
                 }
 
                 chunk.Buckets.Add((ushort)bucket);
@@ -263,8 +269,9 @@ public sealed class Gossiper
         }
 
         /// <summary>
-        /// Sends what the other node lacks in the buckets: items that this table already had, still has, and that did not come
-        /// from that node. If a bucket was split between two messages, its first part may be sent back once, which is harmless.
+        /// Ends an exchange by sending the items of these buckets that the peer lacks: those that were in the table before the peer's
+        /// message, that the message did not replace, and that it did not contain. If a bucket was split between two messages, its first
+        /// part may be sent back once, which is harmless.
         /// </summary>
         public void Complete(string to, int bits, ImmutableArray<ushort> buckets, ImmutableArray<GossipItem> theirs, GossipTable before)
         {
@@ -276,15 +283,15 @@ public sealed class Gossiper
 
             var hashes = theirs.Select(item => item.Hash).ToHashSet();
             var chunk = new Chunk(gossiper._options.MessageBytes);
-            var left = gossiper._options.StepBytes;
+            var bytesLeft = gossiper._options.StepBytes;
             foreach (var item in ours)
             {
-                if (hashes.Contains(item.Hash) || gossiper.Table.Find(item) is not { } standing || !standing.IsSame(item))
+                if (hashes.Contains(item.Hash) || gossiper.Table.Find(item) is not { } current || !current.IsSame(item))
                 {
                     continue;
                 }
 
-                if (left <= 0)
+                if (bytesLeft <= 0)
                 {
                     break;
                 }
@@ -294,7 +301,7 @@ public sealed class Gossiper
                     SendNews();
                 }
 
-                left -= chunk.Add(item);
+                bytesLeft -= chunk.Add(item);
             }
 
             if (chunk.Items.Count > 0)
@@ -313,14 +320,14 @@ public sealed class Gossiper
         /// Only this node publishes its own record. Another record comes from another process with its id, or from before its
         /// disk was wiped. In both cases this node publishes its record again, with a higher revision.
         /// </summary>
-        public void Contradict()
+        public void ReassertOwnRecord()
         {
             if (gossiper._own is not { } own || gossiper.Table.FindNode(own.Record.Node) is not { } heard || heard.IsSame(own))
             {
                 return;
             }
 
-            Find(new GossipProblem.Impostor(heard.Record));
+            Report(new GossipProblem.Impostor(heard.Record));
             Changed = [.. Changed.Where(item => !ReferenceEquals(item, heard))];
             gossiper._own = NodeItem.Of(own.Record with { Revision = heard.Record.Revision + 1 });
             Merge([gossiper._own]);

@@ -46,7 +46,7 @@ public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, l
     public bool IsDiskShared { get; init; }
 }
 
-/// <summary>The published state of a node. Only the node itself writes it.</summary>
+/// <summary>What a node publishes about itself by gossip: its addresses, load and disk. Only the node itself writes its record.</summary>
 /// <param name="Node">The node's id.</param>
 /// <param name="Incarnation">The incarnation of its data directory, never 0.</param>
 /// <param name="Boot">Its boot number.</param>
@@ -76,7 +76,9 @@ public sealed record NodeRecord(
     public static ulong FirstRevision(ulong boot) => checked(boot * (1UL << 20));
 }
 
-/// <summary>A node's record with its original bytes.</summary>
+/// <summary>
+/// A node's entry in the gossip table: its decoded record, together with the original bytes, which nodes forward unchanged.
+/// </summary>
 public sealed class NodeItem : GossipItem
 {
     internal const byte Kind = (byte)'N';
@@ -94,7 +96,7 @@ public sealed class NodeItem : GossipItem
     /// <summary>The decoded record.</summary>
     public NodeRecord Record { get; }
 
-    /// <summary>Seals a record.</summary>
+    /// <summary>Creates the item of a record by encoding it with a checksum.</summary>
     /// <exception cref="ArgumentException">A name or an address is too long or not visible ASCII, or there is no incarnation.</exception>
     public static NodeItem Of(NodeRecord record)
     {
@@ -131,7 +133,7 @@ public sealed class NodeItem : GossipItem
         return new NodeItem(record, Seal.Close(Kind, to.Written.Span));
     }
 
-    /// <summary>Opens a sealed record and copies its bytes. Returns null and the reason if it is invalid.</summary>
+    /// <summary>Verifies and decodes an encoded record, and copies its bytes. Returns null and the reason if it is invalid.</summary>
     public static NodeItem? TryOpen(ReadOnlyMemory<byte> bytes, out string? problem)
     {
         if (bytes.Length > MaxBytes)
@@ -192,6 +194,7 @@ public sealed class NodeItem : GossipItem
     private static NodeAddresses ReadSentinelAddresses(ref EncodedReader<MalformedBodyException> from, NodeAddresses others) =>
         others with { RespSentinel = from.Text(DescriptorCodec.MaxAddress), RespReplica = from.Text(DescriptorCodec.MaxAddress) };
 
+    // Releases have appended fields one after the other, so a record of an earlier release may end before any of the later fields.
     private static NodeTraits ReadTraits(ref EncodedReader<MalformedBodyException> from) =>
         new(from.Text(NodeTraits.MaxZone), from.Byte() != 0, (long)from.Varint(long.MaxValue), (int)from.Varint(int.MaxValue))
         {

@@ -4,14 +4,14 @@ using Flotilla.Topology.Sealing;
 namespace Flotilla.Topology.Gossip;
 
 /// <summary>
-/// Encodes a whole table for a file. The file is optional: if it is damaged, or of another cluster or release, the node learns
-/// its content again from the first node that answers.
+/// Encodes a node's whole gossip table for a file, so that the node knows the cluster at once after a restart. The file is optional: if it
+/// is damaged, or of another cluster or release, the node learns the table again from the first node that answers.
 /// </summary>
 public static class TableCodec
 {
     private const byte Kind = (byte)'T';
 
-    /// <summary>Seals a table.</summary>
+    /// <summary>Encodes a table, with a checksum.</summary>
     /// <param name="table">The table.</param>
     /// <param name="clusterId">Its cluster.</param>
     public static byte[] Encode(GossipTable table, ulong clusterId)
@@ -23,7 +23,7 @@ public static class TableCodec
         return Seal.Close(Kind, to.Written.Span);
     }
 
-    /// <summary>Opens a sealed table.</summary>
+    /// <summary>Verifies and decodes the result of <see cref="Encode"/>.</summary>
     /// <param name="bytes">Any bytes.</param>
     /// <param name="clusterId">The expected cluster; 0 for any.</param>
     /// <param name="problem">The problem of the table or of the first skipped item; null if there is none.</param>

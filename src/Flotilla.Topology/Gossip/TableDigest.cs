@@ -4,9 +4,9 @@ using System.Numerics;
 namespace Flotilla.Topology.Gossip;
 
 /// <summary>
-/// A digest of a table in up to 1 KB: 16 bits for each of up to 512 buckets. With it two nodes find the buckets in which their
-/// tables differ. 16 bits miss a difference with a probability of 1 in 65,536. Each exchange uses a new salt, so the next one
-/// finds it with the same chance, whatever the tables contain.
+/// A summary of a gossip table in up to 1 KB, for anti-entropy. The table's items are hashed into up to 512 buckets, and the digest has a
+/// 16-bit hash of each bucket. Two nodes compare digests, and exchange only the buckets that differ. A 16-bit hash misses a difference with
+/// a probability of 1 in 65,536. Each exchange uses a new salt, so a missed difference is almost certainly found next time.
 /// </summary>
 /// <param name="Salt">A random number, new for each exchange.</param>
 /// <param name="Bits">There are 2^<paramref name="Bits"/> buckets, 4 to 9.</param>

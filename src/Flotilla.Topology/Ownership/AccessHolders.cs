@@ -4,31 +4,32 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Topology.Ownership;
 
 /// <summary>
-/// Decides which shard keeps the cluster's document of users and permissions. The document is outside the key space: it is in the log of
-/// one shard, the <em>keeper</em>, and in its descriptor. Pure functions of what a process has heard.
+/// Decides which shard stores the cluster's users and permissions (the <i>document</i>). The document is outside the key space. It is in
+/// the Raft log of one shard, the <em>keeper</em>, whose leader publishes it by gossip with the shard's <i>descriptor</i> (its published
+/// state). These are pure functions of the descriptors that a process knows.
 /// </summary>
 /// <remarks>
 /// <para>No committed version is lost, and no version has two documents:</para>
 /// <list type="number">
-/// <item>Only the keeper's leader creates versions, each one above the last one in its log. The log gives one of two concurrent changes
-/// the version, and the other one has no effect.</item>
+/// <item>Only the keeper's leader creates versions, each one above the last one in its log. If two concurrent changes claim the same
+/// version, the first one in the log gets it, and the second has no effect.</item>
 /// <item>The keeper changes only when it retires. That is final, and a retired log takes no more versions. The descriptor of a retired
 /// shard is made after that entry, so whoever knows of the retirement also knows the last version.</item>
 /// <item>The next keeper is the lowest shard that is left. Its leader first copies the newest version that it knows, and only then creates
 /// others. A process that has just started does neither before it has compared its table with another process: it may lack the
 /// descriptor of the shard that retired last.</item>
-/// <item>The replicas of the retired shard stay on their disks until the new keeper has the last version. So it outlasts a restart
-/// of all nodes at any moment.</item>
+/// <item>The replicas of the retired shard stay on their disks until the new keeper has the last version. So that version survives a
+/// restart of all nodes at any moment.</item>
 /// </list>
 /// <para>A shard that has a version stays the keeper, even if a shard with a lower number joins later.</para>
-/// <para>From format level 6 on the document has pages (<see cref="AccessPages"/>), and all of this holds for each page. Their
-/// descriptor may arrive first, so a process takes over a new version once it has every page that the descriptor names.</para>
+/// <para>From format level 6 on the document has pages (<see cref="AccessPages"/>), and all of this holds for each page. A descriptor may
+/// arrive before its pages, so a process uses a new version only once it has every page that the descriptor names.</para>
 /// </remarks>
 public static class AccessHolders
 {
     /// <summary>
-    /// The shard that keeps the document, or will keep the first one; null if none is known. A joining shard may still turn out to be a
-    /// second one of its number, so it keeps nothing yet.
+    /// The shard that keeps the document, or will keep the first one; null if none is known. A joining shard is never the keeper, because
+    /// its shard number may still turn out to be a duplicate.
     /// </summary>
     /// <param name="shards">The known shards.</param>
     public static ShardDescriptor? KeeperOf(IEnumerable<ShardDescriptor> shards) => shards

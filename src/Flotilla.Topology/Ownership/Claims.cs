@@ -3,8 +3,11 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Topology.Ownership;
 
 /// <summary>
-/// The owner of each slot, calculated from the claims of all shards. Separate from the view, because most changes concern leaders
-/// and members, and no claims. Immutable and thread-safe.
+/// Calculates the owner of each slot. Each shard <i>claims</i> the slots that it publishes as its own. During a move, two shards may claim
+/// the same slot. A slot's <i>epoch</i> counts its changes of owner, so of two claims to a slot, the one with the higher epoch is the
+/// later. That claim wins.
+/// <para>This is separate from <see cref="OwnershipView"/> so that it can be reused: most gossip changes leaders and members, but no
+/// claims. Immutable and thread-safe.</para>
 /// </summary>
 internal sealed class Claims
 {
@@ -16,10 +19,13 @@ internal sealed class Claims
     public Claims(IReadOnlyList<ShardDescriptor> shards)
     {
         _claims = [.. shards.Select(static shard => (shard.Key, shard.Slots))];
-        var (areEqual, owned) = (false, SlotSet.Empty);
+        var (hasConflict, owned) = (false, SlotSet.Empty);
         for (var index = 0; index < _claims.Length; index++)
         {
-            var (claimed, claimant) = (_claims[index].Slots, checked((ushort)(index + 1)));
+            var claimed = _claims[index].Slots;
+            var claimant = checked((ushort)(index + 1));
+
+            // Slots that no earlier shard claims go to this shard. For the others, the higher epoch decides.
             foreach (var range in claimed.Slots.Except(owned).Ranges())
             {
                 _owners.AsSpan(range.First.Value, range.Count).Fill(claimant);
@@ -28,16 +34,20 @@ internal sealed class Claims
             var contended = claimed.Slots.Intersect(owned);
             foreach (var slot in contended.Slots())
             {
-                var other = _claims[IndexOf(slot)].Slots[slot];
-                areEqual |= claimed[slot] == other;
-                _owners[slot.Value] = claimed[slot] > other ? claimant : _owners[slot.Value];
+                var ownerEpoch = _claims[IndexOf(slot)].Slots[slot];
+                hasConflict |= claimed[slot] == ownerEpoch;
+                if (claimed[slot] > ownerEpoch)
+                {
+                    _owners[slot.Value] = claimant;
+                }
             }
 
-            (owned, Contended) = (owned.Union(claimed.Slots), Contended.Union(contended));
+            owned = owned.Union(claimed.Slots);
+            Contended = Contended.Union(contended);
         }
 
         Unowned = SlotSet.All.Except(owned);
-        Conflicts = areEqual ? FindConflicts() : [];
+        Conflicts = hasConflict ? FindConflicts() : [];
     }
 
     /// <summary>The slots that several shards claim.</summary>
@@ -73,17 +83,17 @@ internal sealed class Claims
 
     private SlotConflict[] FindConflicts()
     {
-        var both = new SortedDictionary<(int Owner, int Other), List<Slot>>();
+        var slotsByPair = new SortedDictionary<(int Owner, int Other), List<Slot>>();
         for (var index = 0; index < _claims.Length; index++)
         {
             foreach (var (slot, epoch) in _claims[index].Slots.Entries())
             {
-                var pair = (IndexOf(slot), index);
-                if (pair.Item1 != index && epoch == _claims[pair.Item1].Slots[slot])
+                var owner = IndexOf(slot);
+                if (owner != index && epoch == _claims[owner].Slots[slot])
                 {
-                    if (!both.TryGetValue(pair, out var slots))
+                    if (!slotsByPair.TryGetValue((owner, index), out var slots))
                     {
-                        both[pair] = slots = [];
+                        slotsByPair[(owner, index)] = slots = [];
                     }
 
                     slots.Add(slot);
@@ -93,7 +103,7 @@ internal sealed class Claims
 
         return
         [
-            .. both.Select(pair =>
+            .. slotsByPair.Select(pair =>
                 new SlotConflict(_claims[pair.Key.Owner].Shard, _claims[pair.Key.Other].Shard, SlotSet.Of(pair.Value)))
         ];
     }

@@ -12,8 +12,11 @@ namespace Flotilla.Topology.Ownership;
 public sealed record SlotConflict(ShardKey Owner, ShardKey Other, SlotSet Slots);
 
 /// <summary>
-/// The owners of slots according to a gossip table, and the owners according to the ring. It may be outdated, as all gossip. A
-/// shard rejects requests for slots that it does not own. Immutable and thread-safe.
+/// The routing table that a process derives from gossip. For each slot it tells the shard that owns it now, and the shard that should own
+/// it according to the consistent-hash ring. Each shard <i>claims</i> the slots that it publishes as its own. A slot's <i>epoch</i> counts
+/// its changes of owner, so of two claims to a slot, the one with the higher epoch is the later.
+/// <para>The view may be outdated. That is safe, because a shard rejects requests for slots that it does not own. Immutable and
+/// thread-safe.</para>
 /// </summary>
 public sealed class OwnershipView
 {
@@ -42,8 +45,8 @@ public sealed class OwnershipView
         // The version only rises: shards adopt the highest one (ShardLife), and the version of a retired shard still counts.
         var version = Math.Clamp(
             Shards.Select(static d => d.RingVersion).DefaultIfEmpty(Ring.First).Max(), Ring.First, Ring.Newest);
-        var isKnown = previous is not null && previous.Ring.Version == version && previous.Ring.Shards.SequenceEqual(active);
-        Ring = isKnown ? previous!.Ring : new Ring(active, version);
+        var isSameRing = previous is not null && previous.Ring.Version == version && previous.Ring.Shards.SequenceEqual(active);
+        Ring = isSameRing ? previous!.Ring : new Ring(active, version);
         _claims = previous is not null && previous._claims.AreOf(Shards) ? previous._claims : new Claims(Shards);
     }
 

@@ -1,6 +1,6 @@
 namespace Flotilla.Topology.Ownership;
 
-/// <summary>A shard in a preview.</summary>
+/// <summary>The input of a <see cref="RingPreview"/> for one shard: what the shard holds now.</summary>
 /// <param name="Shard">Its number.</param>
 /// <param name="Slots">The slots that it owns.</param>
 /// <param name="IsActive">Whether it is on the ring, so neither joining nor leaving.</param>
@@ -47,7 +47,9 @@ public readonly record struct Flow(int Slots, long Records, long Bytes)
     public static Flow operator +(Flow a, Flow b) => new(a.Slots + b.Slots, a.Records + b.Records, a.Bytes + b.Bytes);
 }
 
-/// <summary>Shows what a planned change of the ring would move. Pure.</summary>
+/// <summary>
+/// Shows an operator how many slots, records and bytes a planned change of the consistent-hash ring would move. Changes nothing.
+/// </summary>
 public static class RingPreview
 {
     /// <summary>What would move, for each shard.</summary>
@@ -60,35 +62,35 @@ public static class RingPreview
         ArgumentNullException.ThrowIfNull(shards);
         ArgumentNullException.ThrowIfNull(edit);
         var active = shards.Where(static share => share.IsActive).Select(static share => share.Shard);
-        var ring = new Ring(
-            [.. edit switch
-            {
-                RingEdit.Add add => active.Append(add.Shard),
-                RingEdit.Remove remove => active.Where(shard => shard != remove.Shard),
-                _ => active,
-            }],
-            edit is RingEdit.Upgrade upgrade ? upgrade.Version : version);
+        var activeAfterEdit = edit switch
+        {
+            RingEdit.Add add => active.Append(add.Shard),
+            RingEdit.Remove remove => active.Where(shard => shard != remove.Shard),
+            _ => active,
+        };
+        var ring = new Ring([.. activeAfterEdit], edit is RingEdit.Upgrade upgrade ? upgrade.Version : version);
         if (ring.Shards.Count == 0)
         {
             return [.. shards.Select(static share => new ShardFlow(share.Shard, share.Slots.Count, default, default))];
         }
 
-        var comes = ring.Shards.ToDictionary(static shard => shard, static _ => default(Flow));
-        var goes = shards.ToDictionary(static share => share.Shard, static _ => default(Flow));
+        var incoming = ring.Shards.ToDictionary(static shard => shard, static _ => default(Flow));
+        var outgoing = shards.ToDictionary(static share => share.Shard, static _ => default(Flow));
         foreach (var source in shards)
         {
             foreach (var (target, slots) in source.Slots.Slots().CountBy(ring.Owner).Where(to => to.Key != source.Shard))
             {
                 var flow = new Flow(slots, PartOf(source.Records, slots, source), PartOf(source.Bytes, slots, source));
-                comes[target] += flow;
-                goes[source.Shard] += flow;
+                incoming[target] += flow;
+                outgoing[source.Shard] += flow;
             }
         }
 
-        return [.. comes.Keys.Union(goes.Keys).Order().Select(shard =>
-            new ShardFlow(shard, ring.SlotsOf(shard).Count, comes.GetValueOrDefault(shard), goes.GetValueOrDefault(shard)))];
+        return [.. incoming.Keys.Union(outgoing.Keys).Order().Select(shard =>
+            new ShardFlow(shard, ring.SlotsOf(shard).Count, incoming.GetValueOrDefault(shard), outgoing.GetValueOrDefault(shard)))];
     }
 
+    /// <summary>The fraction of a shard's records or bytes that lies in so many of its slots, if all slots hold the same amount.</summary>
     private static long PartOf(long amount, int slots, RingShare of) =>
         slots == 0 ? 0 : (long)((Int128)amount * slots / of.Slots.Count);
 }

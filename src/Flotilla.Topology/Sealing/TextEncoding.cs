@@ -4,7 +4,8 @@ using Flotilla.Primitives;
 namespace Flotilla.Topology.Sealing;
 
 /// <summary>
-/// Encodings that only sealed bodies use. A <c>text</c> is a varint length and that many visible ASCII characters; null has length 0.
+/// Reads and writes the strings and counts in gossip messages, and validates them. A <c>text</c> is a varint length followed by that many
+/// visible ASCII characters. Length 0 stands for null.
 /// </summary>
 internal static class TextEncoding
 {

@@ -1,6 +1,9 @@
 namespace Flotilla.Data;
 
-/// <summary>The keys of the records that a store keeps for itself. They lie among those of clients, who never see them.</summary>
+/// <summary>
+/// The key range of internal records, such as the pages of large Redis collections. They are stored among the records of clients, under a
+/// reserved prefix, and clients never see them.
+/// </summary>
 public static class HiddenRange
 {
     private static readonly byte[] End = [.. Mark[..^1], (byte)(Mark[^1] + 1)];
@@ -24,10 +27,18 @@ public static class HiddenRange
         var before = new UntilHidden<TVisitor>(visitor);
         var unknown = view.VisitKnown(prefix, from, ref before);
         visitor = before.Inner;
-        if ((before.Hidden ?? unknown) is { } reached && Contains(reached)
-            && (unknown = view.VisitKnown(prefix, End, ref visitor)) is not null)
+        var stoppedAt = before.Hidden ?? unknown;
+        if (stoppedAt is null || !Contains(stoppedAt))
         {
-            view.Keep(prefix, from, reached);
+            return unknown;
+        }
+
+        // The visit has reached the hidden range, so continue after it.
+        unknown = view.VisitKnown(prefix, End, ref visitor);
+        if (unknown is not null)
+        {
+            // The caller must wait for the disk. Pin the records before the hidden range, because it may visit them again.
+            view.Keep(prefix, from, stoppedAt);
         }
 
         return unknown;

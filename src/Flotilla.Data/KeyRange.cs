@@ -9,6 +9,7 @@ internal readonly record struct KeyRange(byte[] From, byte[]? To)
 
     public bool IsEmpty => !Reaches(From);
 
+    /// <summary>The range that contains only this key. It ends at the next possible key, which has a zero byte appended.</summary>
     public static KeyRange Of(ReadOnlySpan<byte> key) => new(key.ToArray(), [.. key, 0]);
 
     /// <summary>The keys that start with a prefix, from a key on.</summary>

@@ -1,9 +1,12 @@
 namespace Flotilla.Data;
 
-/// <summary>A part of a replica's keys on disk. Append-only: docs/internals/storage.md lists the numbers that are reserved.</summary>
+/// <summary>
+/// The sections into which a replica's keys on disk are divided. The numbers are stored, so they never change. docs/internals/storage.md
+/// lists the reserved ones.
+/// </summary>
 public enum KeySpace : byte
 {
-    /// <summary>All of the state that is in no other space.</summary>
+    /// <summary>The replica's remaining state: everything except the records and their indexes.</summary>
     Head = 0,
 
     /// <summary>The records.</summary>
@@ -12,6 +15,6 @@ public enum KeySpace : byte
     /// <summary>The index of records by their expiry time.</summary>
     Expiry = 2,
 
-    /// <summary>The index of records that a move has staged, by their slot.</summary>
+    /// <summary>The index, by slot, of the records that were copied here for a slot move that is not complete yet.</summary>
     Staged = 5,
 }

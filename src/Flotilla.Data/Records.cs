@@ -3,12 +3,13 @@ using System.Runtime.InteropServices;
 namespace Flotilla.Data;
 
 /// <summary>
-/// The version of a record: opaque to clients, ordered, never repeated, so that an ETag is safe for
-/// compare-and-swap for ever. In log modes <paramref name="Counter"/> is the log index and a sub-index would be the
-/// command's place in its entry: see <see cref="Sub"/>.
+/// The version of a record. Versions are opaque to clients, ordered, and never repeated, so an ETag is always safe for compare-and-swap.
+/// They are compared field by field.
+/// <para>The last two fields depend on the replication mode. In log modes a leader orders all writes in a log. In register modes there is
+/// no log, and the node that coordinates a write chooses its version.</para>
 /// </summary>
 /// <param name="SlotEpoch">Grows by one at each move of the key's slot.</param>
-/// <param name="ModeEpoch">Grows at each change of the replication mode's family.</param>
+/// <param name="ModeEpoch">Grows when the shard changes to another family of replication modes.</param>
 /// <param name="Counter">Log index, or the coordinator's counter in register modes.</param>
 /// <param name="Sub">In log modes the command's place in its entry; in register modes the coordinator's number and boot.</param>
 public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Counter, ulong Sub) : IComparable<Version>

@@ -23,22 +23,31 @@ public static class DoubleText
     /// <summary>Converts .NET's shortest round-trip text of a positive number to the notation of Redis.</summary>
     public static string Arranged(string shortest)
     {
+        // Split the number into its significant digits and the place of the decimal point. For 1200: "12", and 4 digits before the point.
         var parts = shortest.Split('E');
-        var decimals = parts[0].IndexOf('.', StringComparison.Ordinal) is >= 0 and var point ? parts[0].Length - point - 1 : 0;
-        var padded = parts[0].Replace(".", "", StringComparison.Ordinal).TrimStart('0');
-        var digits = padded.TrimEnd('0');
-        var whole = padded.Length - decimals + (parts.Length > 1 ? int.Parse(parts[1], CultureInfo.InvariantCulture) : 0);
-        var zeros = whole - digits.Length;
-        if (zeros is >= 0 and < 8)
+        var mantissa = parts[0];
+        var exponent = parts.Length > 1 ? int.Parse(parts[1], CultureInfo.InvariantCulture) : 0;
+        var point = mantissa.IndexOf('.', StringComparison.Ordinal);
+        var decimals = point >= 0 ? mantissa.Length - point - 1 : 0;
+        var digitsWithZeros = mantissa.Replace(".", "", StringComparison.Ordinal).TrimStart('0');
+        var digits = digitsWithZeros.TrimEnd('0');
+        var digitsBeforePoint = digitsWithZeros.Length - decimals + exponent;
+
+        // An integer with fewer than 8 trailing zeros is written in full. A negative count means that there are decimals.
+        var trailingZeros = digitsBeforePoint - digits.Length;
+        if (trailingZeros is >= 0 and < 8)
         {
-            return digits.PadRight(whole, '0');
+            return digits.PadRight(digitsBeforePoint, '0');
         }
 
-        if (zeros < 0 && (zeros > -7 || Math.Abs(whole - 1) < 4))
+        // So is a fraction with fewer than 7 decimals, or with a small exponent.
+        var scientificExponent = digitsBeforePoint - 1;
+        if (trailingZeros < 0 && (trailingZeros > -7 || Math.Abs(scientificExponent) < 4))
         {
-            return whole > 0 ? digits.Insert(whole, ".") : "0." + digits.PadLeft(-zeros, '0');
+            return digitsBeforePoint > 0 ? digits.Insert(digitsBeforePoint, ".") : "0." + digits.PadLeft(-trailingZeros, '0');
         }
 
-        return string.Create(CultureInfo.InvariantCulture, $"{(digits.Length > 1 ? digits.Insert(1, ".") : digits)}e{whole - 1:+0;-0}");
+        var significand = digits.Length > 1 ? digits.Insert(1, ".") : digits;
+        return string.Create(CultureInfo.InvariantCulture, $"{significand}e{scientificExponent:+0;-0}");
     }
 }

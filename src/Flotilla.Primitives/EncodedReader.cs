@@ -55,7 +55,9 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
         for (var i = 0; i < rest.Length; i++)
         {
             var b = rest[i];
-            if ((i == 9 && b > 1) || (b == 0 && i > 0))
+            var exceeds64Bits = i == Encoded.MaxVarintBytes - 1 && b > 1;
+            var isNotShortestForm = b == 0 && i > 0;
+            if (exceeds64Bits || isNotShortestForm)
             {
                 throw TMalformed.At("a number is too long", At);
             }

@@ -34,7 +34,7 @@ public static class FormatLevel
     /// <summary>From this level on, idempotency keys and sessions outlive an outage at every replica, snapshots included.</summary>
     public const int Outages = 6;
 
-    /// <summary>From this level on, a log may hold the step that begins new versions after a restore or a recovery.</summary>
+    /// <summary>From this level on, a log may hold the step after a restore or recovery that keeps versions from being reused.</summary>
     public const int Renewal = 6;
 
     /// <summary>From this level on, there may be thousands of users, their tokens may expire, and certificates may be revoked.</summary>
@@ -89,7 +89,7 @@ public static class FormatLevel
     /// </summary>
     public const int EntryLimits = 9;
 
-    /// <summary>From this level on, a transaction can reserve keys at its anchor, and so wait at its shards in order.</summary>
+    /// <summary>From this level on, a transaction can reserve keys at its coordinator's shard, and wait at its shards in order.</summary>
     public const int Reservations = 9;
 
     /// <summary>From this level on, one transaction can carry several MSETs of the same keys.</summary>

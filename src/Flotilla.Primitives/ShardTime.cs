@@ -1,9 +1,12 @@
 namespace Flotilla.Primitives;
 
 /// <summary>
-/// Converts between a shard's <see cref="LogTime"/>, which never decreases, and its <b>wall time</b>, which clients give and see. Both
-/// count milliseconds since the Unix epoch. They are equal until the clocks of a majority are set, and always below
-/// <see cref="FormatLevel.AgreedTime"/>. Part of the replicated state; <c>LogClock</c> has the invariants.
+/// Converts between a shard's two clocks. Its <b>log time</b> (<see cref="LogTime"/>) never decreases, and decides when records expire. Its
+/// <b>wall time</b> is what clients give and see. Both count milliseconds since the Unix epoch. They are equal until the system clocks of a
+/// majority of the voters are stepped, and always equal below <see cref="FormatLevel.AgreedTime"/>. The shard is <em>set back</em> when its
+/// wall time steps backwards.
+/// <para>That matters to idempotency keys. Each has an <em>end time</em>: the wall time until which its client may retry the write, and
+/// after which the stored result may be deleted. This struct is part of the replicated state; <c>LogClock</c> has the invariants.</para>
 /// </summary>
 /// <param name="OffsetMs">The log time minus the wall time.</param>
 /// <param name="SetBackFromMs">The wall time from which the shard was last set back; 0 if it never was.</param>
@@ -81,5 +84,8 @@ public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long 
         return Math.Max(0, elapsedMs < -StepMs ? elapsedMs + SetBackByMs : elapsedMs);
     }
 
+    /// <summary>
+    /// Whether the shard was set back less than <see cref="LateRetryMs"/> ago, and has not yet caught up with its earlier wall time.
+    /// </summary>
     private bool WasJustSetBack(long wallMs) => wallMs < SetBackFromMs && wallMs < SetBackFromMs - SetBackByMs + LateRetryMs;
 }

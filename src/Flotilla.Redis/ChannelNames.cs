@@ -16,12 +16,14 @@ public static class ChannelNames
     /// <summary>Whether a channel name is reserved.</summary>
     public static bool IsReserved(ReadOnlySpan<byte> name) => HiddenRange.Contains(name);
 
-    /// <summary>The name for a channel of <c>SPUBLISH</c>, which has other subscribers than the same one of <c>PUBLISH</c>.</summary>
+    /// <summary>
+    /// The internal name of a sharded channel (<c>SPUBLISH</c>). A prefix separates it from the <c>PUBLISH</c> channel of the same name.
+    /// </summary>
     public static byte[] OfSharded(ReadOnlySpan<byte> channel) => [.. ShardedMark, .. channel];
 
     /// <summary>Whether a name is that of a sharded channel.</summary>
     public static bool IsSharded(ReadOnlySpan<byte> name) => name.StartsWith(ShardedMark);
 
-    /// <summary>A channel as clients know it.</summary>
+    /// <summary>Converts an internal channel name back to the name that clients use.</summary>
     public static ReadOnlyMemory<byte> Shown(ReadOnlyMemory<byte> name) => IsSharded(name.Span) ? name[ShardedMark.Length..] : name;
 }

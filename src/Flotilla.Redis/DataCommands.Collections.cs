@@ -103,6 +103,7 @@ internal static partial class DataCommands
             2, new("zdiffstore", -4, Write | Grows | Copies, OneKey, static call => new Combination(call, Difference).Store()))),
     ];
 
+    /// <summary>Marks a command whose <c>numkeys</c> argument, at this index, says how many keys follow.</summary>
     private static DataCommand KeysCountedAt(int at, DataCommand row) =>
         row with { FindKeys = arguments => KeyPositions.Counted(arguments, at, other: row.FirstKey) };
 }

@@ -3,7 +3,10 @@ using static Flotilla.Redis.DataFlags;
 
 namespace Flotilla.Redis;
 
-/// <content>Scripts. The leader runs them, and not the interpreter (docs/internals/scripts.md).</content>
+/// <content>
+/// The table rows for Lua scripts. They serve only to route the commands and to check their arguments: a shard's leader runs a script
+/// in the script engine, and not through these rows (docs/internals/scripts.md).
+/// </content>
 internal static partial class DataCommands
 {
     public const string ScriptingGroup = "scripting";
@@ -15,7 +18,10 @@ internal static partial class DataCommands
     /// <summary>What the names of the commands for loaded scripts begin with.</summary>
     public const string StoredScriptsPrefix = "scripts.";
 
-    /// <summary>Commands that only nodes send. Those for loaded scripts declare no key, since theirs is hidden.</summary>
+    /// <summary>
+    /// Internal commands that only nodes send: the trace of a script, and copies of four commands that access the hash in which loaded
+    /// scripts are stored. The copies declare no keys, because that hash has a hidden key, which no client may name.
+    /// </summary>
     public static IEnumerable<DataCommand> OfNodes => In(
         ScriptingGroup,
         [

@@ -3,7 +3,7 @@ using static Flotilla.Redis.DataFlags;
 
 namespace Flotilla.Redis;
 
-/// <content>The commands for streams.</content>
+/// <content>The table rows for streams: name, arity, flags, key positions (first, last, step), and implementation.</content>
 internal static partial class DataCommands
 {
     private static DataCommand[] Streams =>

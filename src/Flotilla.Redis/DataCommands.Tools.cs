@@ -6,7 +6,10 @@ using static Flotilla.Redis.DataFlags;
 
 namespace Flotilla.Redis;
 
-/// <content>Bitmaps, HyperLogLogs, and commands for keys of several types.</content>
+/// <content>
+/// The table rows for bitmaps, HyperLogLogs, and commands for keys of several types. A row has the name, the arity, the flags, the key
+/// positions (first, last, step), and the implementation.
+/// </content>
 internal static partial class DataCommands
 {
     private static DataCommand[] BitmapRows =>

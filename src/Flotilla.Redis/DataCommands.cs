@@ -6,7 +6,10 @@ using static Flotilla.Redis.DataFlags;
 
 namespace Flotilla.Redis;
 
-/// <summary>The table of all commands, as Redis 7.0 describes them.</summary>
+/// <summary>
+/// The table of all commands, as Redis 7.0 describes them. A row has the name, the arity (negative for a minimum number of arguments), the
+/// flags, the positions of the keys, and the method that runs the command.
+/// </summary>
 /// <remarks>
 /// Logs contain commands that write. All replicas must do the same with them, also while a cluster is upgraded. So a new command,
 /// or one that does something else than in the last release, needs a format level (docs/internals/format-levels.md).
@@ -104,6 +107,7 @@ internal static partial class DataCommands
         new("hrandfield", -2, Returns, OneKey, HashCommands.Pick) { Level = FormatLevel.Collections },
     ];
 
+    /// <summary>Marks a command that writes only the key at this argument index, and reads its other keys.</summary>
     private static DataCommand StoresAt(int at, DataCommand row) => row with { FindDestination = _ => at };
 
     private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>

@@ -6,8 +6,16 @@ using Flotilla.Redis.Notifications;
 
 namespace Flotilla.Redis;
 
-/// <summary>The interpreter. Runs one command at a time, and gives it its arguments, the records, and a buffer for its reply.</summary>
-/// <remarks>Every other method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
+/// <summary>
+/// The interpreter of Redis commands. It runs one command at a time, and is that command's context: it provides the arguments, the records,
+/// and a buffer for the reply.
+/// <para>A command's work is limited, so that it cannot stall its replica. Work is counted in steps instead of time, so that all replicas
+/// stop a command at the same point. "Part of the format" marks a constant that all replicas must agree on for the same reason.</para>
+/// </summary>
+/// <remarks>
+/// A <c>Try</c> method that returns false has written the error reply. The <c>Fail</c> methods write an error and always return false,
+/// so <c>condition || Fail(error)</c> checks a condition.
+/// </remarks>
 internal sealed class DataRun(IDataRecords records)
 {
     /// <summary>The usual <see cref="CommandLimits.Steps"/>. Part of the format.</summary>
@@ -125,7 +133,11 @@ internal sealed class DataRun(IDataRecords records)
     }
 
     /// <summary>Counts work, at about 100 ns a step. Beyond its limit the command ends with an error and no effect.</summary>
-    public void Spend(long steps) => Require((Steps += Math.Min(steps, Limits.Steps + 1L)) <= Limits.Steps);
+    public void Spend(long steps)
+    {
+        Steps += Math.Min(steps, Limits.Steps + 1L); // The cap prevents an overflow.
+        Require(Steps <= Limits.Steps);
+    }
 
     public void SpendRead(int bytes) => Require((ReadBytes += bytes) <= Limits.Bytes);
 
@@ -146,9 +158,15 @@ internal sealed class DataRun(IDataRecords records)
         }
 
         var isThere = records.TryFind(key, out var record);
-        return (isThere ? Root.Read(record.Value) : new Root { Type = type }) is { } root && root.Type == type
-            ? _opened[key] = new Collection(this, key, root, isThere ? record.ExpiresAtMs : 0) { Existed = isThere }
-            : null;
+        var stored = isThere ? Root.Read(record.Value) : new Root { Type = type };
+        if (stored is not { } root || root.Type != type)
+        {
+            return null;
+        }
+
+        var collection = new Collection(this, key, root, isThere ? record.ExpiresAtMs : 0) { Existed = isThere };
+        _opened[key] = collection;
+        return collection;
     }
 
     /// <summary>Replaces any record by an empty collection. One that was opened there can still be read, and is not saved.</summary>
@@ -195,7 +213,9 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Finds a string; null if there is none.</summary>
     public bool TryFindText(int at, out Record? text) => TryFind(at, RecordType.String, out text);
 
-    /// <summary>Whether a value of this length may replace one of another length.</summary>
+    /// <summary>
+    /// Checks the size limit of a value. A longer value is still allowed if it is no longer than the value that it replaces.
+    /// </summary>
     public bool TryFit(long bytes, long replaced = 0)
     {
         if (bytes <= Writable.MaxValueBytes || bytes <= replaced)

@@ -2,8 +2,10 @@ using Flotilla.Data;
 
 namespace Flotilla.Redis;
 
-/// <summary>Records that a server process has fetched, to run a command that no replica runs for it.</summary>
-/// <remarks>The replica has left out expired records, by its log time. The others exist, even if the local clock is ahead.</remarks>
+/// <summary>
+/// Runs a read-only Redis command in the server process, on records that were fetched from replicas, instead of inside a replica.
+/// </summary>
+/// <remarks>The replicas have already left out expired records. All given records count as live, whatever the local clock says.</remarks>
 /// <param name="records">The records under the command's keys; those that are missing are left out.</param>
 /// <param name="nowMs">The time in milliseconds since the Unix epoch, which decides how long a record has to live.</param>
 /// <param name="prefix">The key prefix of the records' database.</param>

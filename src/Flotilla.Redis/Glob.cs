@@ -8,7 +8,8 @@ public static class Glob
         pattern.Span.IndexOfAny("*?[\\"u8) is >= 0 and var special ? pattern[..special] : pattern;
 
     /// <summary>
-    /// Whether a text matches. The time is at most the product of both lengths: after a mismatch only the last star takes more.
+    /// Whether a text matches. After a mismatch, only the last <c>*</c> is retried with one more character. So the time is at most the
+    /// product of both lengths.
     /// </summary>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text) => Matches(pattern, text, long.MaxValue, out _);
 
@@ -17,21 +18,21 @@ public static class Glob
     {
         comparisons = pattern.Length;
         var (at, offset) = (0, 0);
-        var (afterStar, taken) = (-1, 0);
+        var (patternAfterStar, textAfterStar) = (-1, 0);
         while (offset < text.Length)
         {
             if (at < pattern.Length && pattern[at] == '*')
             {
-                (afterStar, taken) = (++at, offset);
+                (patternAfterStar, textAfterStar) = (++at, offset);
             }
             else if (at < pattern.Length && MatchesOne(pattern, ref at, text[offset]))
             {
                 offset++;
             }
-            else if (afterStar >= 0 && comparisons < limit)
+            else if (patternAfterStar >= 0 && comparisons < limit)
             {
-                comparisons += at - afterStar + 1;
-                (at, offset) = (afterStar, ++taken);
+                comparisons += at - patternAfterStar + 1;
+                (at, offset) = (patternAfterStar, ++textAfterStar);
             }
             else
             {
@@ -42,7 +43,7 @@ public static class Glob
         return !pattern[at..].ContainsAnyExcept((byte)'*');
     }
 
-    // Moves behind the part of the pattern that stands for one character.
+    /// <summary>Matches one character against the pattern item at <c>at</c>, and moves <c>at</c> past that item.</summary>
     private static bool MatchesOne(ReadOnlySpan<byte> pattern, ref int at, byte character)
     {
         var first = pattern[at++];

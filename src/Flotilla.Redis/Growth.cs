@@ -2,7 +2,10 @@ using System.Text;
 
 namespace Flotilla.Redis;
 
-/// <summary>Which Redis commands a shard without free space refuses. Only a leader checks this, so it is not part of any format.</summary>
+/// <summary>
+/// Decides which Redis commands may need more space, so that a shard without free space can refuse them. Only a leader checks this, before
+/// it logs a command. So these rules may differ between releases.
+/// </summary>
 public static class Growth
 {
     /// <summary>Whether a command may need more space for records. A script is judged by its commands while it runs.</summary>
@@ -15,7 +18,8 @@ public static class Growth
         ArgumentNullException.ThrowIfNull(arguments);
         ArgumentNullException.ThrowIfNull(exists);
 
-        // The group also has the commands of StoredScripts. Libraries load a script before they can release a lock with it.
+        // The scripting group includes the internal commands that store a loaded script. They stay allowed on a full shard, because
+        // client libraries must load a script before they can release a lock with it.
         if (!command.Flags.HasFlag(DataFlags.Grows) || command.Group == DataCommands.ScriptingGroup)
         {
             return false;

@@ -171,7 +171,9 @@ public sealed class HashValue
         return true;
     }
 
-    // A number, after which at least as many bytes follow.
+    /// <summary>
+    /// Reads a varint, and moves <c>at</c> past it. False if it is malformed, or exceeds the number of bytes that follow.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static bool TryLength(ReadOnlySpan<byte> bytes, ref int at, out int length)
     {
@@ -197,7 +199,10 @@ public sealed class HashValue
         }
     }
 
-    // A search of the plain bytes is far quicker than a pass over the fields. It rules out most new names, and most comparisons.
+    /// <summary>
+    /// Finds a field in the encoded bytes. It first searches the raw bytes for the end of the name, which is far faster than decoding the
+    /// fields. Without a hit the field does not exist, and the fields before the first hit need no comparison.
+    /// </summary>
     private bool TryFind(ReadOnlySpan<byte> name, out FieldOffsets offsets)
     {
         var bytes = _bytes.Span;
@@ -225,7 +230,9 @@ public sealed class HashValue
         _bytes = fields;
     }
 
-    // A value with its head. The fields belong behind it.
+    /// <summary>
+    /// Allocates a value, and writes its mark, type and field count. <c>head</c> is the offset at which the fields belong.
+    /// </summary>
     private byte[] Allocate(long bytes, out int head)
     {
         var value = GC.AllocateUninitializedArray<byte>(checked((int)bytes));
@@ -235,8 +242,20 @@ public sealed class HashValue
         return value;
     }
 
-    private FieldList? ListAfterFewSearches() =>
-        _list ??= ++_searches > FewSearches && _bytes.Length > FewBytes ? new FieldList(EncodedFields(), _count) : null;
+    /// <summary>Counts a search. Returns the indexed list, which is built once enough searches justify it, or null until then.</summary>
+    private FieldList? ListAfterFewSearches()
+    {
+        if (_list is null)
+        {
+            _searches++;
+            if (_searches > FewSearches && _bytes.Length > FewBytes)
+            {
+                _list = new FieldList(EncodedFields(), _count);
+            }
+        }
+
+        return _list;
+    }
 
     // Where a field is in the bytes. Its value ends where the field does.
     private readonly record struct FieldOffsets(int Start, int Name, int NameBytes, int Value, int End);

@@ -17,17 +17,19 @@ public enum HiddenKind : byte
 }
 
 /// <summary>
-/// The keys in the <see cref="HiddenRange"/>. Each has a hash tag, so its record moves with a slot, and is part of snapshots and backups.
+/// Builds the keys of hidden records: internal records, such as the pages of large collections, that clients can neither see nor name
+/// (<see cref="HiddenRange"/>). Each key has a Redis hash tag, which assigns it to a slot. So a hidden record moves with that slot, and is
+/// part of snapshots and backups like any other record.
 /// </summary>
 /// <remarks><code>key = mark:16 × u8   kind:u8   '{' tag '}'   name</code></remarks>
 public static class HiddenKeys
 {
-    /// <summary>Why a client may not name one.</summary>
+    /// <summary>The error for a client that names a hidden key.</summary>
     public const string Refusal = "a key must not begin with the 16 bytes that mark the store's own records";
 
     private static readonly ushort[] Tags = FindTags();
 
-    /// <summary>What a key begins with.</summary>
+    /// <summary>Builds a hidden key, or a prefix of hidden keys.</summary>
     public static byte[] Of(HiddenKind kind, ReadOnlySpan<byte> tagAndName) => [.. HiddenRange.Mark, (byte)kind, .. tagAndName];
 
     /// <summary>Whether a key is a hidden one of this kind.</summary>
@@ -44,14 +46,16 @@ public static class HiddenKeys
     public static byte[] TagOf(ReadOnlySpan<byte> key) =>
         RedisDatabase.PrefixLength(key) is > 0 and var length ? key[..length].ToArray() : TagOf(Slot.Of(key));
 
-    /// <summary>A short tag with its braces.</summary>
+    /// <summary>A two-byte hash tag, with its braces, that hashes to the given slot.</summary>
     public static byte[] TagOf(Slot slot) => [(byte)'{', (byte)(Tags[slot.Value] >> 8), (byte)Tags[slot.Value], (byte)'}'];
 
     /// <summary>The length of a hidden key up to the end of its tag; 0 for other keys.</summary>
     internal static int PrefixLength(ReadOnlySpan<byte> key) =>
         HiddenRange.Contains(key) && TagAndNameOf(key) is [(byte)'{', not (byte)'}', ..] ? key.IndexOf((byte)'}') + 1 : 0;
 
-    // Four pairs of bytes hash to each slot.
+    /// <summary>
+    /// Finds a two-byte tag for each slot. Four such tags hash to each slot, and any one without a closing brace will do.
+    /// </summary>
     private static ushort[] FindTags()
     {
         var tags = new ushort[Slot.Count];

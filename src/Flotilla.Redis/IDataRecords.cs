@@ -3,7 +3,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis;
 
-/// <summary>The records that a Redis command reads, under the keys that its client uses.</summary>
+/// <summary>
+/// The records and the clock that a Redis command sees, under the keys that its client uses. "In a log" means that the command is applied
+/// from a shard's Raft log. Every replica then runs it, and all must get the same result.
+/// </summary>
 internal interface IDataRecords
 {
     /// <summary>The time that the expiry times of the records are compared with, in milliseconds. In a log it is the log time.</summary>
@@ -36,7 +39,7 @@ internal interface IDataRecords
     /// <summary>Whether a command may use a key that is not among its arguments: it is valid, and of the same slot.</summary>
     bool MayUse(ReadOnlyMemory<byte> key) => false;
 
-    /// <summary>A number that varies random picks. In a log it is the same at all replicas.</summary>
+    /// <summary>A seed for commands that pick random members. In a log it is the same at all replicas.</summary>
     ulong NextChance() => 0;
 
     /// <summary>Requests records from the disk. Their sizes are unknown, so they may be evicted before they are used.</summary>

@@ -2,7 +2,10 @@ using Flotilla.Redis.Collections;
 
 namespace Flotilla.Redis;
 
-/// <summary>The records for commands that write or list a database. Only those in a log or a script get them.</summary>
+/// <summary>
+/// The records as seen by a Redis command that writes, or that lists a database. Such commands run only when a log entry is applied, or
+/// inside a script. A large collection consists of a root record under the client's key, and hidden records for its other pages.
+/// </summary>
 internal interface IWritableRecords : IDataRecords
 {
     /// <summary>The longest value that a command may write.</summary>
@@ -17,7 +20,9 @@ internal interface IWritableRecords : IDataRecords
     /// <summary>Removes a record, if it is there.</summary>
     void Remove(ReadOnlyMemory<byte> key);
 
-    /// <summary>Writes a record, or removes it for an empty value. The pages of the old record stay.</summary>
+    /// <summary>
+    /// Writes a record, or removes it if the value is empty. Unlike <c>Put</c> and <c>Remove</c>, this keeps the pages of the old value.
+    /// </summary>
     void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs);
 
     /// <summary>

@@ -13,7 +13,12 @@ public readonly record struct KeyPositions(int First, int Last, int Step = 1, in
     public int Count => (First == 0 || Last < First ? 0 : ((Last - First) / Step) + 1) + (Other == 0 ? 0 : 1);
 
     /// <summary>The argument index of the n-th key. The additional key (<c>Other</c>) comes first.</summary>
-    public int this[int number] => Other == 0 ? First + (number * Step) : number == 0 ? Other : First + ((number - 1) * Step);
+    public int this[int number] => (Other, number) switch
+    {
+        (0, _) => First + (number * Step),
+        (_, 0) => Other,
+        _ => First + ((number - 1) * Step),
+    };
 
     /// <summary>
     /// The keys that follow a <c>numkeys</c> argument. None if that is invalid: the command must then fail without a key.

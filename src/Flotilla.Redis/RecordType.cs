@@ -35,7 +35,10 @@ public static class RecordTypes
     internal static ReadOnlySpan<byte> Mark =>
         [0xFD, 0x5D, 0xF8, 0x0C, 0xB4, 0x73, 0x35, 0x92, 0xA7, 0x1E, 0x0B, 0xB9, 0x17, 0x51, 0x67, 0x57];
 
-    /// <summary>Why a command other than a batch may not write a value; null if it may.</summary>
+    /// <summary>
+    /// Checks a value that is written by something other than a Redis command. It must be a string or a well-formed hash. Returns the
+    /// error, or null if the value is allowed.
+    /// </summary>
     public static string? RefusalOf(ReadOnlyMemory<byte> value) =>
         HashValue.IsSound(value) ? null : "a value must not begin with the 16 bytes that mark a hash, unless it is a copy of one";
 
@@ -52,8 +55,15 @@ public static class RecordTypes
     };
 
     /// <summary>The type of a value. A type of a later release has no name here.</summary>
-    public static RecordType Of(ReadOnlySpan<byte> value) =>
-        !value.StartsWith(Mark) ? RecordType.String
-        : value.Length > Mark.Length && value[Mark.Length] != 0 ? (RecordType)value[Mark.Length]
-        : (RecordType)byte.MaxValue;
+    public static RecordType Of(ReadOnlySpan<byte> value)
+    {
+        if (!value.StartsWith(Mark))
+        {
+            return RecordType.String;
+        }
+
+        // A marked value without a valid type must not pass for a string.
+        var hasType = value.Length > Mark.Length && value[Mark.Length] != 0;
+        return hasType ? (RecordType)value[Mark.Length] : (RecordType)byte.MaxValue;
+    }
 }

@@ -2,7 +2,9 @@ using Flotilla.Data;
 
 namespace Flotilla.Redis;
 
-/// <summary>The answer to a read of several keys, by key.</summary>
+/// <summary>
+/// Looks up the records that a multi-key read has returned. A few records are searched linearly, and more get a dictionary.
+/// </summary>
 public readonly struct RecordsByKey(IReadOnlyList<Record> records)
 {
     private const int FewRecords = 8;

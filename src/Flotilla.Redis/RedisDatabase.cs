@@ -6,8 +6,9 @@ using Flotilla.Topology;
 namespace Flotilla.Redis;
 
 /// <summary>
-/// A Redis database other than the sharded one: the records whose keys begin with <c>{redis:NAME}</c>. That is a hash tag, so they share a
-/// slot. Immutable.
+/// A Redis database whose keys all lie in one slot, so that any commands can combine them. It consists of the records whose keys begin with
+/// <c>{redis:NAME}</c>. That prefix is a hash tag, and the database's clients do not see it. The default key space, which is spread over
+/// all shards, has no prefix and no instance of this class. Immutable.
 /// </summary>
 public sealed class RedisDatabase
 {
@@ -41,11 +42,18 @@ public sealed class RedisDatabase
         Encoding.UTF8.GetBytes($"{{redis:{name}}}") is var prefix && PrefixLength(prefix) == prefix.Length ? new(name, prefix) : null;
 
     /// <summary>The length of a database's prefix in the key of a record; 0 if it has none.</summary>
-    public static int PrefixLength(ReadOnlySpan<byte> key) =>
-        key.StartsWith(Mark) && key[Mark.Length..] is var rest && rest.IndexOfAnyExcept(NameBytes) is > 0 and <= LongestName and var end
-        && rest[end] == '}' && !rest.StartsWith("0}"u8)
-            ? Mark.Length + end + 1
-            : 0;
+    public static int PrefixLength(ReadOnlySpan<byte> key)
+    {
+        if (!key.StartsWith(Mark))
+        {
+            return 0;
+        }
+
+        var rest = key[Mark.Length..];
+        var nameLength = rest.IndexOfAnyExcept(NameBytes);
+        var isValid = nameLength is > 0 and <= LongestName && rest[nameLength] == '}' && !rest.StartsWith("0}"u8);
+        return isValid ? Mark.Length + nameLength + 1 : 0;
+    }
 
     /// <summary>The number under which clients select the database with a prefix. A named one takes the place of database 0.</summary>
     public static long NumberOf(ReadOnlySpan<byte> prefix) =>
@@ -57,12 +65,14 @@ public sealed class RedisDatabase
     public static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
 
     /// <summary>
-    /// Where a scan of some slots continues: at this key, or after the database or the pages that belong to another slot.
+    /// Lets a scan of some slots skip keys of other slots. If the key belongs to a database, or is a hidden key, of another slot, returns
+    /// the first key after all keys with that hash tag. Otherwise returns the key itself.
     /// </summary>
-    internal static byte[]? SkipOther(byte[]? key, SlotSet slots) =>
-        PrefixLength(key) + HiddenKeys.PrefixLength(key) is > 0 and var length && !slots.Contains(Slot.Of(key))
-            ? Behind(key.AsSpan(0, length))
-            : key;
+    internal static byte[]? SkipOther(byte[]? key, SlotSet slots)
+    {
+        var taggedPrefixLength = PrefixLength(key) + HiddenKeys.PrefixLength(key); // At most one of them is not 0.
+        return taggedPrefixLength > 0 && !slots.Contains(Slot.Of(key)) ? Behind(key.AsSpan(0, taggedPrefixLength)) : key;
+    }
 
     /// <summary>The key of the record that a client's key names behind a prefix.</summary>
     public static ReadOnlyMemory<byte> KeyOf(ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> key) =>

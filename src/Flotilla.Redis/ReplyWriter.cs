@@ -4,7 +4,11 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis;
 
-/// <summary>Writes replies as RESP3, and collects those that are kept for the result of their batch.</summary>
+/// <summary>
+/// Encodes the replies of a batch of Redis commands as RESP3, in one buffer. A command writes its reply after <see cref="Begin"/>.
+/// <see cref="Keep"/> then adds it to the batch's result, with a varint length before it. A reply that is not kept is overwritten by the
+/// next one.
+/// </summary>
 internal sealed class ReplyWriter
 {
     /// <summary>The most bytes around a reply: its length, and the records found.</summary>
@@ -14,11 +18,15 @@ internal sealed class ReplyWriter
     private const int MaxDoubledBytes = DataRun.MaxReplyBytes + (128 << 10);
 
     private byte[] _bytes = new byte[32];
-    private int _end; // of the kept replies; the last one follows after one byte
+
+    /// <summary>The end of the kept replies. The current reply starts one byte later, which leaves space for a one-byte length.</summary>
+    private int _end;
+
     private int _maxBytes;
 
     /// <summary>
-    /// The reader speaks RESP2. It turns nulls, maps, sets and doubles into its own types. But some replies have another shape for it.
+    /// Whether the client speaks RESP2. Nulls, maps, sets and doubles are still written as RESP3, and converted later. But some replies
+    /// have a different structure in RESP2, so their commands check this.
     /// </summary>
     public bool IsResp2 { get; set; }
 
@@ -49,9 +57,10 @@ internal sealed class ReplyWriter
     {
         var length = IsTooLong ? 0 : Length;
         Reserve(length);
-        if (Encoded.VarintSize((uint)length) is > 1 and var head)
+        var lengthBytes = Encoded.VarintSize((uint)length);
+        if (lengthBytes > 1)
         {
-            Last.CopyTo(_bytes.AsMemory(_end + head));
+            Last.CopyTo(_bytes.AsMemory(_end + lengthBytes)); // Only one byte was left free for the length.
         }
 
         _end = Encoded.WriteVarint(_bytes, _end, (uint)length) + length;
@@ -145,7 +154,8 @@ internal sealed class ReplyWriter
 
     private void Reserve(int replyBytes)
     {
-        if (_end + replyBytes + FrameBytes is var needed && needed > _bytes.Length)
+        var needed = _end + replyBytes + FrameBytes;
+        if (needed > _bytes.Length)
         {
             // Include space for the line ending, so that it does not double the buffer after a long value.
             System.Array.Resize(ref _bytes, Math.Max(needed + 2, Math.Min(2 * _bytes.Length, MaxDoubledBytes)));

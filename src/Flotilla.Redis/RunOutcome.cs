@@ -14,8 +14,8 @@ internal enum RunOutcome
 }
 
 /// <summary>
-/// Ends a command without an effect. It is an exception, so that commands read as if all were in memory. That costs about as much as the
-/// read from the disk.
+/// Aborts a command without any effect, because it has exceeded a limit or needs a page that is on disk. Using an exception lets commands
+/// be written as if all data were in memory. Throwing it costs about as much as the disk read that follows.
 /// </summary>
 /// <param name="error">The reply, for <see cref="DataRun.FailAtLimit"/>; null for <see cref="RunOutcome.NotFetched"/>.</param>
 internal sealed class CommandInterruptedException(string? error) : Exception(error)

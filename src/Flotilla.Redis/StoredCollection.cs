@@ -6,7 +6,10 @@ using Flotilla.Redis.Streams;
 
 namespace Flotilla.Redis;
 
-/// <summary>A collection outside of any replica, as in a backup. It is read page by page, so no limit of a command applies.</summary>
+/// <summary>
+/// Reads a list, set, sorted set, stream or large hash without a running replica, for example from a backup. It walks the collection's
+/// B+tree page by page, so the limits of a command do not apply.
+/// </summary>
 /// <remarks>A missing page is a <see cref="MalformedPayloadException"/>.</remarks>
 /// <param name="root">The value of its record.</param>
 /// <param name="pageOf">Returns the value of a hidden record; empty if there is none.</param>
@@ -21,6 +24,8 @@ public sealed class StoredCollection(Root root, Func<byte[], ReadOnlyMemory<byte
         RecordType.List => WithPrefix([]).Select(static item => new[] { item.Value }),
         RecordType.Set => WithPrefix([]).Select(static member => new[] { Members.NameOf(member.Key) }),
         RecordType.Hash => WithPrefix([]).Select(static field => new[] { Members.NameOf(field.Key), field.Value }),
+
+        // The keys that begin with 0xFF are the sorted set's index by score.
         RecordType.SortedSet => WithPrefix([byte.MaxValue]).Select(ScoredSet.Ranked)
             .Select(static scored => new[] { Doubles.TextOf(scored.Score), scored.Member }),
         _ => new StoredStream(this).Entries(),

@@ -1,6 +1,11 @@
 namespace Flotilla.Scripts;
 
-/// <summary>The time and memory limits of one script run.</summary>
+/// <summary>
+/// Enforces the time and memory limits of one run of a Lua script.
+/// <para>A script shares its thread with other work, so it runs in <em>turns</em>: time slices of about 2 ms, between which it pauses.
+/// Reading the clock is too slow for every instruction. So work is counted in <em>steps</em>, of about one instruction each, and the limits
+/// are checked after a number of steps.</para>
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The virtual machine calls <see cref="Tick"/> every few instructions. An instruction may read a whole string, so the longer the
@@ -24,8 +29,8 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private const double LongestTurnMs = 100;
     private const double ShortestStepMs = 2e-6;
     private const double LongestStepMs = 200e-6;
-    private const double LongestHoldUpMs = 10;
-    private const int ForgivenHoldUps = 3;
+    private const double LongestStallMs = 10;
+    private const int ForgivenStalls = 3;
     private const int CharactersPerStep = 16;
     private const int CharactersPerTick = 2 << 20;
     private const int MaxMetatablesPerLookup = 100;
@@ -38,10 +43,17 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private long _turnSteps;
     private double _beganMs;
     private (TimeSpan Running, TimeSpan Collecting) _began;
-    private int _holdUps;
+    private int _stalls;
     private long _heldBytes; // as last reported to the engine; 0 for a small script
-    private long _bytes; // before the mark
-    private long _mark;
+
+    /// <summary>The script's allocations up to the last <see cref="IgnoreMemory"/>.</summary>
+    private long _bytesBeforeMark;
+
+    /// <summary>
+    /// The thread's allocation counter at the last <see cref="CountMemory"/>. What it has grown by since is the script's.
+    /// </summary>
+    private long _allocatedAtMark;
+
     private long _longestText = 1;
     private bool _hasMetatables;
     private bool _isTurnOver;
@@ -57,9 +69,10 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     /// <summary>Why the script must stop; null if it may go on.</summary>
     public string? Exceeded { get; private set; }
 
-    public long Bytes => _bytes + GC.GetAllocatedBytesForCurrentThread() - _mark;
+    public long Bytes => _bytesBeforeMark + GC.GetAllocatedBytesForCurrentThread() - _allocatedAtMark;
 
-    public long UnsharedBytes => Math.Min(_bytes, SmallBytes);
+    /// <summary>The part of the script's memory that it may use regardless of what other scripts use.</summary>
+    public long UnsharedBytes => Math.Min(_bytesBeforeMark, SmallBytes);
 
     /// <summary>The script must pause where it next can.</summary>
     public bool MustPause => _isTurnOver || Exceeded is not null;
@@ -84,9 +97,9 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     }
 
     /// <summary>What the thread allocates until <see cref="CountMemory"/> is not the script's.</summary>
-    public void IgnoreMemory() => _bytes = Bytes;
+    public void IgnoreMemory() => _bytesBeforeMark = Bytes;
 
-    public void CountMemory() => _mark = GC.GetAllocatedBytesForCurrentThread();
+    public void CountMemory() => _allocatedAtMark = GC.GetAllocatedBytesForCurrentThread();
 
     /// <summary>Counts steps, and checks the limits without throwing.</summary>
     public void Tick(long steps)
@@ -95,22 +108,26 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         Check(0);
     }
 
+    /// <summary>Counts the steps of a library function. Throws if a check is due and finds a limit exceeded.</summary>
     public void Spend(long steps)
     {
-        if ((_steps += steps) >= StepsPerCheck)
+        _steps += steps;
+        if (_steps >= StepsPerCheck)
         {
-            Demand(0);
+            CheckOrThrow(0);
         }
     }
 
     /// <summary>Charges the steps for copying, comparing or hashing this many characters.</summary>
     public void SpendText(long length) => Spend(1 + (length / CharactersPerStep));
 
+    /// <summary>Call it before an allocation. Counts it as steps, so that a large one is checked against the memory limit first.</summary>
     public void Reserve(long bytes)
     {
-        if ((_steps += bytes / (sizeof(char) * CharactersPerStep)) >= StepsPerCheck)
+        _steps += bytes / (sizeof(char) * CharactersPerStep);
+        if (_steps >= StepsPerCheck)
         {
-            Demand(bytes);
+            CheckOrThrow(bytes);
         }
     }
 
@@ -140,15 +157,33 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         return new ScriptError(Exceeded, 0);
     }
 
+    /// <summary>Adds the time since the last check to the turn, clamped to what the steps since then can plausibly have taken.</summary>
     private void ReadClock()
     {
         var nowMs = engine.ClockMs();
-        var countedMs = Math.Clamp(nowMs - _checkedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
-        countedMs = nowMs - _checkedMs > countedMs && ++_holdUps > ForgivenHoldUps ? nowMs - _checkedMs : countedMs;
-        (_steps, _turnSteps, _checkedMs, _turnMs) = (0, _turnSteps + _steps, nowMs, _turnMs + countedMs);
+        var elapsedMs = nowMs - _checkedMs;
+        var countedMs = Math.Clamp(elapsedMs, _steps * ShortestStepMs, LongestStallMs + (_steps * LongestStepMs));
+        if (elapsedMs > countedMs)
+        {
+            // The process has probably stalled. If that happens repeatedly, the script itself is slow, and all the time counts.
+            _stalls++;
+            if (_stalls > ForgivenStalls)
+            {
+                countedMs = elapsedMs;
+            }
+        }
+
+        _turnSteps += _steps;
+        _steps = 0;
+        _checkedMs = nowMs;
+        _turnMs += countedMs;
     }
 
-    // The thread's time costs a system call, so it is read only in a long turn. It includes the collections that this thread has run.
+    /// <summary>
+    /// The time of this turn without waits for a CPU or for the garbage collector. The thread's CPU time costs a system call, so it is read
+    /// only in a long turn. CPU time includes the collections that this thread has run, so the elapsed time without collections is a second
+    /// upper bound.
+    /// </summary>
     private double WorkedInTurnMs()
     {
         if (_turnMs <= TurnMs || engine.ThreadTime?.Invoke() is not var (running, collecting))
@@ -161,7 +196,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         return Math.Min(_turnMs, Math.Max(workedMs, _turnSteps * ShortestStepMs));
     }
 
-    private void Demand(long bytes)
+    private void CheckOrThrow(long bytes)
     {
         Check(bytes);
         if (Exceeded is { } limit)
@@ -173,22 +208,57 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private void Check(long moreBytes)
     {
         ReadClock();
-        var (bytes, turnMs) = (Bytes + host.HeldBytes + moreBytes, WorkedInTurnMs());
+        var bytes = Bytes + host.HeldBytes + moreBytes;
+        var turnMs = WorkedInTurnMs();
         var hasGrown = bytes > _heldBytes + SmallBytes;
+        Exceeded ??= FindExceededLimit(bytes, hasGrown, turnMs);
+        if (hasGrown)
+        {
+            _heldBytes = bytes;
+        }
 
-        // Release 1.9.0 looks for "memory" or "ran longer" in these texts: keep it (PinnedPhraseTests).
-        Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
-            : hasGrown && !engine.TryHold(Holder, bytes, _checkedMs) ? "it needs memory that other scripts are using; try again"
-            : _workedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
-            : turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its limit of {LongestTurnMs} ms"
-            : null;
-        (_heldBytes, _isTurnOver) = (hasGrown ? bytes : _heldBytes, _turnMs > TurnMs);
+        _isTurnOver = _turnMs > TurnMs;
         if (MustPause || hasGrown)
         {
             SetInterval();
         }
     }
 
-    private void SetInterval() => sandbox.Interval = MustPause ? 1
-        : (int)Math.Clamp(CharactersPerTick / _longestText / (_hasMetatables ? MaxMetatablesPerLookup : 1), 1, MaxInterval);
+    /// <summary>Describes the first limit that is exceeded; null if there is none. Also reports grown memory to the engine.</summary>
+    private string? FindExceededLimit(long bytes, bool hasGrown, double turnMs)
+    {
+        // Release 1.9.0 looks for "memory" or "ran longer" in these texts: keep it (PinnedPhraseTests).
+        if (bytes > engine.MemoryBytes)
+        {
+            return $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory";
+        }
+
+        if (hasGrown && !engine.TryHold(Holder, bytes, _checkedMs))
+        {
+            return "it needs memory that other scripts are using; try again";
+        }
+
+        if (_workedMs + turnMs > engine.TimeLimitMs)
+        {
+            return $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)";
+        }
+
+        return turnMs > LongestTurnMs && _isTurnOver
+            ? $"one call of a library function ran longer than its limit of {LongestTurnMs} ms"
+            : null;
+    }
+
+    /// <summary>Sets how many instructions the virtual machine runs between two calls of <see cref="Tick"/>.</summary>
+    private void SetInterval()
+    {
+        if (MustPause)
+        {
+            sandbox.Interval = 1;
+            return;
+        }
+
+        // In the worst case, one instruction hashes the longest string once for each metatable in a chain.
+        var hashesPerInstruction = _hasMetatables ? MaxMetatablesPerLookup : 1;
+        sandbox.Interval = (int)Math.Clamp(CharactersPerTick / _longestText / hashesPerInstruction, 1, MaxInterval);
+    }
 }

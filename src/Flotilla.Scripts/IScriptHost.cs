@@ -1,6 +1,9 @@
 namespace Flotilla.Scripts;
 
-/// <summary>All that a script can reach. A command is its name and its arguments.</summary>
+/// <summary>
+/// The interface through which a Lua script runs Redis commands, and its only access to the outside. A command is passed as its name
+/// followed by its arguments.
+/// </summary>
 public interface IScriptHost
 {
     /// <summary>The memory that the host holds for the script.</summary>
@@ -9,7 +12,7 @@ public interface IScriptHost
     /// <summary>The work of the last <see cref="TryCall"/>, in steps of 2 to 200 ns.</summary>
     long LastSteps { get; }
 
-    /// <summary>Runs a command. False if it has not ended: the script pauses, and asks again when it continues.</summary>
+    /// <summary>Runs a command. False if it cannot finish yet: the script then pauses, and repeats the call when it continues.</summary>
     /// <param name="command">The command, which the host may keep.</param>
     /// <param name="isResp2">The script expects the shapes of RESP2.</param>
     /// <param name="usesReply">False if the script certainly drops a reply that is no error.</param>

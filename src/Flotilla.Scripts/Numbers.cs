@@ -4,29 +4,43 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Scripts;
 
-/// <summary>Numbers as the C library reads and writes them.</summary>
+/// <summary>
+/// Parses and formats numbers as the C library does (<c>strtod</c>, <c>printf</c>), because the Lua in Redis uses that library.
+/// </summary>
 internal static partial class Numbers
 {
     public const string Spaces = " \t\n\v\f\r";
 
     private const int LuaDigits = 14;
 
+    /// <summary>What <c>strtod</c> accepts: a hexadecimal or decimal number with an optional exponent, infinity, or NaN.</summary>
     [GeneratedRegex(@"^[-+]?(0x(?=\.?[0-9a-f])[0-9a-f]*(\.[0-9a-f]*)?(p[-+]?[0-9]+)?|(?=\.?[0-9])[0-9]*(\.[0-9]*)?(e[-+]?[0-9]+)?"
         + "|inf(inity)?|nan)", RegexOptions.IgnoreCase | RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: Timeout.Infinite)]
     private static partial Regex Numeral { get; }
 
     /// <summary><c>%.14g</c>, or with other digits.</summary>
-    public static string Format(double number, int digits = LuaDigits) =>
-        !double.IsFinite(number) ? (double.IsNegative(number) ? "-" : "") + (double.IsNaN(number) ? "nan" : "inf")
-        : digits >= LuaDigits && Math.Abs(number) is >= 1 and < 1e14 && double.IsInteger(number) ? ((long)number).ToString()
-        : number.ToString($"g{digits}");
+    public static string Format(double number, int digits = LuaDigits)
+    {
+        if (!double.IsFinite(number))
+        {
+            return (double.IsNegative(number) ? "-" : "") + (double.IsNaN(number) ? "nan" : "inf");
+        }
+
+        var isShortInteger = digits >= LuaDigits && Math.Abs(number) is >= 1 and < 1e14 && double.IsInteger(number);
+        return isShortInteger ? ((long)number).ToString() : number.ToString($"g{digits}");
+    }
 
     /// <summary>The fewest digits that give the same number, as Redis writes doubles.</summary>
     public static string Shortest(double number)
     {
-        if (!double.IsFinite(number) || (double.IsInteger(number) && Math.Abs(number) <= long.MaxValue / 2))
+        if (!double.IsFinite(number))
         {
-            return double.IsNaN(number) ? "nan" : double.IsFinite(number) ? ((long)number).ToString() : Format(number);
+            return double.IsNaN(number) ? "nan" : Format(number);
+        }
+
+        if (double.IsInteger(number) && Math.Abs(number) <= long.MaxValue / 2)
+        {
+            return ((long)number).ToString();
         }
 
         return (number < 0 ? "-" : "") + DoubleText.Arranged(Math.Abs(number).ToString("R"));
@@ -78,6 +92,8 @@ internal static partial class Numbers
             number = digit == '.' ? number : (number * 16) + DigitOf(digit);
         }
 
-        return Math.ScaleB(number, (int)(exponent - (text.IndexOf('.') is >= 0 and var point ? 4 * (text.Length - point - 1) : 0)));
+        var point = text.IndexOf('.');
+        var fractionBits = point >= 0 ? 4 * (text.Length - point - 1) : 0;
+        return Math.ScaleB(number, (int)(exponent - fractionBits));
     }
 }

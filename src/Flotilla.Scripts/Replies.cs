@@ -2,7 +2,10 @@ using System.Globalization;
 
 namespace Flotilla.Scripts;
 
-/// <summary>Converts between replies and Lua's values, by Redis's rules.</summary>
+/// <summary>
+/// Converts between RESP replies and Lua values, by the rules of Redis. The characters such as <c>:</c>, <c>$</c> and <c>*</c> are RESP's
+/// type prefixes.
+/// </summary>
 internal static class Replies
 {
     private const int MaxDepth = 100;
@@ -10,7 +13,10 @@ internal static class Replies
 
     public static string OneLine(string text) => text.Replace('\r', ' ').Replace('\n', ' ');
 
-    /// <summary>Takes one reply, which is in RESP3, as a client of either version would see it.</summary>
+    /// <summary>
+    /// Converts the first RESP3 reply in a span, and removes it from the span. With <c>isResp2</c>, the result is what the same reply in
+    /// RESP2 would give.
+    /// </summary>
     public static LuaValue Decode(ref ReadOnlySpan<byte> reply, bool isResp2)
     {
         Budget.Current.Spend(Budget.ValueSteps);
@@ -88,25 +94,56 @@ internal static class Replies
         };
     }
 
+    /// <summary>Writes a table. A field such as <c>err</c> or <c>map</c> selects the reply's type. The default is an array.</summary>
     private static TextBuilder WriteTable(TextBuilder reply, LuaTable table, bool isResp2, int depth)
     {
         Sandbox.CheckDepth(depth, MaxDepth);
-        return table["err"].AsString() is { } error ? reply.Line('-', OneLine(error.TrimEnd('\r', '\n')))
-            : table["ok"].AsString() is { } status ? reply.Line('+', OneLine(status))
-            : table["double"].IsNumber() ? Scalar(',', Numbers.Shortest(table["double"].Read<double>()))
-            : table["big_number"].AsString() is { } digits ? Scalar('(', OneLine(digits))
-            : table["verbatim_string"].AsTable() is { } it && (it["format"].AsString(), it["string"].AsString()) is ({ } of, { } text)
-                ? (isResp2 ? reply.Bulk(text) : reply.Bulk($"{of.PadRight(FormatLength)[..FormatLength]}:{text}", '='))
-            : table["map"].AsTable() is { } map ? Items('%', [.. map.Pairs().SelectMany(static pair => new[] { pair.Key, pair.Value })])
-            : table["set"].AsTable() is { } set ? Items('~', [.. set.Pairs().Select(static pair => pair.Key)])
-            : Items('*', [.. Enumerable.Range(1, int.MaxValue).Select(index => table[index]).TakeWhile(static item => !item.IsNil())]);
+        if (table["err"].AsString() is { } error)
+        {
+            return reply.Line('-', OneLine(error.TrimEnd('\r', '\n')));
+        }
+
+        if (table["ok"].AsString() is { } status)
+        {
+            return reply.Line('+', OneLine(status));
+        }
+
+        if (table["double"].IsNumber())
+        {
+            return Scalar(',', Numbers.Shortest(table["double"].Read<double>()));
+        }
+
+        if (table["big_number"].AsString() is { } digits)
+        {
+            return Scalar('(', OneLine(digits));
+        }
+
+        if (table["verbatim_string"].AsTable() is { } verbatim
+            && (verbatim["format"].AsString(), verbatim["string"].AsString()) is ({ } format, { } text))
+        {
+            return isResp2 ? reply.Bulk(text) : reply.Bulk($"{format.PadRight(FormatLength)[..FormatLength]}:{text}", '=');
+        }
+
+        if (table["map"].AsTable() is { } map)
+        {
+            return Items('%', [.. map.Pairs().SelectMany(static pair => new[] { pair.Key, pair.Value })]);
+        }
+
+        if (table["set"].AsTable() is { } set)
+        {
+            return Items('~', [.. set.Pairs().Select(static pair => pair.Key)]);
+        }
+
+        // An array ends at its first nil.
+        return Items('*', [.. Enumerable.Range(1, int.MaxValue).Select(index => table[index]).TakeWhile(static item => !item.IsNil())]);
 
         TextBuilder Scalar(char kind, string number) => isResp2 ? reply.Bulk(number) : reply.Line(kind, number);
 
         TextBuilder Items(char kind, List<LuaValue> items)
         {
             Budget.Current.Spend(items.Count);
-            reply.Line(isResp2 ? '*' : kind, (kind == '%' && !isResp2 ? items.Count / 2 : items.Count).ToString());
+            var count = kind == '%' && !isResp2 ? items.Count / 2 : items.Count; // A RESP3 map counts pairs.
+            reply.Line(isResp2 ? '*' : kind, count.ToString());
             items.ForEach(item => Write(reply, item, depth));
             return reply;
         }

@@ -7,8 +7,9 @@ using Lua.Standard;
 namespace Flotilla.Scripts;
 
 /// <summary>
-/// A virtual machine of LuaCSharp with Redis's global names. A script reaches none of LuaCSharp's own library functions, and can change
-/// nothing that the next script sees.
+/// A Lua virtual machine (from the library LuaCSharp) with the global names of Redis. Sandboxes are reused. A script reaches none of
+/// LuaCSharp's own library functions, and can change nothing that the next script sees. A debug hook runs every few instructions, checks
+/// the script's limits, and pauses the script when its time slice is over.
 /// </summary>
 internal sealed class Sandbox
 {
@@ -63,7 +64,8 @@ internal sealed class Sandbox
         {
             if (field != value)
             {
-                State.SetHook(Hook, "", field = value);
+                field = value;
+                State.SetHook(Hook, "", value);
             }
         }
     }
@@ -128,7 +130,8 @@ internal sealed class Sandbox
                 await run.PauseAsync();
             }
 
-            // After an error LuaCSharp closes only the upvalues of the innermost function. A function that returns closes all above it.
+            // After an error, LuaCSharp closes only the upvalues of the innermost function. Running an empty function at this place
+            // of the stack closes the others, because a return closes all upvalues above its frame.
             _ = await State.RunAsync(new LuaClosure(State, Empty, Globals), Math.Max(0, State.Stack.Count - at), at);
             throw error;
         }
@@ -146,7 +149,10 @@ internal sealed class Sandbox
         return result;
     }
 
-    // Redis would go on with such a script. So it is stopped as by a limit, and its earlier writes do not stay.
+    /// <summary>
+    /// Fails the access to an unknown global name. Redis has <c>coroutine</c>, and would continue such a script. So that name stops the
+    /// script like an exceeded limit, which also undoes its earlier writes.
+    /// </summary>
     private static LuaValue RefuseGlobal(string name) => name is "coroutine"
         ? throw Budget.Current.Exceed("Lua has no coroutines here")
         : ScriptError.Throw($"Script attempted to access nonexistent global variable '{name}'");
@@ -172,7 +178,10 @@ internal sealed class Sandbox
         return call.Return();
     }
 
-    // The next instruction would hash the key once for each of up to 100 metatables.
+    /// <summary>
+    /// Whether the next instruction indexes a table that has a metatable with a very long string. It could hash that key once for each of
+    /// up to 100 metatables, and cannot be paused meanwhile.
+    /// </summary>
     private static bool InheritsLongKey(LuaState state)
     {
         var frames = state.GetCallStackFrames();

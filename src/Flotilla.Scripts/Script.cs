@@ -29,7 +29,9 @@ public sealed class Script
     /// <summary>The name by which clients call it.</summary>
     public string Sha { get; }
 
-    /// <summary>Whether its first line declares that it writes; null if it has no such line.</summary>
+    /// <summary>
+    /// False if the script's <c>#!lua</c> line has the flag <c>no-writes</c>, true if it lacks that flag, and null without such a line.
+    /// </summary>
     public bool? Writes => !_flags?.Contains("no-writes");
 
     /// <summary>Whether the script's first line forbids clients of a Redis Cluster to run it.</summary>
@@ -74,6 +76,9 @@ public sealed class Script
         return code is null ? null : new Script(text.ToArray(), code, flags);
     }
 
+    /// <summary>
+    /// Parses a first line such as <c>#!lua flags=no-writes</c>, and removes it from the source. Returns the error, or null.
+    /// </summary>
     private static string? TakeShebang(ref string source, out string[] flags)
     {
         const string Option = "flags=";

@@ -17,8 +17,14 @@ public sealed class ScriptEngine
 
     private readonly Lock _lock = new();
     private readonly Stack<Sandbox> _idle = new();
-    private readonly Dictionary<object, (long Bytes, double AtMs)> _large = [];
+    private readonly Dictionary<object, (long Bytes, double AtMs)> _largeScripts = [];
+
+    /// <summary>
+    /// The cache of compiled scripts has two generations. When the recent one is full, it replaces the older one. A script that is found in
+    /// the older generation moves back to the recent one.
+    /// </summary>
     private Dictionary<string, Script> _recent = new(StringComparer.Ordinal);
+
     private Dictionary<string, Script> _older = new(StringComparer.Ordinal);
     private int _recentBytes;
 
@@ -78,7 +84,7 @@ public sealed class ScriptEngine
     {
         lock (_lock)
         {
-            _large.Remove(holder);
+            _largeScripts.Remove(holder);
             if (sandbox is not null)
             {
                 _idle.Push(sandbox);
@@ -86,16 +92,23 @@ public sealed class ScriptEngine
         }
     }
 
-    /// <summary>Notes the memory of a large script. False if all together have too much.</summary>
+    /// <summary>Records the memory of a running script that uses much of it. False if all such scripts together exceed the limit.</summary>
     internal bool TryHold(object holder, long bytes, double nowMs)
     {
         lock (_lock)
         {
-            _large[holder] = (bytes, nowMs);
+            _largeScripts[holder] = (bytes, nowMs);
             var sum = 0L;
-            foreach (var (other, held) in _large)
+            foreach (var (other, held) in _largeScripts)
             {
-                sum += nowMs - held.AtMs > AbandonedMs && _large.Remove(other) ? 0 : held.Bytes;
+                if (nowMs - held.AtMs > AbandonedMs)
+                {
+                    _largeScripts.Remove(other);
+                }
+                else
+                {
+                    sum += held.Bytes;
+                }
             }
 
             return sum <= MemoryBytes;

@@ -3,12 +3,12 @@ using Lua.Runtime;
 
 namespace Flotilla.Scripts;
 
-/// <summary>A Lua error in the words of Lua 5.1.</summary>
+/// <summary>An error raised in a script, worded as Lua 5.1 words it, so that clients see the same messages as from Redis.</summary>
 /// <param name="value">What <c>pcall</c> gets.</param>
 /// <param name="line">The line of the script that has raised it.</param>
 internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntimeException(null, value)
 {
-    /// <summary>What an exception costs.</summary>
+    /// <summary>The work that throwing an exception charges to the script's <see cref="Budget"/>.</summary>
     public const int Steps = 10_000;
 
     private const int LongestReply = 64 << 10;
@@ -63,6 +63,7 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
 
     private static string Shortened(string text) => text[..Math.Min(text.Length, LongestReply)];
 
+    /// <summary>Translates an "attempt to …" message of the virtual machine, LuaCSharp, to the wording of Lua 5.1.</summary>
     private static string Reworded(string message)
     {
         const int LongestReworded = 1000;
@@ -73,6 +74,8 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
 
         var verb = parts["verb"].Value;
         var types = parts["type"].Captures.Select(static type => type.Value.Split(' ')[^1]).ToArray();
+
+        // The message may name both operands. Lua 5.1 names only the one that is at fault.
         var culprit = types is ["number", _] or ["string", not ("number" or "string")] ? 1 : 0;
         var name = parts["name"].Captures[culprit].Value.Trim(' ', '(', ')');
         return verb == "compare" ? $"attempt to compare {types[0]} with {types[^1]}" : Attempted(
@@ -96,6 +99,9 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
         return 1;
     }
 
+    /// <summary>
+    /// The current line of the function that is <c>level</c> calls up the stack; null if there is no Lua function at that level.
+    /// </summary>
     private static int? LineAt(ReadOnlySpan<CallStackFrame> frames, int level) =>
         level > 0 && level < frames.Length && frames[^(level + 1)].Function is LuaClosure { Proto: var code }
             ? code.LineInfo[Math.Clamp(frames[^level].CallerInstructionIndex, 0, code.LineInfo.Length - 1)]

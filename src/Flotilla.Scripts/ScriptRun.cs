@@ -20,7 +20,11 @@ public enum ScriptState
     Stopped,
 }
 
-/// <summary>One run of a script. It works only within <see cref="Continue"/>, on the caller's thread. Not thread-safe.</summary>
+/// <summary>
+/// One execution of a Lua script. It runs in turns: each call of <see cref="Continue"/> runs it for a few milliseconds on the caller's
+/// thread, so that a long script does not block other work. The script is an async method, which pauses by awaiting a task that the next
+/// turn completes. Not thread-safe.
+/// </summary>
 public sealed class ScriptRun
 {
     /// <summary>What the error of a stopped script begins with. The reason follows.</summary>
@@ -91,7 +95,7 @@ public sealed class ScriptRun
     /// <summary>Runs the script for one turn of a few milliseconds. It must not be done or stopped.</summary>
     public ScriptState Continue()
     {
-        // Without a context, whatever awaits the pause continues within SetResult.
+        // Without a synchronization context, the paused script resumes synchronously, inside the call of SetResult below.
         var (context, pause) = (SynchronizationContext.Current, _pause);
         SynchronizationContext.SetSynchronizationContext(null);
         (_current, _pause) = (this, null);
@@ -124,7 +128,10 @@ public sealed class ScriptRun
         Engine.Return(Budget.Holder, null);
     }
 
-    /// <summary>Ends the turn. A stopped script is never continued, so it cannot catch that.</summary>
+    /// <summary>
+    /// Ends the turn. The task completes when the next turn begins. A stopped script gets no further turn, so it cannot catch or ignore
+    /// being stopped.
+    /// </summary>
     internal Task PauseAsync(ScriptState state = ScriptState.Paused)
     {
         (_state, _pause) = (state, new TaskCompletionSource());

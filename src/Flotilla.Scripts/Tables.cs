@@ -1,6 +1,9 @@
 namespace Flotilla.Scripts;
 
-/// <summary>Tables within the <see cref="Budget"/>, and read-only views of them.</summary>
+/// <summary>
+/// Helpers for Lua tables. They charge time and memory to the script's <see cref="Budget"/>, and provide the read-only views through which
+/// scripts see shared tables.
+/// </summary>
 internal static class Tables
 {
     /// <summary>The most results of a library function, as in Lua.</summary>
@@ -23,16 +26,18 @@ internal static class Tables
 
     public static LuaTable With(string key, LuaValue value) => new(0, 1) { [key] = value };
 
-    /// <summary>An empty table that shows another one.</summary>
+    /// <summary>Creates a read-only view: an empty table whose metatable forwards reads to the content, and refuses writes.</summary>
     public static LuaTable ReadOnly(LuaTable content) =>
         new(0, 0) { Metatable = new(0, 4) { ["__index"] = content, ["__newindex"] = Refuse, [ContentKey] = content } };
 
-    /// <summary>The table to read without metamethods. A script must never get it.</summary>
+    /// <summary>
+    /// The table behind a read-only view, or else the table itself. A script must never get the result, or it could change it.
+    /// </summary>
     public static LuaTable Content(this LuaTable table) => table.Metatable?[ContentKey].AsTable() ?? table;
 
     public static LuaTable Writable(this LuaTable table) => table.Content() == table ? table : throw ScriptError.With(IsReadOnly);
 
-    /// <summary>The pairs of a table. The walk also passes its empty places.</summary>
+    /// <summary>Returns the table to iterate over, and charges for the whole iteration, which also passes empty places.</summary>
     public static LuaTable Pairs(this LuaTable table)
     {
         Budget.Current.Spend(Budget.ValueSteps + table.GetArraySpan().Length + ((long)Budget.ValueSteps * Math.Max(0, table.HashMapCount)));
@@ -45,7 +50,10 @@ internal static class Tables
         table[key] = value;
     }
 
-    /// <summary>Call it before a key is set: twenty well-chosen indexes would take 400 MB.</summary>
+    /// <summary>
+    /// Call it before a key is set. It rejects invalid keys, and checks the memory limit if the table's array would double. Without this
+    /// check, twenty well-chosen indexes could allocate 400 MB.
+    /// </summary>
     public static void MakeRoom(this LuaTable table, LuaValue key)
     {
         var (index, capacity) = (key.IsNumber() ? key.Read<double>() : 0, table.GetArraySpan().Length);
@@ -88,16 +96,20 @@ internal static class Tables
         return fitted;
     }
 
-    /// <summary>The operator <c>#</c>: an index with a value, behind which there is none.</summary>
+    /// <summary>Lua's operator <c>#</c>: an index whose value is not nil while the next one is, or 0. Found by binary search.</summary>
     public static int Length(this LuaTable table)
     {
         var array = table.GetArraySpan();
         var (low, high) = (0, array.Length);
         if (array.IsEmpty || !array[^1].IsNil())
         {
-            for ((low, high) = (high, high + 1); high < 1 << 30 && table.TryGetValue(high, out _); high *= 2)
+            // The array part is full, so the items may continue in the hash part. Double the index until it has no value.
+            low = array.Length;
+            high = low + 1;
+            while (high < 1 << 30 && table.TryGetValue(high, out _))
             {
                 low = high;
+                high *= 2;
             }
         }
 

@@ -2,7 +2,9 @@ using System.Text;
 
 namespace Flotilla.Scripts;
 
-/// <summary>Builds a string within the <see cref="Budget"/>.</summary>
+/// <summary>
+/// Builds a Lua string, with one character for each byte, and charges the time and memory to the script's <see cref="Budget"/>.
+/// </summary>
 internal sealed class TextBuilder
 {
     private readonly StringBuilder _text = new();
@@ -66,7 +68,7 @@ internal sealed class TextBuilder
         _budget.SpendText(count);
         if (Length + count > Budget.MaxTextLength)
         {
-            _budget.ReserveText(Length + count);
+            _budget.ReserveText(Length + count); // Stops the script, because the text is too long.
         }
     }
 }

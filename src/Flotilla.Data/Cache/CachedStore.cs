@@ -2,7 +2,10 @@ using Flotilla.Data.Pages;
 
 namespace Flotilla.Data.Cache;
 
-/// <summary>The caches of one replica's records and indexes. They share a limit and their checkpoints. Not thread-safe.</summary>
+/// <summary>
+/// The caches in front of one replica's data on disk: one for its records, one for the index of expiry times, and one for the index of
+/// records that a slot move has staged. They share one memory limit, and are checkpointed together. Not thread-safe.
+/// </summary>
 public sealed class CachedStore
 {
     /// <summary>If the data does not fit in memory, each index gets the cache's limit divided by this number.</summary>
@@ -63,6 +66,7 @@ public sealed class CachedStore
     /// <inheritdoc cref="RecordCache.Evict"/>
     public bool Evict()
     {
+        // The indexes are evicted first. The expiry index may also use what the records do not need, and the records get the rest.
         _staged.MaxBytes = MaxBytes / IndexShare;
         _expiry.MaxBytes = Math.Max(MaxBytes / IndexShare, MaxBytes - Records.WholeBytes - _staged.CachedBytes);
         var isDone = _staged.Evict() & _expiry.Evict();

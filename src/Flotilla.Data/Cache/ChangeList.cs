@@ -4,8 +4,9 @@ using Flotilla.Data.Tree;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// Changes in their order, packed as cells. They outlive many garbage collections, so a short one has no object and no reference of its
-/// own. Once nothing more is added, any thread may read them.
+/// An append-only list of puts and removals that wait for a checkpoint. Changes outlive many garbage collections, so they are packed into
+/// large byte arrays (pages) in the encoding of <see cref="Cell"/>, instead of being objects. Long values are kept by reference. Once
+/// nothing more is added, any thread may read the list.
 /// </summary>
 internal sealed class ChangeList
 {
@@ -14,8 +15,13 @@ internal sealed class ChangeList
 
     private readonly List<byte[]> _pages = [[]];
     private readonly List<Place> _places = [];
-    private readonly List<ReadOnlyMemory<byte>> _outside = [default]; // indexed by the page number in a cell, which starts at 1
-    private int _open; // the page that takes the next cells
+
+    /// <summary>
+    /// The values that are kept by reference. A cell names one by its index, as a <see cref="PageId"/>. Index 0 is unused: it means none.
+    /// </summary>
+    private readonly List<ReadOnlyMemory<byte>> _keptValues = [default];
+
+    private int _openPage; // the page that takes the next cells
     private int _usedBytes; // bytes used in the open page
 
     public int Count => _places.Count;
@@ -30,7 +36,7 @@ internal sealed class ChangeList
             var place = _places[index];
             var bytes = _pages[place.Page].AsMemory(place.Offset);
             var cell = new Cell(bytes.Span, place.KeyBytes);
-            var value = cell.IsOutside ? _outside[cell.Page.Number] : bytes[cell.ValueStart..cell.Length];
+            var value = cell.IsOutside ? _keptValues[cell.Page.Number] : bytes[cell.ValueStart..cell.Length];
             return new Change(new Record(bytes[..place.KeyBytes], value, cell.Version, cell.ExpiresAtMs), place.IsRemoval);
         }
     }
@@ -44,31 +50,32 @@ internal sealed class ChangeList
     /// <summary>Keeps an immutable value. Returns the number by which a cell names it.</summary>
     public PageId Keep(ReadOnlyMemory<byte> value)
     {
-        _outside.Add(value);
+        _keptValues.Add(value);
         Bytes += value.Length;
-        return new PageId(_outside.Count - 1);
+        return new PageId(_keptValues.Count - 1);
     }
 
     /// <summary>Releases a kept value. A later change must have replaced the value, so that nobody reads it.</summary>
     public void Drop(PageId value)
     {
-        Bytes -= _outside[value.Number].Length;
-        _outside[value.Number] = default;
+        Bytes -= _keptValues[value.Number].Length;
+        _keptValues[value.Number] = default;
     }
 
     /// <summary>Adds a change, and returns its copy of the key.</summary>
     public ReadOnlyMemory<byte> Add(in Cell.Draft draft, bool isRemoval)
     {
-        if (draft.Length > _pages[_open].Length - _usedBytes)
+        if (draft.Length > _pages[_openPage].Length - _usedBytes)
         {
-            _pages.Add(GC.AllocateUninitializedArray<byte>(Math.Max(draft.Length, Math.Min(2 * _pages[_open].Length, PageBytes))));
-            _open = _pages.Count - 1;
+            var doubledBytes = Math.Min(2 * _pages[_openPage].Length, PageBytes);
+            _pages.Add(GC.AllocateUninitializedArray<byte>(Math.Max(draft.Length, doubledBytes)));
+            _openPage = _pages.Count - 1;
             _usedBytes = 0;
         }
 
-        var key = _pages[_open].AsMemory(_usedBytes, draft.Key.Length);
-        draft.WriteTo(_pages[_open].AsSpan(_usedBytes));
-        _places.Add(new Place(_open, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
+        var key = _pages[_openPage].AsMemory(_usedBytes, draft.Key.Length);
+        draft.WriteTo(_pages[_openPage].AsSpan(_usedBytes));
+        _places.Add(new Place(_openPage, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
         _usedBytes += draft.Length;
         Bytes += draft.Length;
         return key;

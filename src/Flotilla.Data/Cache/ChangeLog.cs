@@ -5,18 +5,20 @@ using Flotilla.Data.Tree;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// The changes between two checkpoints, in order. They are indexed only when a disk read may need the index, so a put to a cache with free
-/// capacity just appends. Once <see cref="Next"/> is set, any thread may read <see cref="Changes"/>.
+/// The puts and removals that a <see cref="RecordCache"/> has received between two checkpoints, in order. The disk does not have them yet,
+/// so they are replayed over whatever is read from it. They are indexed by key only when a disk read may need that, so a put to a cache
+/// with free capacity just appends. Once <see cref="Next"/> is set, any thread may read <see cref="Changes"/>.
 /// </summary>
 internal sealed class ChangeLog
 {
     private const int BytesBesideCell = 80; // overhead per change in the list, the index and a checkpoint's sort
 
-    // The counter of a key's version is the number of its last change. Pages grow in large steps, since each leaves garbage.
+    // Maps each key to the index of its last change, which is stored as the counter of the record's version. The tree's pages grow in
+    // large steps, because each step leaves the old page as garbage.
     private readonly BTree _index = new(new HeapPages(), TreeLimits.Default with { GrowthSteps = 4 });
     private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
 
-    // The keys whose last change is a rewrite, with its page.
+    // The keys whose last change was made by Rewrite, each with the page that the next Rewrite may overwrite in place.
     private readonly Dictionary<ReadOnlyMemory<byte>, byte[]>.AlternateLookup<ReadOnlySpan<byte>> _replaceable =
         new Dictionary<ReadOnlyMemory<byte>, byte[]>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
@@ -122,7 +124,7 @@ internal sealed class ChangeLog
         return collector.Found;
     }
 
-    // A later rewrite must come after this change.
+    // Counts a write that appends a change. The key's earlier page must no longer be overwritten, or changes would be out of order.
     private void BeginAppend(ReadOnlySpan<byte> key)
     {
         Writes++;

@@ -3,7 +3,11 @@ using System.Runtime.CompilerServices;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// The disk reads that a cache waits for, and the changes that each may have missed (invariant 3 of <see cref="RecordCache"/>).
+/// Tracks the disk reads that a <see cref="RecordCache"/> waits for. A read may see the disk as it was before recent changes, so the cache
+/// replays those changes over its result. For that, each read holds a shared box with the oldest <see cref="ChangeLog"/> that was not on
+/// disk when the read began.
+/// <para>Emptying a box frees its logs, and the results of reads that hold it are then ignored. This happens to a read that outlasts two
+/// checkpoints, so that a hung read cannot fill the memory.</para>
 /// </summary>
 /// <param name="cache">The cache.</param>
 /// <param name="unwritten">The cache's first change log.</param>
@@ -15,8 +19,12 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     private readonly HashSet<ReadOnlyMemory<byte>> _keys = new(SameBytes.Instance);
     private readonly HashSet<ReadOnlyMemory<byte>> _rangeStarts = new(SameBytes.Instance);
     private readonly List<RecordRead> _new = [];
-    private StrongBox<ChangeLog?> _forReads = new(unwritten); // for reads that start now
-    private StrongBox<ChangeLog?> _forEarlierReads = new();
+
+    /// <summary>The box for reads that start now.</summary>
+    private StrongBox<ChangeLog?> _replayFrom = new(unwritten);
+
+    /// <summary>The box of the reads that started before the last checkpoint became durable.</summary>
+    private StrongBox<ChangeLog?> _earlierReplayFrom = new();
 
     private bool HasCapacity => _underWay.Count < RecordCache.MaxReads;
 
@@ -27,7 +35,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
         {
             var range = KeyRange.Of(key);
             _keys.Add(range.From);
-            Add(new RecordRead(cache, _forReads, range, maxBytes: 0));
+            Add(new RecordRead(cache, _replayFrom, range, maxBytes: 0));
         }
     }
 
@@ -37,7 +45,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxBytes);
         if (HasCapacity && _rangeStarts.Add(range.From))
         {
-            Add(new RecordRead(cache, _forReads, range, maxBytes));
+            Add(new RecordRead(cache, _replayFrom, range, maxBytes));
         }
     }
 
@@ -49,7 +57,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
             return false;
         }
 
-        Add(new RecordRead(cache, _forReads, window.Range, window.MaxBytes) { Window = window });
+        Add(new RecordRead(cache, _replayFrom, window.Range, window.MaxBytes) { Window = window });
         return true;
     }
 
@@ -76,16 +84,22 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     }
 
     /// <summary>Frees the written changes if no read needs them.</summary>
-    public void ForgetWritten() => _forEarlierReads.Value = _underWay.Count > 0 ? _forEarlierReads.Value : null;
+    public void ForgetWritten()
+    {
+        if (_underWay.Count == 0)
+        {
+            _earlierReplayFrom.Value = null;
+        }
+    }
 
     /// <summary>Records that the disk has all changes that precede the given log.</summary>
     public void NoteWrittenBefore(ChangeLog changes)
     {
-        if (_forReads.Value != changes)
+        if (_replayFrom.Value != changes)
         {
-            _forEarlierReads.Value = null;
-            _forEarlierReads = _forReads;
-            _forReads = new(changes);
+            _earlierReplayFrom.Value = null;
+            _earlierReplayFrom = _replayFrom;
+            _replayFrom = new(changes);
             ForgetWritten();
         }
     }

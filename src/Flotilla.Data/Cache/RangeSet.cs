@@ -1,6 +1,9 @@
 namespace Flotilla.Data.Cache;
 
-/// <summary>A set of keys, stored as ranges that neither overlap nor touch.</summary>
+/// <summary>
+/// A set of keys, stored as ranges that neither overlap nor touch. The ranges are ordered by their exclusive ends, so one search finds the
+/// range that contains a key.
+/// </summary>
 /// <param name="ranges">
 /// An empty tree that stores the ranges. A range's key is the byte 0 followed by its end, or the byte 1 if it has no end. The value is its
 /// start.
@@ -20,6 +23,7 @@ internal sealed class RangeSet(BTree ranges)
             return HasAll ? KeyRange.All : null;
         }
 
+        // The first range that ends after the key. Appending a zero byte gives the next possible key.
         return Find([0, .. key, 0]);
     }
 
@@ -53,7 +57,7 @@ internal sealed class RangeSet(BTree ranges)
 
     private static byte[] KeyOf(byte[]? end) => end is null ? [1] : [0, .. end];
 
-    // Removes the ranges that overlap or touch one, and returns their union with it.
+    /// <summary>Removes all stored ranges that overlap or touch the given range, and returns the union of them and that range.</summary>
     private KeyRange TakeTouching(KeyRange range)
     {
         if (HasAll)
@@ -86,6 +90,7 @@ internal sealed class RangeSet(BTree ranges)
         }
     }
 
+    /// <summary>The first stored range at or after a tree key, after skipping the given number of ranges; null if there is none.</summary>
     private KeyRange? Find(ReadOnlySpan<byte> from, int skipped = 0)
     {
         var first = new FirstRange(skipped);

@@ -4,13 +4,13 @@ using Flotilla.Data.Tree;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// Records on a disk, with a tree of some of them in front (docs/internals/storage.md). It never touches the disk: it hands out reads and
-/// checkpoints. A key is <em>known</em> if its record is in the tree, or if it lies in a known range. Not thread-safe.
+/// A write-back cache: a B+tree in front of the records on disk (docs/internals/storage.md). Its owner executes its reads and checkpoints.
+/// A key is <em>known</em> if its record is in the tree, or if it lies in a completely cached range. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The records are those on the disk, overlaid by the unwritten changes in their order.</item>
-/// <item>Every record in the tree is true, and in a known range the tree has every record. So anything may be evicted, also a changed
+/// <item>Every cached record is current, and in a known range the tree has every record. So anything may be evicted, also a changed
 /// record, if its range is forgotten.</item>
 /// <item>Changes stay until their checkpoint is durable, and until every read that began before is answered, since it may have seen the
 /// older disk. A read that outlasts two checkpoints is ignored instead, so that one which hangs fills no memory.</item>

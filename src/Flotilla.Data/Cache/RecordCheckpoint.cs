@@ -27,14 +27,16 @@ public sealed class RecordCheckpoint : IRecordView
     /// <inheritdoc/>
     public long Bytes { get; }
 
-    /// <summary>The last change of each key, in key order. The first call sorts them, so it is not for the loop.</summary>
+    /// <summary>The last change of each key, in key order. The first call sorts them, so avoid it on the event loop.</summary>
     public IReadOnlyList<Change> Changes => Sorted;
 
     private SortedChanges Sorted => field ??= new SortedChanges([.. _logs]);
 
     private IStoredRecords Disk => _disk ?? throw new InvalidOperationException("A checkpoint has all records only over its disk.");
 
-    /// <summary>Makes the records readable, for a thread that may block. Returns this checkpoint.</summary>
+    /// <summary>
+    /// Attaches the disk, so that the checkpoint can be read as a full snapshot. Such reads may block. Returns this checkpoint.
+    /// </summary>
     /// <param name="disk">The records on disk, from this checkpoint's beginning until a later one is written.</param>
     public RecordCheckpoint Over(IStoredRecords disk)
     {
@@ -71,29 +73,32 @@ public sealed class RecordCheckpoint : IRecordView
 
     internal bool Includes(ChangeLog log) => _logs.Contains(log.Changes);
 
+    /// <summary>
+    /// Merges the sorted changes into a scan of the disk. A change replaces or removes the disk's record of the same key.
+    /// </summary>
     private struct Merger<TVisitor>(IReadOnlyList<Change> changes, int first, TVisitor inner) : IRecordVisitor
         where TVisitor : struct, IRecordVisitor
     {
         public TVisitor Inner = inner;
         private int _next = first;
-        private bool _goesOn = true;
+        private bool _continues = true;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
             var isReplaced = false;
-            while (_goesOn && _next < changes.Count && changes[_next].Key.SequenceCompareTo(key) is <= 0 and var order)
+            while (_continues && _next < changes.Count && changes[_next].Key.SequenceCompareTo(key) is <= 0 and var order)
             {
                 isReplaced = order == 0;
                 VisitNextChange();
             }
 
-            _goesOn = _goesOn && (isReplaced || Inner.Visit(key, value, version, expiresAtMs));
-            return _goesOn;
+            _continues = _continues && (isReplaced || Inner.Visit(key, value, version, expiresAtMs));
+            return _continues;
         }
 
         public void Finish()
         {
-            while (_goesOn && _next < changes.Count)
+            while (_continues && _next < changes.Count)
             {
                 VisitNextChange();
             }
@@ -103,7 +108,7 @@ public sealed class RecordCheckpoint : IRecordView
         {
             if (changes[_next++] is { IsRemoval: false, Record: var record })
             {
-                _goesOn = Inner.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+                _continues = Inner.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
             }
         }
     }

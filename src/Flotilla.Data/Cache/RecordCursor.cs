@@ -1,9 +1,9 @@
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// Reads selected records of a store in key order, bypassing its cache. A scan of a whole shard therefore displaces nothing, and the
-/// store's thread sees only the selected records. Each visit shows the current records. The cursor needs no disposal. Use it only on the
-/// store's thread.
+/// Scans selected records of a store in key order, bypassing its cache, so that a scan of a whole shard evicts nothing. The records are
+/// read from the disk in batches, called windows (<see cref="RecordWindow"/>), and are filtered on the reading thread. Each visit shows the
+/// current records, including changes that are not on disk yet. The cursor needs no disposal. Use it only on the store's thread.
 /// </summary>
 /// <param name="store">A cache, or records in memory.</param>
 /// <param name="selection">Which records to read.</param>

@@ -12,7 +12,7 @@ public sealed class RecordRead
     private const int MaxRecords = 1024;
 
     /// <summary>A read for a window scans at most this multiple of the amount that it may return.</summary>
-    private const int PassedPerReturned = 4;
+    private const int ScannedPerReturned = 4;
 
     private readonly long _maxBytes; // 0 for one key
     private (KeyRange Range, List<Record> Records)? _answer;
@@ -23,12 +23,17 @@ public sealed class RecordRead
     /// <summary>The cache that requested this read.</summary>
     public RecordCache Cache { get; }
 
-    /// <summary>The oldest changes that the disk may have lacked when this read began; null if they were given up.</summary>
+    /// <summary>
+    /// The first change log that must be replayed over the result, because the disk may have lacked it when this read began. The box is
+    /// empty if the read took so long that the log was freed. The result is then ignored.
+    /// </summary>
     internal StrongBox<ChangeLog?> Unwritten { get; }
 
     internal KeyRange Range { get; }
 
-    /// <summary>The window that gets the answer instead of the cache, or null.</summary>
+    /// <summary>
+    /// For a read of a <see cref="RecordCursor"/>: the batch (window) that gets the result instead of the cache. Otherwise null.
+    /// </summary>
     internal RecordWindow? Window { get; init; }
 
     /// <summary>The records of the answer's range that the window does not want.</summary>
@@ -65,7 +70,7 @@ public sealed class RecordRead
     private struct Copier(long maxBytes, RecordSelection? selection) : IRecordVisitor
     {
         private readonly int _maxRecords = Math.Min(MaxRecords, selection?.MaxRecords ?? MaxRecords);
-        private long _passedBytes;
+        private long _scannedBytes;
 
         public long Bytes { get; private set; }
 
@@ -89,10 +94,10 @@ public sealed class RecordRead
                 Bytes += key.Length + copy.Length + RecordMemory.BytesBesideRecord;
             }
 
-            _passedBytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
-            if (Bytes >= maxBytes || Records.Count == _maxRecords || _passedBytes >= PassedPerReturned * maxBytes)
+            _scannedBytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
+            if (Bytes >= maxBytes || Records.Count == _maxRecords || _scannedBytes >= ScannedPerReturned * maxBytes)
             {
-                End = [.. key, 0];
+                End = [.. key, 0]; // The next possible key.
             }
 
             return End is null;

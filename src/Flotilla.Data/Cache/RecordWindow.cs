@@ -1,6 +1,9 @@
 namespace Flotilla.Data.Cache;
 
-/// <summary>The selected records of one range, which a <see cref="RecordCursor"/> keeps outside the cache.</summary>
+/// <summary>
+/// One batch of a <see cref="RecordCursor"/>'s scan: the selected records of a key range, read from the disk and kept outside the cache.
+/// The cache's change logs are merged into the batch, because the disk lacks the latest writes.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A window has the records of the disk, overlaid by all changes that the disk may have lacked, up to the last update.</item>

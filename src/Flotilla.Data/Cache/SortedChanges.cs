@@ -4,9 +4,14 @@ using Flotilla.Data.Tree;
 
 namespace Flotilla.Data.Cache;
 
-/// <summary>The last change of each key in some lists, in key order. Changes are numbered through all lists, the oldest first.</summary>
+/// <summary>
+/// Sorts the changes of a checkpoint by key, and keeps only the last change of each key.
+/// <para>Changes are numbered consecutively through all lists, oldest first, and only these numbers are sorted. To avoid reading keys in
+/// each comparison, the sort compares heads: a few bytes of each key, packed into a 64-bit integer.</para>
+/// </summary>
 internal sealed class SortedChanges : IReadOnlyList<Change>
 {
+    /// <summary>How often keys with equal heads are sorted again by their next bytes, before whole keys are compared instead.</summary>
     private const int MaxSortsByHeads = 4;
 
     /// <summary>The number of key bytes in a head. The head's last byte is their count, or a higher number if the key continues.</summary>
@@ -17,7 +22,11 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
     private readonly ChangeList[] _lists;
     private readonly int[] _firstNumbers; // the number of the first change of each list
-    private readonly int[] _numbers; // The sorted numbers overwrite the entries that the sort has already passed.
+
+    /// <summary>
+    /// The numbers of the changes. The result grows at the front, and overwrites only entries that the sort has finished with.
+    /// </summary>
+    private readonly int[] _numbers;
 
     /// <summary>Sorts lists, of which none is empty.</summary>
     public SortedChanges(ChangeList[] lists)
@@ -85,15 +94,17 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
     private ChangeList ListOf(int number, out int index)
     {
         var found = _lists.Length == 1 ? 0 : _firstNumbers.AsSpan().BinarySearch(number);
-        var list = found >= 0 ? found : ~found - 1;
+        var list = found >= 0 ? found : ~found - 1; // Without an exact match, take the list before the insertion point.
         index = number - _firstNumbers[list];
         return _lists[list];
     }
 
     private ReadOnlySpan<byte> KeyOf(int number) => ListOf(number, out var index).KeyAt(index);
 
-    // Sorts by the heads after the shared prefix, which needs no key. Changes with equal heads share a longer prefix, as the keys of one
-    // database or the pages of one collection do, so they are sorted in the same way.
+    /// <summary>
+    /// Sorts changes by the heads that follow their keys' common prefix, and appends the newest change of each key to the result. Different
+    /// keys with equal heads share a longer prefix, as the keys of one database do, so each such group is sorted recursively.
+    /// </summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)] // Called too rarely for the JIT to treat it as hot.
     private void SortByHeads(Span<int> numbers, Span<ulong> heads, int sortsLeft)
     {
@@ -154,6 +165,7 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
     private void SortByKeys(Span<int> numbers)
     {
+        // Among changes of one key the newest sorts first, and only that one is kept.
         numbers.Sort((a, b) => KeyOf(a).SequenceCompareTo(KeyOf(b)) is not 0 and var byKey ? byKey : b - a);
         for (var i = 0; i < numbers.Length; i++)
         {

@@ -3,8 +3,10 @@ using System.Runtime.InteropServices;
 namespace Flotilla.Data.Pages;
 
 /// <summary>
-/// The pages of a cache's tree, in slabs that the garbage collector never sees (docs/internals/memory.md). Only long values stay on the
-/// heap, where they are shared with the log and with replies.
+/// Stores the B+tree pages of a cache in slabs: large blocks of memory outside the managed heap (docs/internals/memory.md). Only long
+/// values stay on the heap, where they are shared with the log and with replies.
+/// <para>Freed pages leave holes, which compaction closes by moving pages. So a reference to a page's bytes, called a loan, is only valid
+/// for a short time.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">

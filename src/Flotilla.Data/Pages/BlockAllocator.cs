@@ -4,9 +4,11 @@ using System.Runtime.InteropServices;
 namespace Flotilla.Data.Pages;
 
 /// <summary>
-/// Divides slabs into blocks, each a header and a page. A new block fills a hole of exactly its size, or else follows the last block of
-/// the open slab. So a steady load moves nothing. Holes of sizes that nobody wants any more end when their slab is evacuated, as a
-/// log-structured file system cleans a segment (Rosenblum and Ousterhout, 1992).
+/// A memory allocator with one free list for each size class. It divides slabs (large blocks of memory) into blocks, each with a header and
+/// a page. A freed block is a hole.
+/// <para>A new block reuses a hole of exactly its size, or else is appended to the open slab. So a steady load moves nothing. Holes of
+/// sizes that are no longer requested are reclaimed by evacuating their slab: its pages move elsewhere, as when a log-structured file
+/// system cleans a segment (Rosenblum and Ousterhout, 1992).</para>
 /// </summary>
 internal sealed class BlockAllocator(SlabPool pool)
 {
@@ -79,7 +81,11 @@ internal sealed class BlockAllocator(SlabPool pool)
 
         // First close the slab and its holes, so that no page moves within it.
         var movedBytes = slab.End - slab.HoleBytes;
-        _open = _open == slab ? null : _open;
+        if (_open == slab)
+        {
+            _open = null;
+        }
+
         foreach (var (block, header) in BlocksOf(slab).Where(static one => one.Header.Page == PageId.None))
         {
             RemoveHole(block, SizeOf(header.PageBytes));
@@ -102,7 +108,10 @@ internal sealed class BlockAllocator(SlabPool pool)
     /// <summary>Returns all slabs to the pool. The allocator can't be used afterwards.</summary>
     public void ReleaseAll() => pool.Release([.. _slabs.OfType<Slab>().Select(static slab => slab.Bytes)]);
 
-    // Few sizes make it likely that a hole fits. A long page wastes a 64th on average.
+    /// <summary>
+    /// Rounds a page with its header up to a size class. Few classes make it likely that a hole fits. A long page wastes a 64th of its size
+    /// on average.
+    /// </summary>
     private static int SizeOf(int pageBytes)
     {
         var bytes = HeaderBytes + pageBytes;
@@ -172,7 +181,10 @@ internal sealed class BlockAllocator(SlabPool pool)
         HoleBytes -= size;
     }
 
-    // The emptiest of the next candidates. Null if all are fuller than the average, so that later ones must be better.
+    /// <summary>
+    /// Examines the next slabs in round-robin order, and returns the one with the largest fraction of holes. Returns null if all of them
+    /// are fuller than the average, because a later call will then find a better one.
+    /// </summary>
     private Slab? FindSparseSlab()
     {
         Slab? emptiest = null;

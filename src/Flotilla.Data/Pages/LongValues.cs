@@ -1,11 +1,14 @@
 namespace Flotilla.Data.Pages;
 
-/// <summary>The values of an arena that stay on the heap. Their page numbers are negative.</summary>
+/// <summary>
+/// The values that are too long for the slabs of an <see cref="Arena"/>, and stay on the managed heap. Each has a negative page number, the
+/// bitwise complement of its index here. Its key is kept too, so that eviction can find the value's record.
+/// </summary>
 internal sealed class LongValues
 {
     private readonly List<(byte[]? Key, ReadOnlyMemory<byte> Value)> _entries = [];
     private readonly Stack<int> _unused = new();
-    private int _hand;
+    private int _lastReturned;
 
     public int Count => _entries.Count - _unused.Count;
 
@@ -40,8 +43,8 @@ internal sealed class LongValues
     {
         while (true)
         {
-            _hand = (_hand + 1) % _entries.Count;
-            if (_entries[_hand].Key is { } key)
+            _lastReturned = (_lastReturned + 1) % _entries.Count;
+            if (_entries[_lastReturned].Key is { } key)
             {
                 return key;
             }

@@ -34,7 +34,9 @@ internal abstract class PageStore
     /// <summary>The bytes of a page, to change them. Spans from <see cref="Read"/> may not show the changes.</summary>
     public abstract Span<byte> Edit(PageId page);
 
-    /// <summary>The bytes of a page, as the loan that a <see cref="Record"/> is.</summary>
+    /// <summary>
+    /// The bytes of a page, for a <see cref="Record"/>. They are borrowed: valid only until the store next changes or moves a page.
+    /// </summary>
     public abstract ReadOnlyMemory<byte> Lend(PageId page);
 
     /// <summary>The longest page that takes no more memory than one of this length.</summary>

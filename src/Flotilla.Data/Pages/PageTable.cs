@@ -7,8 +7,9 @@ internal readonly record struct Address(int Slab, int Offset)
 }
 
 /// <summary>
-/// The address of each page of an arena. It grows in chunks, so it is never copied. They are pinned and hold no references, so the
-/// garbage collector neither moves nor reads them.
+/// Maps each page number of an <see cref="Arena"/> to the page's address, so that a page can move without a change to the tree. The table
+/// grows in chunks, so it is never copied. The chunks are pinned and hold no references, so the garbage collector neither moves nor scans
+/// them.
 /// </summary>
 internal sealed class PageTable
 {

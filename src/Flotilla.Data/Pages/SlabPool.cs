@@ -24,7 +24,9 @@ public abstract class SlabPool
     }
 }
 
-/// <summary>Lends out pages.</summary>
+/// <summary>
+/// The owner of pages whose bytes callers borrow without a copy. Such a loan ends when the owner changes or moves a page.
+/// </summary>
 public interface ILender
 {
     /// <summary>A loan is valid until this number changes.</summary>

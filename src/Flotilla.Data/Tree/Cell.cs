@@ -5,9 +5,10 @@ using Flotilla.Data.Pages;
 namespace Flotilla.Data.Tree;
 
 /// <summary>
-/// A record in a page: key, flags, slot epoch, mode epoch, counter, sub, [expiry], and then the value's length and the value. Numbers are
-/// LEB128. The slot directory has the key's length. If the value lies outside, the cell ends with the 4 bytes of a page number instead.
-/// So does each cell of an inner node.
+/// One encoded record in a B+tree page: key, flags, the four numbers of the version, the expiry time if there is one, and the value with
+/// its length. Numbers are varints (LEB128). The key's length is stored in the page's slot directory instead.
+/// <para>A long value lies outside, in a page of its own, and the cell then ends with that page's 4-byte number. The cells of inner nodes
+/// have the same form, with the number of a child page.</para>
 /// </summary>
 internal readonly ref struct Cell
 {
@@ -140,6 +141,7 @@ internal readonly ref struct Cell
         }
     }
 
+    /// <summary>The length of a varint: the number of significant bits divided by 7, rounded up.</summary>
     private static int NumberLength(ulong value) =>
         (70 - System.Numerics.BitOperations.LeadingZeroCount(value | 1)) / 7;
 

@@ -4,9 +4,11 @@ using Flotilla.Data.Pages;
 namespace Flotilla.Data.Tree;
 
 /// <summary>
-/// A node of the tree, as a view of its page. The page starts with a header and a directory of slots in key order, and ends with cells in
-/// any order. The free space is between them. A leaf has a cell for each record. An inner node has one for each child, with the lowest key
-/// that may lie in it.
+/// A B+tree node, as a view of a slotted page. The page starts with a header and a directory of slots in key order, and ends with the cells
+/// (encoded records) in any order. The free space is between them. A leaf has a cell for each record. An inner node has one for each child,
+/// with the lowest key that may lie in that child.
+/// <para>The header stores the prefix that all keys share. Each slot stores its key's head: the next four bytes after that prefix. So a
+/// search compares mostly heads, and reads few cells.</para>
 /// </summary>
 internal readonly ref struct Node
 {
@@ -94,13 +96,16 @@ internal readonly ref struct Node
     {
         found = false;
         var index = FirstSearched;
+
+        // Negative or positive if the key sorts before or after all keys with the shared prefix. Then no search is needed.
         var side = _header.Shared.AgainstHead(key);
         if (side == 0)
         {
             index = Search(key, out found);
         }
 
-        // The rest of a long prefix is compared last, with the cell that the caller reads anyway. Any other would be a cache miss.
+        // The header has only the first eight bytes of a long prefix. Compare the rest now, using a key next to the search result:
+        // the caller reads that cell anyway, while any other cell would cost a cache miss.
         if (side == 0 && !found && !_header.Shared.IsShort && Count > FirstSearched)
         {
             side = _header.Shared.Against(key, Key(Math.Max(FirstSearched, index - 1)));
@@ -223,6 +228,7 @@ internal readonly ref struct Node
                 low++;
             }
 
+            // Unless several slots have this head, only the slot at low can still match.
             high = low + 1 < high && slots[low + 1].Head > head ? low + 1 : high;
         }
 

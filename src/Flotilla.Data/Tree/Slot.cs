@@ -1,8 +1,9 @@
 namespace Flotilla.Data.Tree;
 
 /// <summary>
-/// An entry of a page's directory, from its high bits: the key's head (32 bits), the cell's distance from the end of the
-/// page (17), the key's length (15).
+/// An entry in the slot directory of a B+tree page, which locates one record (a cell). It is unrelated to the hash slots of a cluster. From
+/// its high bits down, it has the key's head (32 bits), the cell's distance from the end of the page (17 bits), and the key's length (15
+/// bits).
 /// </summary>
 internal readonly record struct Slot
 {

@@ -56,7 +56,9 @@ internal readonly struct TreeReader(PageStore pages, PageId root)
         }
     }
 
-    // Returns false to end the walk. Only the nodes on the path to the first key get a start.
+    /// <summary>
+    /// Visits a subtree from <c>start</c> on. An empty <c>start</c> means the whole subtree. Returns false to end the walk.
+    /// </summary>
     private bool Walk<TVisitor>(PageId page, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> start, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor
     {

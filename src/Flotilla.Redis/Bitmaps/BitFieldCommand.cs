@@ -3,7 +3,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Bitmaps;
 
-/// <summary>BITFIELD and BITFIELD_RO: integers of any width in a string.</summary>
+/// <summary>
+/// <c>BITFIELD</c> and <c>BITFIELD_RO</c>, which read and write integers of up to 64 bits at any bit offset of a string. All operations are
+/// parsed first, and then applied to a copy of the string. A helper that returns false or null has written the error reply.
+/// </summary>
 internal static class BitFieldCommand
 {
     private const string NoType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
@@ -15,6 +18,7 @@ internal static class BitFieldCommand
             return;
         }
 
+        // The length in bits that the string needs for the writes; null if all operations only read.
         var writtenBits = operations.Where(static one => one.Verb != "GET").Max(static one => (long?)one.Offset + one.Width);
         if (!(mayWrite || writtenBits is null || call.Fail("ERR BITFIELD_RO only supports the GET subcommand"))
             || !call.TryFindText(1, out var text))
@@ -26,12 +30,14 @@ internal static class BitFieldCommand
         {
             Write(call, operations.ConvertAll(one => (long?)one.Read(BitmapCommands.BytesOf(text))));
         }
-        else if (BitmapCommands.TryCopy(call, text, bits, out var changed)
-            && operations.ConvertAll(one => one.Apply(changed)) is var results
-            && BitmapCommands.TrySave(call, text, changed))
+        else if (BitmapCommands.TryCopy(call, text, bits, out var changed))
         {
-            call.HasOnlyPadded = operations.Zip(results).All(static one => one.First.Verb == "GET" || one.Second is null);
-            Write(call, results);
+            var results = operations.ConvertAll(one => one.Apply(changed));
+            if (BitmapCommands.TrySave(call, text, changed))
+            {
+                call.HasOnlyPadded = operations.Zip(results).All(static one => one.First.Verb == "GET" || one.Second is null);
+                Write(call, results);
+            }
         }
     }
 
@@ -88,6 +94,7 @@ internal static class BitFieldCommand
         return (isType && width > 0 && width <= (isSigned ? 64 : 63)) || call.Fail(NoType);
     }
 
+    /// <summary>Parses a bit offset. With a leading <c>#</c>, it counts fields of the given width instead of bits.</summary>
     private static bool TryOffset(DataRun call, ReadOnlyMemory<byte> text, int width, out long offset) => text.Span is [(byte)'#', ..]
         ? BitmapCommands.TryOffset(call, text[1..], width, out offset)
         : BitmapCommands.TryOffset(call, text, unit: 1, out offset);
@@ -97,7 +104,7 @@ internal static class BitFieldCommand
         public long Read(ReadOnlySpan<byte> bytes)
         {
             var bits = (long)Bits.Read(bytes, Offset, Width);
-            return IsSigned ? bits << (64 - Width) >> (64 - Width) : bits;
+            return IsSigned ? bits << (64 - Width) >> (64 - Width) : bits; // The two shifts extend the sign.
         }
 
         /// <summary>Applies the operation, and returns its reply: null if it fails because of an overflow.</summary>
@@ -109,7 +116,8 @@ internal static class BitFieldCommand
                 return old;
             }
 
-            var wanted = Verb == "INCRBY" ? (Int128)old + Number : IsSigned ? (Int128)Number : (ulong)Number;
+            var valueToSet = IsSigned ? (Int128)Number : (ulong)Number;
+            var wanted = Verb == "INCRBY" ? (Int128)old + Number : valueToSet;
             var least = IsSigned ? -(Int128.One << (Width - 1)) : 0;
             var nearest = Int128.Clamp(wanted, least, least + (Int128.One << Width) - 1);
             if (nearest != wanted && Overflow == "FAIL")

@@ -6,7 +6,10 @@ using Flotilla.Redis.Elements;
 
 namespace Flotilla.Redis.Bitmaps;
 
-/// <summary>Commands for the bits of strings.</summary>
+/// <summary>
+/// <c>GETBIT</c>, <c>SETBIT</c>, <c>BITCOUNT</c>, <c>BITPOS</c> and <c>BITOP</c>, which treat a string as an array of bits. Arguments are
+/// checked in the order of Redis. <c>call.Fail</c> and any <c>Try</c> method that returns false have written the error reply.
+/// </summary>
 internal static class BitmapCommands
 {
     private const string NoOffset = "ERR bit offset is not an integer or out of range";
@@ -35,14 +38,24 @@ internal static class BitmapCommands
         }
     }
 
+    /// <summary><c>BITCOUNT key [start end [BYTE|BIT]]</c>. As in Redis, the range is not parsed if the key is missing.</summary>
     public static void Count(DataRun call)
     {
         var (first, last, inBits) = (0L, -1L, false);
-        if (!call.TryFindText(1, out var text)
-            || !(text is null || call.Count == 2 || ((call.Count is 4 or 5 || call.Fail(DataErrors.Syntax))
-                && call.TryInteger(call[2], out first) && call.TryInteger(call[3], out last))))
+        if (!call.TryFindText(1, out var text))
         {
             return;
+        }
+
+        if (text is not null && call.Count != 2)
+        {
+            var isRangeValid = (call.Count is 4 or 5 || call.Fail(DataErrors.Syntax))
+                && call.TryInteger(call[2], out first)
+                && call.TryInteger(call[3], out last);
+            if (!isRangeValid)
+            {
+                return;
+            }
         }
 
         if (text is null || (first < 0 && last < first))
@@ -56,6 +69,7 @@ internal static class BitmapCommands
         }
     }
 
+    /// <summary><c>BITPOS key bit [start [end [BYTE|BIT]]]</c>.</summary>
     public static void Position(DataRun call)
     {
         if (!call.TryInteger(call[2], out var bit)
@@ -77,10 +91,12 @@ internal static class BitmapCommands
         {
             // A range without an end includes the zeros behind the string.
             var (from, to) = RangeOf(first, last, BytesOf(text).Length, inBits);
-            call.Reply.Number(Bits.Find(BytesOf(text), from, to, bit == 1) ?? (bit == 0 && call.Count < 5 && from < to ? to : -1));
+            var findsZeroAfterString = bit == 0 && call.Count < 5 && from < to;
+            call.Reply.Number(Bits.Find(BytesOf(text), from, to, bit == 1) ?? (findsZeroAfterString ? to : -1));
         }
     }
 
+    /// <summary><c>BITOP operation destination key …</c>.</summary>
     public static void Combine(DataRun call)
     {
         var (operation, sources) = (call.Option(1), new List<ReadOnlyMemory<byte>>());
@@ -125,15 +141,24 @@ internal static class BitmapCommands
     {
         var old = BytesOf(text);
         var length = Math.Max(old.Length, (bits + 7) / 8);
-        copy = [];
-        return call.TryFit(length, old.Length) && old.TryCopyTo(copy = new byte[length]);
+        if (!call.TryFit(length, old.Length))
+        {
+            copy = [];
+            return false;
+        }
+
+        copy = new byte[length];
+        return old.TryCopyTo(copy);
     }
 
     /// <summary>Writes the copy if it has changed.</summary>
     public static bool TrySave(DataRun call, Record? text, byte[] copy) =>
         BytesOf(text).SequenceEqual(copy) || call.TryPut(call[1], copy, text?.ExpiresAtMs ?? 0, BytesOf(text).Length);
 
-    // In bits. Unlike in a list, an end before the start of the string means its first unit.
+    /// <summary>
+    /// Converts a client's range of bytes or bits to a range of bits. Unlike in a list, an end that lies before the start of the string
+    /// means the string's first byte or bit.
+    /// </summary>
     private static IndexRange RangeOf(long first, long last, int bytes, bool inBits)
     {
         var (length, unit) = inBits ? (8L * bytes, 1) : (bytes, 8);
@@ -141,7 +166,7 @@ internal static class BitmapCommands
         return new IndexRange(from * unit, to * unit);
     }
 
-    // NOT is XOR with ones.
+    /// <summary>Applies a bitwise operation to strings, which are padded with zeros. <c>NOT</c> is computed as XOR with all ones.</summary>
     private static byte[] Combine(string operation, List<ReadOnlyMemory<byte>> sources, int length)
     {
         var result = new Vector<byte>[(length / Vector<byte>.Count) + 1];

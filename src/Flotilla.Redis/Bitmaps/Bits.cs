@@ -37,6 +37,7 @@ internal static class Bits
             count += BitOperations.PopCount(word);
         }
 
+        // The loop has counted from the start of the first offset's word to the start of the second's. Correct both ends.
         return count - CountInWordBefore(bytes, from) + CountInWordBefore(bytes, to);
     }
 
@@ -47,6 +48,7 @@ internal static class Bits
         {
             if (at % 8 == 0)
             {
+                // Skip the whole bytes that cannot contain the wanted bit.
                 var skipped = bytes[(int)(at / 8)..].IndexOfAnyExcept(isOne ? byte.MinValue : byte.MaxValue);
                 at = skipped < 0 ? to : at + (8L * skipped);
             }
@@ -60,6 +62,7 @@ internal static class Bits
         return null;
     }
 
+    /// <summary>Counts the set bits between the start of an offset's 64-bit word and that offset.</summary>
     private static int CountInWordBefore(ReadOnlySpan<byte> bytes, long at) =>
         BitOperations.PopCount(Read(bytes, at / 64 * 64, (int)(at % 64)));
 

@@ -121,8 +121,8 @@ internal sealed partial class Collection
         }
     }
 
-    // Where to split a page in two; null if it needs no split. A long element gets a leaf of its own.
-    private static (Cell Left, Cell Right)? CutOf(Page page, Growth growth)
+    // The two cells between which a page must be split; null if it needs no split. A long element gets a leaf of its own.
+    private static (Cell Left, Cell Right)? FindSplitPoint(Page page, Growth growth)
     {
         var length = page.Bytes.Length;
         if (length <= Page.FullBytes || (page.Cells() is var cells && cells.Count < (page.Height == 0 ? 2 : LeastLinksToSplit)))
@@ -152,7 +152,7 @@ internal sealed partial class Collection
         Repair(count, cells.Length - (end - start), growth);
     }
 
-    // Walks up the path of the last search, whose lowest page has changed by the given number of elements and bytes.
+    // Rebalances after the last search's lowest page has changed: walks up, updates the counts in the links, and splits or merges pages.
     private void Repair(long count, long bytes, Growth growth)
     {
         (Count, Bytes, _isChanged) = (Count + count, Bytes + bytes, true);
@@ -166,7 +166,7 @@ internal sealed partial class Collection
             {
                 parent.Replace(cell.Start, cell.End, []);
             }
-            else if (CutOf(page, growth) is not null)
+            else if (FindSplitPoint(page, growth) is not null)
             {
                 parent.Replace(cell.Start, cell.End, Split(page, parent.KeyOf(cell), growth));
             }
@@ -189,7 +189,7 @@ internal sealed partial class Collection
         {
             _top = new Page(0, 0, default);
         }
-        else if (_top.Height == 0 ? _top.Bytes.Length > Page.FullBytes : CutOf(_top, growth) is not null)
+        else if (_top.Height == 0 ? _top.Bytes.Length > Page.FullBytes : FindSplitPoint(_top, growth) is not null)
         {
             _top = new Page(0, _top.Height + 1, Split(NewPage(_top.Height, _top.Bytes), [], growth));
         }
@@ -203,10 +203,10 @@ internal sealed partial class Collection
         }
     }
 
-    // Returns the links to the resulting pages. The key between two leaves is the shortest one that separates them.
+    // Splits a page as often as needed, and returns the parent's cells for the new pages. Leaves get the shortest separator key.
     private byte[] Split(Page page, ReadOnlySpan<byte> key, Growth growth)
     {
-        if (CutOf(page, growth) is not var (last, first))
+        if (FindSplitPoint(page, growth) is not var (last, first))
         {
             return Cell.Encode(key, page.ToLink());
         }

@@ -7,16 +7,16 @@ namespace Flotilla.Redis.Collections;
 /// <remarks>
 /// <list type="number">
 /// <item>Either the elements are ordered by distinct keys, or all keys are empty and elements are inserted by index.</item>
-/// <item>Each page has one link, in its parent or in <see cref="Garbage"/>. A number is never used again.</item>
+/// <item>Exactly one link (child pointer) leads to a page, from its parent or from <see cref="Garbage"/>. No page number is reused.</item>
 /// <item>Nothing is written before the command ends. So any method may interrupt it, for a page on disk or at a limit.</item>
-/// <item>Shape and cost follow from the commands alone, never from what is in memory. Replicas compare their pages.</item>
+/// <item>The tree's shape and a command's cost never depend on what is cached, because all replicas must have identical pages.</item>
 /// </list>
 /// </remarks>
 internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name, Root stored, long expiresAtMs)
 {
     public const int StepsOfSearch = 8;
 
-    private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1); // of the last search, from the top
+    private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1); // The last search's path, from the root to the leaf.
     private Page _top = new(0, stored.Height, stored.Top, call.PageMemory);
 
     /// <summary>The collection's key, as the client names it.</summary>
@@ -90,7 +90,7 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
         }
     }
 
-    // Stops early at the link of a page that need not be read, because it lies within the elements to be dropped from the index on.
+    // Finds an index. If the caller removes `dropped` elements from there on, this stops above an unread subtree that is removed whole.
     private (Page Page, Cell Cell) Seek(long index, long dropped = 0, (long From, long To, bool Backwards) ahead = default)
     {
         for (var page = BeginSearch(); ; page = Child(page, _path[^1].Cell, ahead))

@@ -1,9 +1,10 @@
 namespace Flotilla.Redis.Collections;
 
 /// <summary>
-/// Pages that no longer belong to any collection, with all pages below them. Deleting a million elements only writes one garbage record.
-/// The record expires immediately, and each expiry removes some pages. So garbage collection needs no mechanism of its own to be
-/// replicated, moved, throttled and resumed.
+/// A list of B+tree pages that no longer belong to any <see cref="Collection"/>, each standing for its whole subtree. Deleting a million
+/// elements only writes this list as one hidden record, and the pages are removed later.
+/// <para>The record is written with an expiry time that is due immediately. Each time it expires, some of its pages are removed. So garbage
+/// collection reuses the expiry of records, and needs no mechanism of its own to be replicated, moved, throttled and resumed.</para>
 /// </summary>
 /// <remarks><code>garbage = (height:u8  link) …</code></remarks>
 internal sealed class Garbage

@@ -8,7 +8,10 @@ namespace Flotilla.Redis.Collections;
 /// <summary>An element of a collection. Its memory stays valid until the command ends.</summary>
 internal readonly record struct Element(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value);
 
-/// <summary>What an inner page knows of a child.</summary>
+/// <summary>
+/// A child pointer in an inner page of the B+tree, with the totals of the child's subtree. The counts let a search find an element by its
+/// index.
+/// </summary>
 /// <param name="Number">The child's number.</param>
 /// <param name="Count">The elements below it.</param>
 /// <param name="Bytes">The size of the leaves that hold them.</param>
@@ -36,7 +39,9 @@ internal readonly record struct Link(long Number, long Count, long Bytes)
         BinaryPrimitives.ReadUInt32LittleEndian(from) | ((long)BinaryPrimitives.ReadUInt16LittleEndian(from[sizeof(uint)..]) << 32);
 }
 
-/// <summary>Where an element or a link lies in its page.</summary>
+/// <summary>
+/// The byte offsets of one key-value pair in a page. The value is an element's in a leaf, and a <see cref="Link"/> in an inner page.
+/// </summary>
 internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 {
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
@@ -66,6 +71,7 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
         return Encode(key, value);
     }
 
+    /// <summary>Reads a varint, and moves <c>at</c> past it.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int Length(ReadOnlySpan<byte> page, ref int at)
     {
@@ -79,13 +85,16 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
     }
 }
 
-/// <summary>A node of a <see cref="Collection"/>. It is searched in its encoded form, and copied when it changes.</summary>
+/// <summary>
+/// A node of the B+tree that stores a <see cref="Collection"/>. It is searched in its encoded form, and copied when it changes.
+/// </summary>
 /// <remarks>
 /// <code>
 /// page = (keyBytes:varint  valueBytes:varint  key  value) …
 /// link = number:u48  count:u48  bytes:u48                       the value in an inner page
 /// </code>
-/// The key of a link is above all keys of the children before it, and not above any of its own. That of the first link means nothing.
+/// The key of a link is a separator: greater than all keys in earlier children, and at most the lowest key in its own child. The key of
+/// the first link is ignored.
 /// </remarks>
 internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, PageMemory? memory = null)
 {
@@ -191,7 +200,7 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
 
     public void Clear() => Replace(0, Bytes.Length, []);
 
-    /// <summary>Adds to the numbers of a link.</summary>
+    /// <summary>Adds to the element count and the byte count of a link, after its subtree has changed.</summary>
     public void Add(Cell cell, long count, long leafBytes)
     {
         if (count != 0 || leafBytes != 0)

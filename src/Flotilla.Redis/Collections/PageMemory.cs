@@ -3,8 +3,9 @@ using System.Buffers;
 namespace Flotilla.Redis.Collections;
 
 /// <summary>
-/// Memory for the pages that the commands of one log entry write. The next entry uses it again, so the pages leave no garbage. A command
-/// never changes the memory of an earlier one, so a failed command needs no undo here. Not thread-safe.
+/// A bump allocator for the B+tree pages that the commands of one log entry write. Its blocks are pooled, so these pages cause no work for
+/// the garbage collector. A command never changes memory that an earlier command took, so a failed command needs no undo here. Not
+/// thread-safe.
 /// </summary>
 internal sealed class PageMemory
 {

@@ -3,7 +3,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Collections;
 
-/// <summary>The value of a record that is a collection: all of a small one, and the top page of a large one.</summary>
+/// <summary>
+/// The value stored under the key of a list, set, sorted set, stream or large hash: the root page of its B+tree, with a header. A small
+/// collection fits into this page. The other pages of a large one are hidden records, which clients do not see.
+/// </summary>
 /// <remarks>
 /// <code>
 /// root = mark:16 × u8 (RecordTypes)   type:u8   0:u8   head:bytes   id:bytes   nextPage:varint
@@ -32,11 +35,16 @@ public readonly record struct Root(
     /// <summary>The largest size of a root's fields, which are everything except the top page.</summary>
     public const int MaxFieldBytes = 256;
 
+    /// <summary>The offset after the mark, the type and the zero byte.</summary>
     private const int FieldsAt = 18;
 
     /// <summary>The number of items, members, fields or entries.</summary>
-    public long Length =>
-        Type == RecordType.Stream ? BinaryPrimitives.ReadInt64BigEndian(Head.Span) : Type == RecordType.SortedSet ? Count / 2 : Count;
+    public long Length => Type switch
+    {
+        RecordType.Stream => BinaryPrimitives.ReadInt64BigEndian(Head.Span),
+        RecordType.SortedSet => Count / 2,
+        _ => Count,
+    };
 
     /// <summary>Reads the value of a record. The parts are slices of it. Null for a string, and for a hash that is one value.</summary>
     public static Root? Read(ReadOnlyMemory<byte> value)

@@ -36,21 +36,25 @@ internal static class Doubles
         }
     }
 
+    /// <summary>
+    /// Parses a decimal number, an infinity or a hexadecimal integer, each with an optional sign. <c>isInRange</c> is false if a decimal
+    /// number overflows to infinity, or underflows to zero.
+    /// </summary>
     private static bool TryRead(ReadOnlySpan<byte> text, out double number, out bool isInRange)
     {
-        var size = text is [(byte)'-' or (byte)'+', .. var rest] ? rest : text;
+        var unsigned = text is [(byte)'-' or (byte)'+', .. var rest] ? rest : text;
         (number, isInRange) = (0, true);
-        if (!size.ContainsAnyExcept(Characters) && double.TryParse(size, Style, CultureInfo.InvariantCulture, out number))
+        if (!unsigned.ContainsAnyExcept(Characters) && double.TryParse(unsigned, Style, CultureInfo.InvariantCulture, out number))
         {
-            var digits = size.IndexOfAny("eE"u8) is >= 0 and var exponent ? size[..exponent] : size;
+            var digits = unsigned.IndexOfAny("eE"u8) is >= 0 and var exponent ? unsigned[..exponent] : unsigned;
             isInRange = double.IsFinite(number) && (number != 0 || !digits.ContainsAnyInRange((byte)'1', (byte)'9'));
         }
-        else if (Ascii.EqualsIgnoreCase(size, "inf"u8) || Ascii.EqualsIgnoreCase(size, "infinity"u8))
+        else if (Ascii.EqualsIgnoreCase(unsigned, "inf"u8) || Ascii.EqualsIgnoreCase(unsigned, "infinity"u8))
         {
             number = double.PositiveInfinity;
         }
-        else if (size is [(byte)'0', (byte)'x' or (byte)'X', .., not 0]
-            && ulong.TryParse(size[2..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var integer))
+        else if (unsigned is [(byte)'0', (byte)'x' or (byte)'X', .., not 0] // .NET would accept a trailing NUL byte.
+            && ulong.TryParse(unsigned[2..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var integer))
         {
             number = integer;
         }

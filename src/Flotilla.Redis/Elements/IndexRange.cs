@@ -5,11 +5,17 @@ internal readonly record struct IndexRange(long From, long To)
 {
     public long Count => To - From;
 
-    /// <summary>What a client means by a first and a last index. Negative ones count from the end.</summary>
+    /// <summary>
+    /// Converts Redis's inclusive <c>start</c> and <c>stop</c> indexes, as in <c>LRANGE</c>. Negative indexes count from the end. The
+    /// result is clipped to a collection of the given length.
+    /// </summary>
     public static IndexRange Of(long first, long last, long length)
     {
-        var from = Math.Clamp(first < 0 ? first + length : first, 0, length);
-        return new(from, Math.Clamp(last < 0 ? last + length : last, from - 1, length - 1) + 1);
+        var firstFromStart = first < 0 ? first + length : first;
+        var lastFromStart = last < 0 ? last + length : last;
+        var from = Math.Clamp(firstFromStart, 0, length);
+        var to = Math.Clamp(lastFromStart, from - 1, length - 1) + 1;
+        return new(from, to);
     }
 
     /// <summary>

@@ -4,12 +4,16 @@ using Flotilla.Topology;
 
 namespace Flotilla.Redis.Elements;
 
-/// <summary>How the members of sets and sorted sets, and the fields of large hashes, are keys of a <see cref="Collection"/>.</summary>
+/// <summary>
+/// Encodes the members of sets and sorted sets, and the field names of large hashes, as keys of a <see cref="Collection"/> (the B+tree that
+/// stores them). A key begins with a hash of the member, which is called its position.
+/// </summary>
 /// <remarks>
 /// <code>
 /// key = position:u32 (big-endian, below 2^31)   member
 /// </code>
-/// The position is a hash of the member. So the cursor of a scan is a small number that stays valid through all changes, at every node.
+/// Members are thus ordered by position. So a scan can use a position as its cursor: a small number that stays valid through all
+/// changes, at every node. A <em>step</em> is the unit in which a command's work is limited (<see cref="DataRun.Spend"/>).
 /// </remarks>
 internal static class Members
 {
@@ -40,10 +44,16 @@ internal static class Members
 
     public static uint PositionOf(ReadOnlyMemory<byte> key) => BinaryPrimitives.ReadUInt32BigEndian(key.Span);
 
-    /// <summary>The number of members. Their keys are the first of the collection.</summary>
+    /// <summary>
+    /// The number of members. A sorted set stores each member twice: the first half of its elements has the keys described here, and the
+    /// second half is ordered by score.
+    /// </summary>
     public static long CountOf(Collection collection) => collection.Type == RecordType.SortedSet ? collection.Count / 2 : collection.Count;
 
-    /// <summary>The keys of the arguments from an index on. Their pages are requested together.</summary>
+    /// <summary>
+    /// Returns the keys of the members that the arguments name, from index <c>first</c> on, taking every <c>step</c>-th argument.
+    /// Prefetches their pages from the disk in one batch.
+    /// </summary>
     public static byte[][] Expect(DataRun call, Collection collection, int first, int step = 1)
     {
         var keys = new byte[(call.Count - first + step - 1) / step][];
@@ -60,10 +70,13 @@ internal static class Members
     /// <summary>
     /// Fails a command that has too few steps left for this many searches, before it takes memory and reads pages for them.
     /// </summary>
-    public static void RequireSearches(DataRun call, long count) =>
-        call.Spend(count > (call.Limits.Steps - call.Steps) / Collection.StepsOfSearch ? long.MaxValue : 0);
+    public static void RequireSearches(DataRun call, long count)
+    {
+        var affordableSearches = (call.Limits.Steps - call.Steps) / Collection.StepsOfSearch;
+        call.Spend(count > affordableSearches ? long.MaxValue : 0); // Spending more than the limit ends the command.
+    }
 
-    /// <summary>Adds elements whose keys are distinct and above all others, in any order.</summary>
+    /// <summary>Sorts new elements and appends them. Their keys must be distinct, and greater than all keys in the collection.</summary>
     public static void Append(DataRun call, Collection collection, List<Element> elements)
     {
         call.Spend(elements.Count * StepsOfSorting);

@@ -4,16 +4,35 @@ using Flotilla.Topology;
 
 namespace Flotilla.Redis.Elements;
 
-/// <summary>Random members. Each has the same chance.</summary>
+/// <summary>Picks uniformly random members for <c>SRANDMEMBER</c>, <c>SPOP</c>, <c>ZRANDMEMBER</c> and <c>HRANDFIELD</c>.</summary>
 internal static class Picks
 {
     /// <summary>Reads <c>key [count [option]]</c>. The count is 1 if there is none.</summary>
     public static bool TryCount(DataRun call, string option, out long count)
     {
         count = 1;
-        return call.Count == 2 || (call.TrySigned(2, out count) && (call.Count == 3
-            || (((call.Count == 4 && call.Option(3) == option) || call.Fail(DataErrors.Syntax))
-                && (Math.Abs(count) <= long.MaxValue / 2 || call.Fail("ERR value is out of range")))));
+        if (call.Count == 2)
+        {
+            return true;
+        }
+
+        if (!call.TrySigned(2, out count))
+        {
+            return false;
+        }
+
+        if (call.Count == 3)
+        {
+            return true;
+        }
+
+        if (call.Count != 4 || call.Option(3) != option)
+        {
+            return call.Fail(DataErrors.Syntax);
+        }
+
+        // With the option, the reply has two items for each member.
+        return Math.Abs(count) <= long.MaxValue / 2 || call.Fail("ERR value is out of range");
     }
 
     /// <summary>Picks at most the given count of distinct members. A negative count picks exactly that many, which may repeat.</summary>
@@ -30,7 +49,11 @@ internal static class Picks
         return indexes.ConvertAll(index => collection[index]);
     }
 
-    /// <summary>The indexes for a count below the length: the start of a Fisher-Yates shuffle, which notes only what it moves.</summary>
+    /// <summary>
+    /// Picks random indexes below <c>length</c>. A negative count allows repeats. A positive count, which must be below the length, gives
+    /// distinct indexes by a partial Fisher-Yates shuffle. Instead of an array of all indexes, the shuffle keeps a dictionary of the places
+    /// whose index it has replaced.
+    /// </summary>
     public static List<long> Indexes(DataRun call, long length, long count)
     {
         Members.RequireSearches(call, Math.Abs(count));
@@ -62,7 +85,10 @@ internal static class Picks
         }
     }
 
-    // In a log, the seed depends only on the collection, the log time, and the command's position in its batch.
+    /// <summary>
+    /// All replicas must pick the same members for a write. So its seed depends only on the collection, the log time, and the command's
+    /// position in its batch.
+    /// </summary>
     private static SplitMix64 RandomOf(DataRun call, long length)
     {
         var hash = new StableHash(call.Records.NextChance());

@@ -2,16 +2,22 @@ using Flotilla.Redis.Collections;
 
 namespace Flotilla.Redis.Elements;
 
-/// <summary>What the commands that pop have in common. Those that block answer at once here, as they do in a transaction.</summary>
+/// <summary>
+/// Parses the arguments that the pop commands of lists, sets and sorted sets share. Blocking commands such as <c>BLPOP</c> never wait here:
+/// they reply at once, as they do inside a Redis transaction. A method that returns false or null has written the reply.
+/// </summary>
 internal static class Pops
 {
     /// <summary>The optional count behind the key; 1 without it.</summary>
     public static bool TryCount(DataRun call, out long count)
     {
         count = 1;
-        return call.Count == 2 || (call.Count > 3
-            ? call.Fail(DataErrors.Syntax)
-            : call.TryAtLeast(2, 0, out count, "ERR value is out of range, must be positive"));
+        return call.Count switch
+        {
+            2 => true,
+            > 3 => call.Fail(DataErrors.Syntax),
+            _ => call.TryAtLeast(2, 0, out count, "ERR value is out of range, must be positive"),
+        };
     }
 
     /// <summary>Checks a timeout in seconds.</summary>
@@ -30,21 +36,34 @@ internal static class Pops
     public static (Collection Source, bool AtEnd, long Count)? OfMany(
         DataRun call, RecordType type, (string First, string Second) ends, bool hasTimeout)
     {
-        var first = hasTimeout ? 3 : 2;
-        if (!call.TryAtLeast(first - 1, 1, out var keys, Arguments.NoKeys) || !(keys < call.Count - first || call.Fail(DataErrors.Syntax)))
+        var numKeysAt = hasTimeout ? 2 : 1;
+        var firstKeyAt = numKeysAt + 1;
+        if (!call.TryAtLeast(numKeysAt, 1, out var keys, Arguments.NoKeys))
         {
             return null;
         }
 
-        var (end, count) = (first + (int)keys, 1L);
-        var hasCount = end + 2 < call.Count && call.Option(end + 1) == "COUNT";
-        return call.TryEither(end, ends, out var atEnd)
-            && (!hasCount || call.TryAtLeast(end + 2, 1, out count, "ERR count should be greater than 0"))
-            && (call.Count == end + (hasCount ? 3 : 1) || call.Fail(DataErrors.Syntax))
-            && (!hasTimeout || TryTimeout(call, 1))
-            && FirstWithElements(call, first, end, type) is { } source
-                ? (source, atEnd, count)
-                : null;
+        if (keys >= call.Count - firstKeyAt)
+        {
+            _ = call.Fail(DataErrors.Syntax);
+            return null;
+        }
+
+        // The keys are followed by the end to pop from: LEFT or RIGHT, or MIN or MAX.
+        var endAt = firstKeyAt + (int)keys;
+        var hasCount = endAt + 2 < call.Count && call.Option(endAt + 1) == "COUNT";
+        var expectedArguments = endAt + (hasCount ? 3 : 1);
+        var count = 1L;
+        var isValid = call.TryEither(endAt, ends, out var atEnd)
+            && (!hasCount || call.TryAtLeast(endAt + 2, 1, out count, "ERR count should be greater than 0"))
+            && (call.Count == expectedArguments || call.Fail(DataErrors.Syntax))
+            && (!hasTimeout || TryTimeout(call, 1));
+        if (!isValid)
+        {
+            return null;
+        }
+
+        return FirstWithElements(call, firstKeyAt, endAt, type) is { } source ? (source, atEnd, count) : null;
     }
 
     private static Collection? FirstWithElements(DataRun call, int from, int to, RecordType type)

@@ -5,8 +5,10 @@ using Flotilla.Redis.Elements;
 namespace Flotilla.Redis.Hashes;
 
 /// <summary>
-/// A hash during one command. It is a <see cref="HashValue"/> while that fits into a value, since other protocols show it as JSON. Beyond
-/// that it is a <see cref="Collection"/> (<see cref="Members"/>), until a quarter of a value would be free again.
+/// A Redis hash during one command, in either of its two storage forms. Exactly one of <c>small</c> and <c>large</c> is set.
+/// <para>A hash is stored as one value (a <see cref="HashValue"/>) while it fits into the size limit of values, because other protocols can
+/// then show it as JSON. Beyond that limit it becomes a B+tree (a <see cref="Collection"/>). It is converted back once it has shrunk to
+/// three quarters of the limit.</para>
 /// </summary>
 internal readonly struct Hash(DataRun call, HashValue? small, Collection? large, long expiresAtMs)
 {
@@ -54,8 +56,15 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
     }
 
     /// <summary>The value of a field; null if there is none.</summary>
-    public ReadOnlyMemory<byte>? Find(ReadOnlyMemory<byte> name) =>
-        large is null ? small!.Find(name) : large.TryGet(Members.KeyOf(name), out var value) ? value : default(ReadOnlyMemory<byte>?);
+    public ReadOnlyMemory<byte>? Find(ReadOnlyMemory<byte> name)
+    {
+        if (large is null)
+        {
+            return small!.Find(name);
+        }
+
+        return large.TryGet(Members.KeyOf(name), out var value) ? value : default(ReadOnlyMemory<byte>?);
+    }
 
     /// <summary>Changes or adds a field. True if it was added.</summary>
     public bool Set(ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value) =>
@@ -89,7 +98,8 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
         }
         else if (call.Records.HasCollections && small.EncodedBytes > Math.Max(call.Writable.MaxValueBytes, _storedBytes))
         {
-            // The sorting costs no steps. A value of very short fields would have too many, and could never grow.
+            // Convert to a tree. The sort is not charged to the command's work limit: a hash of very many short fields would exceed
+            // that limit, and could then never grow.
             var elements = Fields.Select(static field => new Element(Members.KeyOf(field.Name), field.Value)).ToList();
             call.Create(1, RecordType.Hash, expiresAtMs).Append(Members.Sort(elements));
         }
@@ -107,6 +117,7 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
 
     private void ShrinkIfSmall(Collection collection)
     {
+        // Only the tree stores a 4-byte hash before each name.
         if (Count > 0 && collection.Bytes - (Count * sizeof(uint)) <= call.Writable.MaxValueBytes / 4 * 3)
         {
             var value = HashValue.Encode(Fields);

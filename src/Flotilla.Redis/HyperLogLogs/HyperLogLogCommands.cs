@@ -3,7 +3,10 @@ using Flotilla.Redis.Elements;
 
 namespace Flotilla.Redis.HyperLogLogs;
 
-/// <summary><c>PFADD</c>, <c>PFCOUNT</c> and <c>PFMERGE</c>. Unlike in Redis, a count is not stored, so it stays a read.</summary>
+/// <summary>
+/// <c>PFADD</c>, <c>PFCOUNT</c> and <c>PFMERGE</c>. Redis's <c>PFCOUNT</c> caches its result in the value. Flotilla's does not, so that the
+/// command stays a read.
+/// </summary>
 internal static class HyperLogLogCommands
 {
     private const string OtherString = "WRONGTYPE Key is not a valid HyperLogLog string value.";
@@ -75,7 +78,10 @@ internal static class HyperLogLogCommands
 
     private static bool IsDense(Record? record) => record is { } there && HyperLogLogFormat.IsDense(there.Value.Span);
 
-    // A key without a record counts as empty.
+    /// <summary>
+    /// Merges the HyperLogLog under an argument's key into another one. A missing key counts as empty. Returns false after writing an
+    /// error.
+    /// </summary>
     private static bool TryMerge(DataRun call, int at, HyperLogLog into, out Record? record)
     {
         if (!call.TryFindText(at, out record))
@@ -84,9 +90,17 @@ internal static class HyperLogLogCommands
         }
 
         call.Spend(record is null ? 1 : StepsPerPass);
-        return record is not { Value: var value }
-            || ((HyperLogLogFormat.Has(value.Span) || call.Fail(OtherString))
-                && (HyperLogLogFormat.TryMerge(value.Span, into.Registers) || call.Fail(Corrupt)));
+        if (record is not { Value: var value })
+        {
+            return true;
+        }
+
+        if (!HyperLogLogFormat.Has(value.Span))
+        {
+            return call.Fail(OtherString);
+        }
+
+        return HyperLogLogFormat.TryMerge(value.Span, into.Registers) || call.Fail(Corrupt);
     }
 
     private static bool TrySave(DataRun call, Record? old, HyperLogLog sketch, bool isDense)

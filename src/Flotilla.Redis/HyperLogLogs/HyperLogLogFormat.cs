@@ -25,13 +25,13 @@ internal static class HyperLogLogFormat
     private const byte RankRun = 0x80;
     private const byte CountIsStale = 0x80;
 
-    /// <summary>Whether a string has the head of this format, and if it is dense the length.</summary>
+    /// <summary>Whether a string has a valid header, and, if it is dense, the right length.</summary>
     public static bool Has(ReadOnlySpan<byte> value) =>
         value.Length >= HeadBytes && value.StartsWith("HYLL"u8) && (value[SparseAt] == 1 || (IsDense(value) && value.Length == DenseBytes));
 
     public static bool IsDense(ReadOnlySpan<byte> value) => value[SparseAt] == 0;
 
-    /// <summary>Raises registers to those of a value. False if the value is corrupt.</summary>
+    /// <summary>Raises each register to its counterpart in a stored value, if that is higher. False if the value is corrupt.</summary>
     public static bool TryMerge(ReadOnlySpan<byte> value, Span<byte> registers)
     {
         if (!IsDense(value))
@@ -41,10 +41,10 @@ internal static class HyperLogLogFormat
 
         for (int at = HeadBytes, index = 0; at < value.Length; at += 3)
         {
-            var four = value[at] | (value[at + 1] << 8) | (value[at + 2] << 16);
+            var fourRegisters = value[at] | (value[at + 1] << 8) | (value[at + 2] << 16);
             for (var shift = 0; shift < 24; shift += 6, index++)
             {
-                registers[index] = Math.Max(registers[index], (byte)((four >> shift) & 63));
+                registers[index] = Math.Max(registers[index], (byte)((fourRegisters >> shift) & 63));
             }
         }
 
@@ -69,7 +69,7 @@ internal static class HyperLogLogFormat
                 [>= RankRun and var code, ..] => (((code >> 2) & 31) + 1, (code & 3) + 1, 1),
                 [>= LongRun and var high, var low, ..] => (0, (((high & 63) << 8) | low) + 1, 2),
                 [< LongRun and var code, ..] => (0, code + 1, 1),
-                _ => (0, int.MaxValue, 1),
+                _ => (0, int.MaxValue, 1), // A truncated two-byte run, which fails the check below.
             };
             if (length > registers.Length)
             {
@@ -129,10 +129,10 @@ internal static class HyperLogLogFormat
         var value = new byte[DenseBytes];
         for (var at = HeadBytes; !registers.IsEmpty; at += 3, registers = registers[4..])
         {
-            var four = registers[0] | (registers[1] << 6) | (registers[2] << 12) | (registers[3] << 18);
-            value[at] = (byte)four;
-            value[at + 1] = (byte)(four >> 8);
-            value[at + 2] = (byte)(four >> 16);
+            var fourRegisters = registers[0] | (registers[1] << 6) | (registers[2] << 12) | (registers[3] << 18);
+            value[at] = (byte)fourRegisters;
+            value[at + 1] = (byte)(fourRegisters >> 8);
+            value[at + 2] = (byte)(fourRegisters >> 16);
         }
 
         return value;

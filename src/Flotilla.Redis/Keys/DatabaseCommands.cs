@@ -1,6 +1,8 @@
 namespace Flotilla.Redis.Keys;
 
-/// <summary>Commands for all records of a <see cref="RedisDatabase"/>, within a transaction.</summary>
+/// <summary>
+/// <c>DBSIZE</c>, <c>KEYS</c> and <c>FLUSHDB</c> inside a transaction, where they work on all records of one <see cref="RedisDatabase"/>.
+/// </summary>
 internal static class DatabaseCommands
 {
     /// <summary>Limits glob matching, which can take the product of both lengths in steps, on the event loop of every replica.</summary>
@@ -17,10 +19,15 @@ internal static class DatabaseCommands
         }
     }
 
+    /// <summary>
+    /// Lists the keys that match a glob pattern. Writes an error and returns false if the worst case would take too long.
+    /// </summary>
     public static bool TryMatch(DataRun call, ReadOnlyMemory<byte> pattern, out List<ReadOnlyMemory<byte>> keys)
     {
         keys = call.Writable.AllKeys();
-        if (keys.Sum(static key => key.Length + 1L) * (pattern.Length - Glob.PrefixOf(pattern).Length) > MaxMatchSteps)
+        var keyBytes = keys.Sum(static key => key.Length + 1L);
+        var patternBytesAfterPrefix = pattern.Length - Glob.PrefixOf(pattern).Length;
+        if (keyBytes * patternBytesAfterPrefix > MaxMatchSteps)
         {
             return call.FailAtLimit("ERR this pattern would take too long inside a transaction");
         }

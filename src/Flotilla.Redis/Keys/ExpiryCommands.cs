@@ -2,7 +2,10 @@ using System.Text;
 
 namespace Flotilla.Redis.Keys;
 
-/// <summary>Commands for the time at which a record expires.</summary>
+/// <summary>
+/// <c>EXPIRE</c>, <c>TTL</c>, <c>PERSIST</c> and their variants. A record stores its expiry in the shard's log time, or 0 for none.
+/// Absolute times are converted from and to the wall time that clients use.
+/// </summary>
 internal static class ExpiryCommands
 {
     [Flags]
@@ -100,10 +103,13 @@ internal static class ExpiryCommands
             condition |= option;
         }
 
-        return condition.HasFlag(Condition.HasNone) && condition != Condition.HasNone
-                ? call.Fail("ERR NX and XX, GT or LT options at the same time are not compatible")
-            : !condition.HasFlag(Condition.IsLater | Condition.IsEarlier)
-                || call.Fail("ERR GT and LT options at the same time are not compatible");
+        if (condition.HasFlag(Condition.HasNone) && condition != Condition.HasNone)
+        {
+            return call.Fail("ERR NX and XX, GT or LT options at the same time are not compatible");
+        }
+
+        return !condition.HasFlag(Condition.IsLater | Condition.IsEarlier)
+            || call.Fail("ERR GT and LT options at the same time are not compatible");
     }
 
     // A record without expiry counts as one that expires after every other.

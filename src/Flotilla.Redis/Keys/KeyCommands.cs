@@ -103,7 +103,10 @@ internal static class KeyCommands
         }
     }
 
-    // In a database the number was checked before the log, by the client's node or the script's leader.
+    /// <summary>
+    /// Checks the <c>DB</c> option of <c>COPY</c>, which cannot copy into another database. Inside a <see cref="RedisDatabase"/>, the
+    /// client's node or the script's leader has already checked the number. Elsewhere it must be 0.
+    /// </summary>
     private static bool TryStayIn(DataRun call, long database)
     {
         const string outOfRange = "ERR DB index is out of range";
@@ -115,6 +118,10 @@ internal static class KeyCommands
         return database is > 0 and < RedisDatabase.Numbers ? call.FailAtLimit(outOfRange) : call.Fail(outOfRange);
     }
 
+    /// <summary>
+    /// Whether the command would take a value other than a string to another slot. That is refused, because the pages of a collection
+    /// belong to its slot.
+    /// </summary>
     private static bool LeavesSlot(DataRun call) =>
         !call.Records.IsDatabase && Slot.Of(call[1].Span) != Slot.Of(call[2].Span)
         && call.Records.TryFind(call[1], out var record) && RecordTypes.Of(record.Value.Span) != RecordType.String;
@@ -135,7 +142,7 @@ internal static class KeyCommands
         if (!call[1].Span.SequenceEqual(call[2].Span) && !(onlyIfAbsent && call.Records.TryFind(call[2], out _)))
         {
             call.Writable.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
-            call.Writable.PutRoot(call[1], default, 0);
+            call.Writable.PutRoot(call[1], default, 0); // Removes the old key, but keeps the pages, which the new key now owns.
             isRenamed = true;
         }
 

@@ -12,12 +12,13 @@ internal static class ObjectCommands
     private const string NoFrequency = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. "
         + "Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
-    // The default settings of Redis.
+    // The default thresholds up to which Redis uses its compact encodings, embstr and listpack.
     private const int LongestEmbedded = 44;
     private const int LongestPacked = 64;
     private const int MostPackedFields = 512;
     private const int PackedListBytes = 8 << 10;
 
+    /// <summary><c>OBJECT ENCODING|REFCOUNT|IDLETIME|FREQ key</c>.</summary>
     public static void Describe(DataRun call)
     {
         var question = call.Option(1);
@@ -44,7 +45,9 @@ internal static class ObjectCommands
         }
     }
 
-    /// <summary>The size is known without samples.</summary>
+    /// <summary>
+    /// <c>MEMORY USAGE key [SAMPLES count]</c>. The sample count is validated but not used, because the exact size is stored.
+    /// </summary>
     public static void Measure(DataRun call)
     {
         var isValid = (call.Option(1) == "USAGE" || FailForSubcommand(call)) && (call.Count >= 3 || call.FailForCount());

@@ -33,6 +33,7 @@ public sealed record ScanOptions(long Cursor, ReadOnlyMemory<byte> Pattern, long
         return options;
     }
 
+    /// <summary>Applies one option. Returns null if it is invalid, and then changes <c>error</c> unless it is a syntax error.</summary>
     private ScanOptions? With(ReadOnlySpan<byte> name, ReadOnlyMemory<byte> value, ref string error)
     {
         if (Ascii.EqualsIgnoreCase(name, "match"u8))

@@ -9,6 +9,7 @@ internal static class ListSearches
     private const string ZeroRank = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... "
         + "or use negative to start from the end of the list";
 
+    /// <summary><c>LINSERT key BEFORE|AFTER pivot item</c>.</summary>
     public static void Insert(DataRun call)
     {
         if (!call.TryEither(2, ("BEFORE", "AFTER"), out var isAfter) || !call.TryOpen(1, RecordType.List, out var list))
@@ -27,6 +28,7 @@ internal static class ListSearches
         }
     }
 
+    /// <summary><c>LREM key count item</c>.</summary>
     public static void Remove(DataRun call)
     {
         if (!call.TrySigned(2, out var count) || !call.TryOpen(1, RecordType.List, out var list))
@@ -34,7 +36,7 @@ internal static class ListSearches
             return;
         }
 
-        // Neighbors go together, and the last ones first, so that the other indexes stay valid.
+        // Remove each run of adjacent matches as one range. Start with the last run, so that the indexes of earlier ones stay valid.
         var found = Find(list, call[3], rank: count < 0 ? -1 : 1, Math.Abs(count));
         found.Sort();
         for (var (first, last) = (found.Count - 1, found.Count - 1); first >= 0; first--)
@@ -49,16 +51,19 @@ internal static class ListSearches
         call.Reply.Number(found.Count);
     }
 
+    /// <summary>
+    /// <c>LPOS key item [RANK rank] [COUNT count] [MAXLEN length]</c>. A negative <c>count</c> below means that <c>COUNT</c> was not given.
+    /// </summary>
     public static void Position(DataRun call)
     {
-        var (rank, count, within, isValid) = (1L, -1L, 0L, true);
+        var (rank, count, maxScanned, isValid) = (1L, -1L, 0L, true);
         for (var at = 3; isValid && at < call.Count; at += 2)
         {
             isValid = (at + 1 < call.Count ? call.Option(at) : "") switch
             {
                 "RANK" => call.TrySigned(at + 1, out rank) && (rank != 0 || call.Fail(ZeroRank)),
                 "COUNT" => call.TryAtLeast(at + 1, 0, out count, "ERR COUNT can't be negative"),
-                "MAXLEN" => call.TryAtLeast(at + 1, 0, out within, "ERR MAXLEN can't be negative"),
+                "MAXLEN" => call.TryAtLeast(at + 1, 0, out maxScanned, "ERR MAXLEN can't be negative"),
                 _ => call.Fail(DataErrors.Syntax),
             };
         }
@@ -68,7 +73,7 @@ internal static class ListSearches
             return;
         }
 
-        var found = Find(list, call[2], rank, count < 0 ? 1 : count, within);
+        var found = Find(list, call[2], rank, count < 0 ? 1 : count, maxScanned);
         if (count >= 0)
         {
             call.Reply.Array(found.Count);
@@ -81,17 +86,20 @@ internal static class ListSearches
         found.ForEach(call.Reply.Number);
     }
 
-    // The numbers mean what the options of LPOS do: a negative rank searches from the end, and 0 is no limit.
-    private static List<long> Find(Collection list, ReadOnlyMemory<byte> item, long rank, long count, long within = 0)
+    /// <summary>
+    /// Returns the indexes of an item, from its <c>rank</c>-th match on. As in <c>LPOS</c>, a negative rank searches from the end, and a
+    /// <c>count</c> or <c>maxScanned</c> of 0 means no limit.
+    /// </summary>
+    private static List<long> Find(Collection list, ReadOnlyMemory<byte> item, long rank, long count, long maxScanned = 0)
     {
-        var (found, passed, matches) = (new List<long>(), 0L, 0L);
-        var range = new IndexRange(0, list.Count).Part(0, within == 0 ? list.Count : within, fromEnd: rank < 0);
+        var (found, scanned, matches) = (new List<long>(), 0L, 0L);
+        var range = new IndexRange(0, list.Count).Part(0, maxScanned == 0 ? list.Count : maxScanned, fromEnd: rank < 0);
         foreach (var (_, value) in list.Read(range.From, range.To, backwards: rank < 0))
         {
-            passed++;
+            scanned++;
             if (value.Span.SequenceEqual(item.Span) && ++matches >= Math.Abs(rank))
             {
-                found.Add(rank < 0 ? list.Count - passed : passed - 1);
+                found.Add(rank < 0 ? list.Count - scanned : scanned - 1);
                 if (found.Count == count)
                 {
                     break;

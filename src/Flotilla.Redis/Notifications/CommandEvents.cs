@@ -10,8 +10,8 @@ namespace Flotilla.Redis.Notifications;
 internal readonly record struct KeyChange(bool Existed, bool Exists, bool IsChanged, bool Expires);
 
 /// <summary>
-/// The keyspace notifications of a command that has run, as Redis 7.2 sends them. They follow from its name and its changes, so commands
-/// know almost nothing of them, and they cost nothing while they are off.
+/// Derives the keyspace notifications of a command that has run, as Redis 7.2 sends them. The events follow from the command's name and
+/// from the keys that it changed. So the commands need almost no code for notifications, and notifications cost nothing while they are off.
 /// </summary>
 /// <param name="call">The command.</param>
 /// <param name="changeOf">Says what it has done to a key.</param>
@@ -102,14 +102,17 @@ internal sealed class CommandEvents(
         }
     }
 
-    // Redis pushes first.
+    /// <summary>Redis reports the push to the destination before the pop from the source.</summary>
     private void NotifyOfMove(string from, string to)
     {
         NotifyOf(call[2], to == "LEFT" ? "lpush" : "rpush");
         NotifyOf(call[1], from == "LEFT" ? "lpop" : "rpop");
     }
 
-    // A key that is gone gets a del, after the event of the command that has taken its last element.
+    /// <summary>
+    /// Emits the events of one changed key: <c>new</c> if it was created, then the named event, then <c>del</c> if it is gone. A removed
+    /// key gets the named event only if the command took the last element of its collection.
+    /// </summary>
     private void NotifyOf(ReadOnlyMemory<byte> key, string name)
     {
         var change = changeOf(key);
@@ -147,7 +150,7 @@ internal sealed class CommandEvents(
         "blpop" or "brpop" or "bzpopmin" or "bzpopmax" => Name[1..],
         "lmpop" or "blmpop" => OptionBehindKeys() == "LEFT" ? "lpop" : "rpop",
         "zmpop" or "bzmpop" => OptionBehindKeys() == "MIN" ? "zpopmin" : "zpopmax",
-        "zadd" => call.Reply.Last.Span[0] == ':' ? "zadd" : "zincr",
+        "zadd" => call.Reply.Last.Span[0] == ':' ? "zadd" : "zincr", // With INCR, the reply is a score instead of an integer.
         "zincrby" => "zincr",
         "sort" => "sortstore",
         "xgroup" => $"xgroup-{call.Option(1).ToLowerInvariant()}",

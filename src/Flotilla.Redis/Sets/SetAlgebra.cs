@@ -17,7 +17,10 @@ internal enum SetOperation
 /// <summary>A member of a combination, by its key (<see cref="Members"/>).</summary>
 internal readonly record struct Combined(ReadOnlyMemory<byte> Key, double Score);
 
-/// <summary>Combines sets and sorted sets. The members of a set have the score 1.</summary>
+/// <summary>
+/// Computes the union, intersection or difference of sets and sorted sets. Members of a plain set count as having the score 1. A parameter
+/// <c>int set</c> is an index into <c>sets</c>. <c>call.Spend</c> charges work to the command's limit.
+/// </summary>
 internal sealed class SetAlgebra(DataRun call, Collection[] sets)
 {
     /// <summary>The factor for the scores of each set.</summary>
@@ -26,7 +29,10 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
     /// <summary>Makes one score of the score so far and the next.</summary>
     public Func<double, double, double> Aggregate { get; set; } = Sum;
 
-    // The smallest set bounds the work of an intersection. Redis adds scores in this order too, which decides how sums are rounded.
+    /// <summary>
+    /// The indexes of the sets, smallest set first. The smallest set bounds the work of an intersection. Redis adds scores in this order
+    /// too, which decides how sums are rounded.
+    /// </summary>
     private int[] BySize => field ??= [.. Enumerable.Range(0, sets.Length).OrderBy(set => Members.CountOf(sets[set]))];
 
     public static double Sum(double a, double b) => OrZero(a + b);
@@ -74,6 +80,7 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
         return all;
     }
 
+    /// <summary>Intersects the members in an index range of the smallest set with all other sets.</summary>
     private List<Combined> Intersect(long from, long to) =>
         BySize.Skip(1).Aggregate(Read(BySize[0], from, to), (left, set) => Filter(left, set, keepsCommon: true));
 
@@ -89,7 +96,10 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
         return members;
     }
 
-    // The members are in the order of their keys, as those of the set are. So one pass over both is enough.
+    /// <summary>
+    /// Keeps the members that a set contains (<c>keepsCommon</c>), or those that it lacks. Both inputs are sorted by key, so this is a
+    /// merge join.
+    /// </summary>
     private List<Combined> Filter(List<Combined> members, int set, bool keepsCommon)
     {
         if (members.Count == 0)
@@ -106,7 +116,8 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
                 at++;
             }
 
-            if ((at < others.Count && others[at].Key.Span.SequenceEqual(member.Key.Span)) == keepsCommon)
+            var isCommon = at < others.Count && others[at].Key.Span.SequenceEqual(member.Key.Span);
+            if (isCommon == keepsCommon)
             {
                 kept.Add(keepsCommon ? member with { Score = Aggregate(member.Score, ScoreOf(set, others[at].Value)) } : member);
             }

@@ -4,7 +4,10 @@ using Flotilla.Redis.Elements;
 
 namespace Flotilla.Redis.Sets;
 
-/// <summary>Commands for sets. A member is the key of an element without a value (<see cref="Members"/>).</summary>
+/// <summary>
+/// The commands for Redis sets. A set is a B+tree (a <see cref="Collection"/>) with one key for each member (<see cref="Members"/>), and no
+/// values. <c>Members.Expect</c> returns the keys for the arguments, and prefetches their pages.
+/// </summary>
 internal static class SetCommands
 {
     /// <summary>Redis lists a set of up to this many integers in numeric order, and programs have come to rely on that.</summary>
@@ -41,7 +44,11 @@ internal static class SetCommands
         {
             var key = Members.KeyOf(call[3]);
             var isThere = source == target ? source.TryGet(key, out _) : source.Remove(key);
-            _ = isThere && target.Add(key, []);
+            if (isThere)
+            {
+                _ = target.Add(key, []);
+            }
+
             call.Reply.Number(isThere);
         }
     }
@@ -172,10 +179,11 @@ internal static class SetCommands
     /// <summary>All members, in the order of SMEMBERS.</summary>
     public static List<ReadOnlyMemory<byte>> MembersOf(Collection set) => Listed(set.Read(0, set.Count).Select(static one => one.Key));
 
-    /// <summary>Whether Redis would keep it as a sorted array.</summary>
+    /// <summary>Whether Redis would store this set as an intset: a sorted array of integers.</summary>
     public static bool HasFewIntegers(Collection set) => MemberScan.IsSmall(set, MostSortedIntegers)
         && set.Read(0, set.Count).All(static member => IntegerOf(Members.NameOf(member.Key)) is not null);
 
+    /// <summary>Converts keys to members, in the order of a reply: numeric for a small set of integers, and otherwise unchanged.</summary>
     private static List<ReadOnlyMemory<byte>> Listed(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
         var members = keys.Select(Members.NameOf).ToList();

@@ -43,7 +43,10 @@ internal sealed class Combination(DataRun call, SetOperation operation)
         }
     }
 
-    // Unlike Math.Min and Math.Max, these pass over the NaN that a weight of 0 makes of an infinite score.
+    /// <summary>
+    /// The function for an <c>AGGREGATE</c> option. A weight of 0 turns an infinite score into NaN. Unlike <c>Math.Min</c> and
+    /// <c>Math.Max</c>, these comparisons ignore a next score that is NaN.
+    /// </summary>
     private static Func<double, double, double>? AggregateOf(string word) => word switch
     {
         "SUM" => SetAlgebra.Sum,
@@ -55,34 +58,37 @@ internal sealed class Combination(DataRun call, SetOperation operation)
     private List<Scored> MembersOf(SetAlgebra algebra) =>
         algebra.Combine(operation).ConvertAll(static member => new Scored(Members.NameOf(member.Key), member.Score));
 
+    /// <summary>Parses <c>[destination] numkeys key … [options]</c>, and opens the sets. Returns null after writing an error.</summary>
     private SetAlgebra? Open(Result result)
     {
         var first = result == Result.Stored ? 3 : 2;
-        return call.TryInteger(call[first - 1], out var keys)
+        var hasKeys = call.TryInteger(call[first - 1], out var keys)
             && (keys > 0 || call.Fail($"ERR at least 1 input key is needed for '{DataCommand.Find(call[0].Span)!.Name}' command"))
-            && (keys <= call.Count - first || call.Fail(DataErrors.Syntax))
-            && call.TryOpenSets(first, (int)keys, maybeSorted: true, out var sets)
-            && new SetAlgebra(call, sets) is var algebra
-            && TryOptions(algebra, result, first + sets.Length)
-                ? algebra
-                : null;
+            && (keys <= call.Count - first || call.Fail(DataErrors.Syntax));
+        if (!hasKeys || !call.TryOpenSets(first, (int)keys, maybeSorted: true, out var sets))
+        {
+            return null;
+        }
+
+        var algebra = new SetAlgebra(call, sets);
+        return TryOptions(algebra, result, first + sets.Length) ? algebra : null;
     }
 
     private bool TryOptions(SetAlgebra algebra, Result result, int at)
     {
-        var (weighs, isValid) = (operation != SetOperation.Difference && result != Result.Counted, true);
+        var (acceptsWeights, isValid) = (operation != SetOperation.Difference && result != Result.Counted, true);
         for (; isValid && at < call.Count; at++)
         {
             switch (call.Option(at))
             {
-                case "WEIGHTS" when weighs && at + algebra.Weights.Length < call.Count:
+                case "WEIGHTS" when acceptsWeights && at + algebra.Weights.Length < call.Count:
                     for (var i = 0; isValid && i < algebra.Weights.Length; i++)
                     {
                         isValid = Doubles.TryParse(call[++at].Span, out algebra.Weights[i]) || call.Fail("ERR weight value is not a float");
                     }
 
                     break;
-                case "AGGREGATE" when weighs && at + 1 < call.Count && AggregateOf(call.Option(at + 1)) is { } aggregate:
+                case "AGGREGATE" when acceptsWeights && at + 1 < call.Count && AggregateOf(call.Option(at + 1)) is { } aggregate:
                     (algebra.Aggregate, at) = (aggregate, at + 1);
                     break;
                 case "WITHSCORES" when result == Result.Listed:

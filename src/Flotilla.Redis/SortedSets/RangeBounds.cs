@@ -10,26 +10,37 @@ internal enum RangeKind
     Name,
 }
 
-/// <summary>Turns the ends of a range into ranks, without reading the members between them.</summary>
+/// <summary>
+/// Converts the bounds of a sorted set's range, given as ranks, scores or names (<c>BYLEX</c>), to a range of ranks. A rank is a member's
+/// index in the order of scores. The members between the bounds are not read.
+/// </summary>
 internal static class RangeBounds
 {
     /// <summary>Reads <c>key start stop</c> from an index on. Null if an error is written.</summary>
     public static (ScoredSet Set, IndexRange Ranks)? Open(DataRun call, int at, RangeKind kind, bool backwards = false)
     {
         var (low, high) = backwards ? (call[at + 2], call[at + 1]) : (call[at + 1], call[at + 2]);
-        return kind switch
+        switch (kind)
         {
-            // Rank n from the end is rank -1 - n from the start.
-            RangeKind.Rank when call.TryInteger(low, out var first) && call.TryInteger(high, out var last)
-                && ScoredSet.TryOpen(call, at, out var set) =>
-                (set, backwards ? IndexRange.Of(-1 - first, -1 - last, set.Count) : IndexRange.Of(first, last, set.Count)),
-            RangeKind.Score when TryScore(call, low.Span, out var min) && TryScore(call, high.Span, out var max)
-                && ScoredSet.TryOpen(call, at, out var set) =>
-                (set, Between(set.CountBelow(min, IsExclusive(low.Span)), set.CountBelow(max, !IsExclusive(high.Span)))),
-            RangeKind.Name when TryName(call, low.Span) && TryName(call, high.Span) && ScoredSet.TryOpen(call, at, out var set) =>
-                (set, Between(CountBelow(set, low.Span, IsExclusive(low.Span)), CountBelow(set, high.Span, !IsExclusive(high.Span)))),
-            _ => null,
-        };
+            case RangeKind.Rank when call.TryInteger(low, out var first) && call.TryInteger(high, out var last)
+                && ScoredSet.TryOpen(call, at, out var set):
+                // Rank n from the end is rank -1 - n from the start.
+                return (set, backwards ? IndexRange.Of(-1 - first, -1 - last, set.Count) : IndexRange.Of(first, last, set.Count));
+
+            case RangeKind.Score when TryScore(call, low.Span, out var min) && TryScore(call, high.Span, out var max)
+                && ScoredSet.TryOpen(call, at, out var set):
+                var rankOfMin = set.CountBelow(min, orEqual: IsExclusive(low.Span));
+                var rankAfterMax = set.CountBelow(max, orEqual: !IsExclusive(high.Span));
+                return (set, Between(rankOfMin, rankAfterMax));
+
+            case RangeKind.Name when TryName(call, low.Span) && TryName(call, high.Span) && ScoredSet.TryOpen(call, at, out var set):
+                var rankOfLow = CountBelow(set, low.Span, orEqual: IsExclusive(low.Span));
+                var rankAfterHigh = CountBelow(set, high.Span, orEqual: !IsExclusive(high.Span));
+                return (set, Between(rankOfLow, rankAfterHigh));
+
+            default:
+                return null; // A condition above has written its error.
+        }
     }
 
     private static IndexRange Between(long from, long to) => new(from, Math.Max(from, to));
@@ -42,6 +53,9 @@ internal static class RangeBounds
     private static bool TryName(DataRun call, ReadOnlySpan<byte> end) =>
         end is [(byte)'-' or (byte)'+'] or [(byte)'(' or (byte)'[', ..] || call.Fail("ERR min or max not valid string range item");
 
+    /// <summary>
+    /// Counts the members whose names sort before a <c>BYLEX</c> bound: <c>-</c>, <c>+</c>, <c>[name</c> or <c>(name</c>.
+    /// </summary>
     private static long CountBelow(ScoredSet set, ReadOnlySpan<byte> end, bool orEqual)
     {
         if (end is [(byte)'-' or (byte)'+'] || set.Count == 0)
@@ -49,13 +63,15 @@ internal static class RangeBounds
             return end[0] == '-' ? 0 : set.Count;
         }
 
+        // Appending a zero byte gives the next possible name.
         byte[] name = orEqual ? [.. end[1..], 0] : [.. end[1..]];
-        if (set.At(0).Score is var score && score == set.At(set.Count - 1).Score)
+        var score = set.At(0).Score;
+        if (score == set.At(set.Count - 1).Score)
         {
             return set.RankOf(new Scored(name, score));
         }
 
-        // Redis promises nothing for different scores, but answers well if the names rise with them.
+        // Redis leaves BYLEX undefined for differing scores, but works if the names ascend with the scores. So does this binary search.
         var (from, to) = set.All;
         while (from < to)
         {

@@ -40,11 +40,22 @@ internal static class RangeCommands
         }
     }
 
+    /// <summary>Reads the members in the query's range. Returns null after writing an error.</summary>
     private static List<Scored>? Find(DataRun call, int keyAt, Query query)
     {
-        if (!(query is not { Kind: RangeKind.Rank, Count: not -1 } || call.Fail(LimitByRank))
-            || !(query is not { Kind: RangeKind.Name, WithScores: true } || call.Fail(ScoresByName))
-            || RangeBounds.Open(call, keyAt, query.Kind, query.Backwards) is not var (set, ranks))
+        var refusal = query switch
+        {
+            { Kind: RangeKind.Rank, Count: not -1 } => LimitByRank,
+            { Kind: RangeKind.Name, WithScores: true } => ScoresByName,
+            _ => null,
+        };
+        if (refusal is not null)
+        {
+            _ = call.Fail(refusal);
+            return null;
+        }
+
+        if (RangeBounds.Open(call, keyAt, query.Kind, query.Backwards) is not var (set, ranks))
         {
             return null;
         }
@@ -53,6 +64,10 @@ internal static class RangeCommands
         return skipped < 0 ? [] : set.Read(ranks.Part(skipped, query.Count, query.Backwards), query.Backwards);
     }
 
+    /// <summary>
+    /// Parses the options after <c>key start stop</c>. <c>kind</c> and <c>backwards</c> are null unless the command's name fixes them.
+    /// Returns null after writing an error.
+    /// </summary>
     private static Query? ReadQuery(DataRun call, int keyAt, RangeKind? kind, bool? backwards)
     {
         var (withScores, offset, count, isValid) = (false, 0L, -1L, true);
@@ -60,7 +75,7 @@ internal static class RangeCommands
         {
             switch (call.Option(at))
             {
-                case "WITHSCORES" when keyAt == 1:
+                case "WITHSCORES" when keyAt == 1: // ZRANGESTORE, whose source is argument 2, has no such option.
                     withScores = true;
                     break;
                 case "LIMIT" when at + 2 < call.Count:
@@ -84,5 +99,6 @@ internal static class RangeCommands
         return isValid ? new Query(kind ?? RangeKind.Rank, backwards ?? false, withScores, offset, count) : null;
     }
 
+    /// <summary>The parsed options. <c>Offset</c> and <c>Count</c> come from <c>LIMIT</c>; without it they are 0 and -1.</summary>
     private readonly record struct Query(RangeKind Kind, bool Backwards, bool WithScores, long Offset, long Count);
 }

@@ -3,7 +3,9 @@ using Flotilla.Redis.Elements;
 
 namespace Flotilla.Redis.SortedSets;
 
-/// <summary>ZADD and ZINCRBY.</summary>
+/// <summary>
+/// <c>ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member …</c>, and <c>ZINCRBY</c>, which is <c>ZADD</c> with <c>INCR</c>.
+/// </summary>
 internal static class ScoreWrites
 {
     [Flags]
@@ -25,14 +27,24 @@ internal static class ScoreWrites
     private static void Run(DataRun call, Options options)
     {
         var first = 2;
-        for (; first < call.Count && OptionOf(call.Option(first)) is not Options.None and var option; first++)
+        for (; first < call.Count; first++)
         {
+            var option = OptionOf(call.Option(first));
+            if (option == Options.None)
+            {
+                break; // The first score.
+            }
+
             options |= option;
         }
 
-        if (!(RefusalOf(options, call.Count - first) is not { } refusal || call.Fail(refusal))
-            || !TryMembers(call, first, out var members)
-            || !ScoredSet.TryOpen(call, 1, out var set))
+        if (RefusalOf(options, call.Count - first) is { } refusal)
+        {
+            _ = call.Fail(refusal);
+            return;
+        }
+
+        if (!TryMembers(call, first, out var members) || !ScoredSet.TryOpen(call, 1, out var set))
         {
             return;
         }
@@ -55,6 +67,8 @@ internal static class ScoreWrites
         if (keys.Length > 1)
         {
             written = new(SameBytes.Instance);
+
+            // Prefetch the pages for each member's new score and for its old one.
             set.Expect(members.Concat(members.Zip(stored, static (one, old) => one with { Score = old ?? one.Score })));
         }
 
@@ -109,13 +123,27 @@ internal static class ScoreWrites
         _ => Options.None,
     };
 
-    private static string? RefusalOf(Options options, int arguments) =>
-        arguments == 0 || arguments % 2 != 0 ? DataErrors.Syntax
-        : options.HasFlag(Options.IfAbsent | Options.IfPresent) ? "ERR XX and NX options at the same time are not compatible"
-        : int.PopCount((int)(options & (Options.IfAbsent | Options.IfGreater | Options.IfLess))) > 1
-            ? "ERR GT, LT, and/or NX options at the same time are not compatible"
-        : options.HasFlag(Options.Increments) && arguments > 2 ? "ERR INCR option supports a single increment-element pair"
-        : null;
+    /// <summary>The error for options that conflict, or for a wrong number of scores and members; null if all is valid.</summary>
+    private static string? RefusalOf(Options options, int arguments)
+    {
+        if (arguments == 0 || arguments % 2 != 0)
+        {
+            return DataErrors.Syntax;
+        }
+
+        if (options.HasFlag(Options.IfAbsent | Options.IfPresent))
+        {
+            return "ERR XX and NX options at the same time are not compatible";
+        }
+
+        var exclusiveOptions = options & (Options.IfAbsent | Options.IfGreater | Options.IfLess);
+        if (int.PopCount((int)exclusiveOptions) > 1)
+        {
+            return "ERR GT, LT, and/or NX options at the same time are not compatible";
+        }
+
+        return options.HasFlag(Options.Increments) && arguments > 2 ? "ERR INCR option supports a single increment-element pair" : null;
+    }
 
     private static bool TryMembers(DataRun call, int first, out Scored[] members)
     {

@@ -12,7 +12,10 @@ internal readonly record struct Scored(ReadOnlyMemory<byte> Member, double Score
         static (a, b) => a.Score == b.Score ? a.Member.Span.SequenceCompareTo(b.Member.Span) : a.Score.CompareTo(b.Score));
 }
 
-/// <summary>A sorted set. Each member has one element in the first half of a collection, and one in the second.</summary>
+/// <summary>
+/// A Redis sorted set, stored in one B+tree (a <see cref="Collection"/>) that holds two indexes. The first half of the elements finds a
+/// member's score. Its keys begin with a hash of the member, called its position. The second half orders the members by score.
+/// </summary>
 /// <remarks>
 /// <code>
 /// first half:   key = position:u32  member (Members)      value = score
@@ -45,6 +48,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         call.Reply.Number(members.Count);
     }
 
+    /// <summary>Decodes a score that <see cref="OrderOf"/> has encoded.</summary>
     public static double ScoreIn(ReadOnlySpan<byte> value)
     {
         var order = BinaryPrimitives.ReadUInt64BigEndian(value);
@@ -74,7 +78,11 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
     /// <summary>Adds the member of a key, or changes its score.</summary>
     public void Set(byte[] key, double? old, double score)
     {
-        _ = old is { } before && elements.Remove(RankKeyOf(new Scored(Members.NameOf(key), before)));
+        if (old is { } oldScore)
+        {
+            _ = elements.Remove(RankKeyOf(new Scored(Members.NameOf(key), oldScore)));
+        }
+
         var rankKey = RankKeyOf(new Scored(Members.NameOf(key), score));
         elements.Set(key, rankKey.AsSpan(1..MemberAt));
         elements.Set(rankKey, []);
@@ -118,10 +126,14 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
     /// <summary>Decodes the member and score in an element of the second half, which is ordered by score.</summary>
     public static Scored Ranked(Element element) => new(element.Key[MemberAt..], ScoreIn(element.Key.Span[1..]));
 
-    // Both zeros are the same score.
+    /// <summary>
+    /// Encodes a score as an unsigned number that sorts as the scores do: a negative score has all bits inverted, and any other has its
+    /// sign bit set. 0 and -0 get the same code.
+    /// </summary>
     private static ulong OrderOf(double score) =>
         score < 0 ? ~BitConverter.DoubleToUInt64Bits(score) : BitConverter.DoubleToUInt64Bits(score) | Sign;
 
+    /// <summary>A member's key in the second half, which is ordered by score.</summary>
     private static byte[] RankKeyOf(Scored scored) => RankKeyOf(OrderOf(scored.Score), scored.Member.Span);
 
     private static byte[] RankKeyOf(ulong order, ReadOnlySpan<byte> member)

@@ -5,6 +5,7 @@ namespace Flotilla.Redis.SortedSets;
 /// <summary>Commands that find and remove single members of a sorted set.</summary>
 internal static class SortedSetCommands
 {
+    /// <summary>The work that formatting one score charges to the command's limit.</summary>
     private const int StepsOfScore = 2;
 
     public static void Count(DataRun call)
@@ -60,7 +61,11 @@ internal static class SortedSetCommands
                 break;
         }
 
-        long RankOf(double score) => set.RankOf(new Scored(call[2], score)) is var rank && backwards ? set.Count - 1 - rank : rank;
+        long RankOf(double score)
+        {
+            var rank = set.RankOf(new Scored(call[2], score));
+            return backwards ? set.Count - 1 - rank : rank;
+        }
     }
 
     public static void Remove(DataRun call)

@@ -2,7 +2,10 @@ using Flotilla.Redis.Hashes;
 
 namespace Flotilla.Redis.Sorting;
 
-/// <summary>What follows BY or GET: <c>weight:*</c> names a string for each item, <c>user:*->age</c> a field, <c>#</c> the item.</summary>
+/// <summary>
+/// The pattern of a <c>BY</c> or <c>GET</c> option of <c>SORT</c>, which looks up a value for each sorted item. The item replaces the
+/// <c>*</c>: <c>weight:*</c> names a string, and <c>user:*->age</c> a field of a hash. The pattern <c>#</c> stands for the item itself.
+/// </summary>
 internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
 {
     private const string OtherSlot = "ERR BY and GET of SORT must name valid keys in the slot of the sorted key: "
@@ -28,9 +31,10 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
         }
 
         var rest = text[(_star + 1)..];
-        var (suffix, field) = rest.Span.IndexOf("->"u8) is >= 0 and var arrow && arrow + 2 < rest.Length
-            ? (rest[..arrow], rest[(arrow + 2)..])
-            : (rest, default);
+        var arrow = rest.Span.IndexOf("->"u8);
+        var namesField = arrow >= 0 && arrow + 2 < rest.Length;
+        var suffix = namesField ? rest[..arrow] : rest;
+        var field = namesField ? rest[(arrow + 2)..] : default;
         var keys = new List<byte[]>();
         foreach (var item in items)
         {
@@ -71,8 +75,11 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
         }
 
         call.SpendRead(record.Value.Length);
-        return !field.IsEmpty ? Hash.Of(call, key, in record)?.Find(field)
-            : RecordTypes.Of(record.Value.Span) == RecordType.String ? record.Value
-            : default(ReadOnlyMemory<byte>?);
+        if (!field.IsEmpty)
+        {
+            return Hash.Of(call, key, in record)?.Find(field);
+        }
+
+        return RecordTypes.Of(record.Value.Span) == RecordType.String ? record.Value : default(ReadOnlyMemory<byte>?);
     }
 }

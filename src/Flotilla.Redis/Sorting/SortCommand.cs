@@ -25,6 +25,7 @@ internal static class SortCommand
             return;
         }
 
+        // Each GET pattern gives a column with one value for each item. The result lists these values row by row.
         var columns = options.Gets.Count == 0 ? [[.. items]] : options.Gets.ConvertAll(pattern => pattern.ValuesOf(call, items));
         var values = Enumerable.Range(0, items.Count).SelectMany(_ => columns, static (row, column) => column[row]).ToList();
         if (options.StoreAt > 0)
@@ -39,7 +40,7 @@ internal static class SortCommand
         }
     }
 
-    // The items within the limit, in their order. Null if an error is written.
+    /// <summary>Returns the items in their final order, after <c>LIMIT</c>. Returns null after writing an error.</summary>
     private static List<ReadOnlyMemory<byte>>? Choose(DataRun call, Collection source, SortOptions options)
     {
         var all = new IndexRange(0, Members.CountOf(source));
@@ -61,6 +62,10 @@ internal static class SortCommand
             ? [.. source.Read(range.From, range.To, backwards).Select(static item => item.Value)]
             : new ScoredSet(call, source).Read(range, backwards).ConvertAll(static scored => scored.Member);
 
+    /// <summary>
+    /// Sorts items by their weights: the values that <c>BY</c> looks up, or else the items themselves. Each sort key is a
+    /// <see cref="Scored"/>, which compares a number first and then a text. Returns null after writing an error.
+    /// </summary>
     private static IEnumerable<ReadOnlyMemory<byte>>? Sort(
         DataRun call, List<ReadOnlyMemory<byte>> items, KeyPattern? by, bool isByText, bool isDescending)
     {

@@ -45,17 +45,19 @@ internal sealed class SortOptions
         }
     }
 
+    /// <summary>The error for invalid options; null if they are valid.</summary>
     public string? Refusal { get; }
 
     public bool IsDescending { get; }
 
     public bool IsByText { get; }
 
+    /// <summary>Whether a <c>BY</c> pattern has no <c>*</c>, as in <c>BY nosort</c>, which turns sorting off.</summary>
     public bool KeepsOrder { get; }
 
     public long Offset => Math.Max(0, _offset);
 
-    /// <summary>Negative for all.</summary>
+    /// <summary>The count of <c>LIMIT</c>; negative for all items.</summary>
     public long Count => _count;
 
     /// <summary>The index of the destination; 0 for none.</summary>
@@ -65,9 +67,14 @@ internal sealed class SortOptions
 
     public List<KeyPattern> Gets { get; } = [];
 
-    public static KeyPositions KeysAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments) =>
-        new SortOptions(arguments).StoreAt is > 0 and var at ? new(1, at, Step: at - 1) : new(1, 1);
+    /// <summary>The positions of the source key, and of the destination if there is one.</summary>
+    public static KeyPositions KeysAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    {
+        var storeAt = new SortOptions(arguments).StoreAt;
+        return storeAt > 0 ? new(First: 1, Last: storeAt, Step: storeAt - 1) : new(First: 1, Last: 1);
+    }
 
+    /// <summary>The prefixes of the keys that <c>BY</c> and <c>GET</c> may read, for the permission check.</summary>
     public static IEnumerable<ReadOnlyMemory<byte>> PrefixesAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         var options = new SortOptions(arguments);

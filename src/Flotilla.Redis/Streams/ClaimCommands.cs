@@ -1,17 +1,27 @@
 namespace Flotilla.Redis.Streams;
 
-/// <summary><c>XCLAIM</c> and <c>XAUTOCLAIM</c>: a consumer takes over pending entries.</summary>
+/// <summary>
+/// <c>XCLAIM</c> and <c>XAUTOCLAIM</c>: a consumer takes over pending entries, which were delivered to a consumer of its group but not
+/// acknowledged. An instance runs one command. A <c>Try</c> method that returns false has written the error reply.
+/// </summary>
 internal sealed class ClaimCommands(DataRun call)
 {
     private const int DefaultCount = 100;
+
+    /// <summary>As in Redis, <c>XAUTOCLAIM</c> examines at most this many pending entries for each entry that it may claim.</summary>
     private const int VisitsPerClaim = 10;
 
     private readonly List<(StreamId Id, ReadOnlyMemory<byte> Fields)> _claimed = [];
     private readonly List<StreamId> _deleted = [];
     private readonly long _nowMs = call.Records.WallMs;
     private long _leastIdleMs;
+
+    /// <summary>The delivery time that <c>IDLE</c> or <c>TIME</c> sets; negative for the present time.</summary>
     private long _deliveredMs = -1;
+
+    /// <summary>The delivery count that <c>RETRYCOUNT</c> sets; negative if the option was not given.</summary>
     private long _deliveries = -1;
+
     private bool _isForced;
     private bool _wantsOnlyIds;
 
@@ -19,6 +29,7 @@ internal sealed class ClaimCommands(DataRun call)
 
     public static void ClaimIdle(DataRun call) => new ClaimCommands(call).ClaimRange();
 
+    /// <summary><c>XCLAIM key group consumer min-idle-time id … [options]</c>.</summary>
     private void ClaimNamed()
     {
         var ids = call.IdsFrom(5);
@@ -36,6 +47,7 @@ internal sealed class ClaimCommands(DataRun call)
         ReplyClaimed();
     }
 
+    /// <summary><c>XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]</c>.</summary>
     private void ClaimRange()
     {
         if (!TryLeastIdle() || !call.TryBound(5, isEnd: false, out var first) || !TryCount(out var most)
@@ -46,9 +58,9 @@ internal sealed class ClaimCommands(DataRun call)
 
         var visits = (int)Math.Min(most * VisitsPerClaim, DataRun.MaxSteps);
         var ids = group.Pending.Between(first, StreamId.Max, visits + 1).Select(static pending => pending.Id).ToList();
-        var passed = Claim(group, [.. ids.Take(visits)], most);
+        var examined = Claim(group, [.. ids.Take(visits)], most);
         call.Reply.Array(3);
-        call.Reply.Id(ids.ElementAtOrDefault(passed));
+        call.Reply.Id(ids.ElementAtOrDefault(examined)); // The cursor: the first id that was not examined, or 0-0 at the end.
         ReplyClaimed();
         call.ReplyEach(_deleted, call.Reply.Id);
     }
@@ -58,10 +70,10 @@ internal sealed class ClaimCommands(DataRun call)
     {
         group.Pending.Expect(ids);
         group.Stream.Entries.Expect(ids);
-        var (consumer, passed) = (group.ConsumerOf(call[3]), 0);
-        for (; passed < ids.Count && _claimed.Count + _deleted.Count < most; passed++)
+        var (consumer, examined) = (group.ConsumerOf(call[3]), 0);
+        for (; examined < ids.Count && _claimed.Count + _deleted.Count < most; examined++)
         {
-            var (id, pending) = (ids[passed], group.FindPending(ids[passed]));
+            var (id, pending) = (ids[examined], group.FindPending(ids[examined]));
             if (!group.Stream.Entries.TryGet(id, out var fields))
             {
                 _ = group.Acknowledge(id);
@@ -69,14 +81,16 @@ internal sealed class ClaimCommands(DataRun call)
             }
             else if (pending is { } there ? there.IdleMs(call.Records) >= _leastIdleMs : _isForced)
             {
-                var deliveries = _deliveries >= 0 ? _deliveries : (pending?.Deliveries ?? 1) + (_wantsOnlyIds ? 0 : 1);
-                group.Deliver(id, consumer, _deliveredMs < 0 ? _nowMs : Math.Min(_deliveredMs, _nowMs), deliveries);
+                var earlierDeliveries = pending?.Deliveries ?? 1;
+                var countedDeliveries = earlierDeliveries + (_wantsOnlyIds ? 0 : 1); // JUSTID does not count as a delivery.
+                var deliveredMs = _deliveredMs < 0 ? _nowMs : Math.Min(_deliveredMs, _nowMs);
+                group.Deliver(id, consumer, deliveredMs, _deliveries >= 0 ? _deliveries : countedDeliveries);
                 _claimed.Add((id, fields));
             }
         }
 
         group.See(consumer, _nowMs, isActive: _claimed.Count > 0);
-        return passed;
+        return examined;
     }
 
     private void ReplyClaimed() => call.ReplyEach(_claimed, _wantsOnlyIds ? entry => call.Reply.Id(entry.Id) : call.ReplyEntry);
@@ -99,7 +113,10 @@ internal sealed class ClaimCommands(DataRun call)
                 "LASTID" when hasValue => call.TryId(call[++at], out lastId),
                 _ => call.Fail($"ERR Unrecognized XCLAIM option '{call.Quote(at)}'"),
             };
-            _deliveredMs = option == "IDLE" ? _nowMs - _deliveredMs : _deliveredMs;
+            if (option == "IDLE")
+            {
+                _deliveredMs = _nowMs - _deliveredMs; // IDLE gives an age, and TIME a point in time.
+            }
         }
 
         return isValid;

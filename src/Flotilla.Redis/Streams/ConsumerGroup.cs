@@ -2,7 +2,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Streams;
 
-/// <summary>A member of a group. It was seen when it last asked for entries, and active when it last got one; -1 for never.</summary>
+/// <summary>
+/// A member of a consumer group. <c>Number</c> identifies it within its stream. <c>SeenMs</c> is when it last asked for entries, and
+/// <c>ActiveMs</c> when it last got one, or -1 for never.
+/// </summary>
 internal readonly record struct Consumer(ReadOnlyMemory<byte> Name, long Number, long SeenMs, long ActiveMs)
 {
     public static Consumer Decode(ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
@@ -24,14 +27,18 @@ internal readonly record struct PendingEntry(StreamId Id, long Owner, long Deliv
     public long IdleMs(IDataRecords records) => records.ElapsedSince(DeliveredMs);
 }
 
-/// <summary>A group of a stream during one command. <see cref="StreamValue"/> describes its elements.</summary>
+/// <summary>
+/// Reads and changes a consumer group of a Redis stream during one command. A group has three sections in the stream's B+tree: its
+/// consumers, its pending entries (delivered but not acknowledged), and an index of the pending entries by consumer.
+/// <see cref="StreamValue"/> shows their keys, which name the group by its number.
+/// </summary>
 internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> name, long number)
 {
     public const byte ConsumersPart = 0;
     public const byte PendingPart = 1;
     private const byte OwnedPart = 2;
 
-    private readonly Section _owned = stream.GroupParts[number][OwnedPart];
+    private readonly Section _pendingByConsumer = stream.GroupParts[number][OwnedPart];
 
     public StreamValue Stream => stream;
 
@@ -48,11 +55,21 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     public Section Pending { get; } = stream.GroupParts[number][PendingPart];
 
     /// <summary>The number of entries that are still to be delivered; null if it is unknown.</summary>
-    public long? Lag =>
-        stream.Length == 0 || (LastId < stream.FirstId && !stream.HasGapFrom(StreamId.Zero)) ? stream.Length
-        : EntriesRead != StreamValue.Unknown && !stream.HasGapFrom(LastId) ? stream.Head.Added - EntriesRead
-        : stream.AddedUpTo(LastId) is not StreamValue.Unknown and var read ? stream.Head.Added - read
-        : null;
+    public long? Lag
+    {
+        get
+        {
+            if (stream.Length == 0 || (LastId < stream.FirstId && !stream.HasGapFrom(StreamId.Zero)))
+            {
+                return stream.Length;
+            }
+
+            // After a deletion among the undelivered entries, the group's own counter no longer tells how many are left.
+            var isCounterUsable = EntriesRead != StreamValue.Unknown && !stream.HasGapFrom(LastId);
+            var read = isCounterUsable ? EntriesRead : stream.AddedUpTo(LastId);
+            return read == StreamValue.Unknown ? null : stream.Head.Added - read;
+        }
+    }
 
     public static ConsumerGroup Decode(StreamValue stream, ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
     {
@@ -67,6 +84,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         return ((long)from.Varint(long.MaxValue), from.Int64());
     }
 
+    /// <summary>Stores the group with a new last delivered id and a new count of delivered entries.</summary>
     public void MoveTo(StreamId lastId, long entriesRead)
     {
         (LastId, EntriesRead) = (lastId, entriesRead);
@@ -76,7 +94,9 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         stream.Groups.Set(name, lastId.After(value.Written.Span));
     }
 
-    /// <summary>Advances the group's position past the given entries.</summary>
+    /// <summary>
+    /// Records that these entries, given in order, were delivered: advances <see cref="LastId"/> and <see cref="EntriesRead"/>.
+    /// </summary>
     public void Pass(List<StreamId> ids)
     {
         var (first, last, read) = (stream.FirstId, LastId, EntriesRead);
@@ -103,6 +123,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     /// <summary>The consumer of a name, or a new one that <see cref="See"/> will store.</summary>
     public Consumer ConsumerOf(ReadOnlyMemory<byte> consumer) => FindConsumer(consumer) ?? new(consumer, stream.NewConsumer(), 0, -1);
 
+    /// <summary>Stores a consumer, and records that it has asked for entries now. <c>isActive</c> says that it also got some.</summary>
     public void See(in Consumer consumer, long nowMs, bool isActive)
     {
         var value = new EncodedWriter();
@@ -115,24 +136,25 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     /// <summary>Removes a consumer with its pending entries, and returns their number.</summary>
     public int Remove(in Consumer consumer)
     {
-        List<StreamId> ids = [.. _owned[consumer.Number].All.Select(static element => StreamId.AtEndOf(element.Key))];
+        List<StreamId> ids = [.. _pendingByConsumer[consumer.Number].All.Select(static element => StreamId.AtEndOf(element.Key))];
         Pending.Expect(ids);
         ids.ForEach(id => Pending.Remove(id));
-        _owned[consumer.Number].Clear();
+        _pendingByConsumer[consumer.Number].Clear();
         Consumers.Remove(consumer.Name);
         return ids.Count;
     }
 
-    public long PendingCountOf(in Consumer consumer) => _owned[consumer.Number].Count;
+    public long PendingCountOf(in Consumer consumer) => _pendingByConsumer[consumer.Number].Count;
 
     public PendingEntry? FindPending(StreamId id) => Pending.TryGet(id, out var value) ? PendingEntry.Decode(id, value) : null;
 
     /// <summary>A limited number of pending entries between two ids, of one consumer or of all. They are read lazily.</summary>
     public IEnumerable<PendingEntry> PendingBetween(StreamId first, StreamId last, long most, Consumer? owner = null)
     {
-        const int together = 512;
+        const int idsPerPrefetch = 512;
         return owner is { } consumer
-            ? _owned[consumer.Number].Between(first, last, most).Select(static one => one.Id).Chunk(together).SelectMany(FindAll)
+            ? _pendingByConsumer[consumer.Number].Between(first, last, most)
+                .Select(static one => one.Id).Chunk(idsPerPrefetch).SelectMany(FindAll)
             : Pending.Between(first, last, most).Select(static one => PendingEntry.Decode(one.Id, one.Value));
     }
 
@@ -142,8 +164,12 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         var owner = FindPending(id)?.Owner;
         if (owner != to.Number)
         {
-            _ = owner is { } earlier && _owned[earlier].Remove(id);
-            _owned[to.Number].Set(id, []);
+            if (owner is { } previousOwner)
+            {
+                _ = _pendingByConsumer[previousOwner].Remove(id);
+            }
+
+            _pendingByConsumer[to.Number].Set(id, []);
         }
 
         var value = new EncodedWriter();
@@ -154,8 +180,9 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         Pending.Set(id, value.Written.Span);
     }
 
-    /// <summary>False if the entry was not pending.</summary>
-    public bool Acknowledge(StreamId id) => FindPending(id) is { } pending && Pending.Remove(id) && _owned[pending.Owner].Remove(id);
+    /// <summary>Removes an entry from the pending entries and from its consumer's index. False if the entry was not pending.</summary>
+    public bool Acknowledge(StreamId id) =>
+        FindPending(id) is { } pending && Pending.Remove(id) && _pendingByConsumer[pending.Owner].Remove(id);
 
     private IEnumerable<PendingEntry> FindAll(StreamId[] ids)
     {

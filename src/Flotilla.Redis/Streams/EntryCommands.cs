@@ -2,9 +2,15 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Streams;
 
-/// <summary>The commands that add, remove and list the entries of one stream.</summary>
+/// <summary>
+/// The commands that add, remove and list the entries of one stream. Argument 1 is the key. <c>call.Fail</c> and any <c>Try</c> method that
+/// returns false have written the error reply.
+/// </summary>
 internal static class EntryCommands
 {
+    /// <summary>
+    /// <c>XADD key [options] id field value …</c>. The arguments are checked in the order of Redis, so that errors are the same.
+    /// </summary>
     public static void Add(DataRun call)
     {
         var options = new TrimOptions();
@@ -63,6 +69,7 @@ internal static class EntryCommands
         }
     }
 
+    /// <summary><c>XRANGE key start end [COUNT count]</c>, and <c>XREVRANGE</c>, which has the end before the start.</summary>
     public static void Range(DataRun call, bool backwards)
     {
         var (last, most) = (StreamId.Max, long.MaxValue);
@@ -90,6 +97,7 @@ internal static class EntryCommands
         }
     }
 
+    /// <summary><c>XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]</c>. An omitted option keeps the stream's value.</summary>
     public static void SetId(DataRun call)
     {
         const string smaller = "ERR The ID specified in XSETID is smaller than";
@@ -125,7 +133,10 @@ internal static class EntryCommands
         }
     }
 
-    // "*" allows any id from now on, "5-*" any of that millisecond, and "5-1" only itself.
+    /// <summary>
+    /// Parses the id argument of <c>XADD</c> as the range of ids that the new entry may get. <c>*</c> allows any id from the present time
+    /// on, <c>5-*</c> any id of millisecond 5, and <c>5-1</c> only that id.
+    /// </summary>
     private static bool TryAllowedIds(DataRun call, int at, out StreamId lowest, out StreamId highest)
     {
         (lowest, highest) = (new StreamId((ulong)call.Records.WallMs, 0), StreamId.Max);
@@ -134,12 +145,13 @@ internal static class EntryCommands
             return true;
         }
 
-        var isOpen = call[at].Span is [.. var ms, (byte)'-', (byte)'*'] && !ms.Contains((byte)'-');
-        var isValid = call.TryId(isOpen ? call[at][..^2] : call[at], out lowest);
-        highest = isOpen ? new StreamId(lowest.Ms, ulong.MaxValue) : lowest;
+        var hasAutoSequence = call[at].Span is [.. var ms, (byte)'-', (byte)'*'] && !ms.Contains((byte)'-');
+        var isValid = call.TryId(hasAutoSequence ? call[at][..^2] : call[at], out lowest);
+        highest = hasAutoSequence ? new StreamId(lowest.Ms, ulong.MaxValue) : lowest;
         return isValid;
     }
 
+    /// <summary>Encodes the field names and values, from an argument on, as they are stored in an entry.</summary>
     private static bool TryFields(DataRun call, int from, out ReadOnlyMemory<byte> fields)
     {
         fields = default;

@@ -1,6 +1,9 @@
 namespace Flotilla.Redis.Streams;
 
-/// <summary><c>XGROUP</c>: creates and removes groups and consumers.</summary>
+/// <summary>
+/// <c>XGROUP subcommand key group …</c>: creates and removes the consumer groups of a stream, and their consumers. Argument 4 is an id or a
+/// consumer's name. The <c>Try</c> and <c>Fail</c> methods write the error reply when they return false.
+/// </summary>
 internal static class GroupCommand
 {
     private const string NeedsKey = "ERR The XGROUP subcommand requires the key to exist. "
@@ -9,6 +12,8 @@ internal static class GroupCommand
     public static void Run(DataRun call)
     {
         var name = call.Option(1);
+
+        // As in Redis, a negative arity is a minimum number of arguments. 0 stands for an unknown subcommand.
         var arity = name switch { "CREATE" or "SETID" => -5, "CREATECONSUMER" or "DELCONSUMER" => 5, "DESTROY" => 4, "HELP" => 2, _ => 0 };
         if (!call.TrySubcommand(arity) || !TryOptions(call, name, out var makesStream, out var entriesRead))
         {

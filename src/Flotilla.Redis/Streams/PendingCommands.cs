@@ -3,7 +3,10 @@ using System.Text;
 
 namespace Flotilla.Redis.Streams;
 
-/// <summary><c>XACK</c> and <c>XPENDING</c>.</summary>
+/// <summary>
+/// <c>XACK</c> and <c>XPENDING</c>, which acknowledge and list the pending entries of a consumer group: the entries that were delivered to
+/// a consumer, but not acknowledged yet.
+/// </summary>
 internal static class PendingCommands
 {
     public static void Acknowledge(DataRun call)
@@ -36,6 +39,7 @@ internal static class PendingCommands
         }
     }
 
+    /// <summary><c>XPENDING key group</c>: the count, the lowest and the highest id, and the count of each consumer.</summary>
     private static void Summarize(DataRun call, ConsumerGroup group)
     {
         var (reply, count) = (call.Reply, group.Pending.Count);
@@ -60,21 +64,26 @@ internal static class PendingCommands
         });
     }
 
+    /// <summary><c>XPENDING key group [IDLE min-idle-time] start end count [consumer]</c>.</summary>
     private static void ListRange(DataRun call)
     {
-        var at = call.Option(3) == "IDLE" ? 5 : 3;
+        var startAt = call.Option(3) == "IDLE" ? 5 : 3;
         var leastIdleMs = 0L;
         var hasRange = (call.Count is >= 6 and <= 9 || call.Fail(DataErrors.Syntax))
-            && (at == 3 || call.TryInteger(call[4], out leastIdleMs))
-            && (at + 2 < call.Count || call.Fail(DataErrors.Syntax));
-        if (!hasRange || !call.TryInteger(call[at + 2], out var count) || !call.TryBound(at, isEnd: false, out var first)
-            || !call.TryBound(at + 1, isEnd: true, out var last) || !call.TryOpenGroup(out var group))
+            && (startAt == 3 || call.TryInteger(call[4], out leastIdleMs))
+            && (startAt + 2 < call.Count || call.Fail(DataErrors.Syntax));
+        if (!hasRange || !call.TryInteger(call[startAt + 2], out var count) || !call.TryBound(startAt, isEnd: false, out var first)
+            || !call.TryBound(startAt + 1, isEnd: true, out var last) || !call.TryOpenGroup(out var group))
         {
             return;
         }
 
-        var owner = at + 3 < call.Count ? group.FindConsumer(call[at + 3]) : null;
-        var most = owner is null && at + 3 < call.Count ? 0 : (int)Math.Clamp(count, 0, int.MaxValue);
+        var namesConsumer = startAt + 3 < call.Count;
+        var owner = namesConsumer ? group.FindConsumer(call[startAt + 3]) : null;
+        var isUnknownConsumer = namesConsumer && owner is null;
+        var most = isUnknownConsumer ? 0 : (int)Math.Clamp(count, 0, int.MaxValue);
+
+        // With IDLE, the count applies only after the filter below.
         var range = group.PendingBetween(first, last, leastIdleMs > 0 ? long.MaxValue : most, owner);
         call.ReplyEach([.. range.Where(pending => pending.IdleMs(call.Records) >= leastIdleMs).Take(most)], pending =>
         {

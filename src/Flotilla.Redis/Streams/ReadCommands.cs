@@ -5,7 +5,8 @@ namespace Flotilla.Redis.Streams;
 
 /// <summary><c>XREAD</c> and <c>XREADGROUP</c>, without waiting.</summary>
 /// <remarks>
-/// A reader that is far behind gets a part of its entries, as with <c>COUNT</c>. An error for too long a reply would stop it for good.
+/// A reply is limited in entries and bytes. A reader that is far behind therefore gets only its first entries, as if it had given
+/// <c>COUNT</c>. Failing with "reply too long" instead would keep that reader from ever catching up.
 /// </remarks>
 internal sealed class ReadCommands(DataRun call, ReadOptions options)
 {
@@ -22,10 +23,11 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
 
     private const int BytesBesideField = 6;
 
-    private bool IsCounted => options.Count != long.MaxValue && call.Records.Level >= FormatLevel.RedisCounts;
+    /// <summary>Whether the client gave <c>COUNT</c>, and the cluster's format level lets that count raise the default limits.</summary>
+    private bool HonorsCount => options.Count != long.MaxValue && call.Records.Level >= FormatLevel.RedisCounts;
 
     // Delivering an entry to a group takes several searches, which a command can't afford for more entries.
-    private long Most => IsCounted && options.GroupAt == 0
+    private long MaxEntriesPerStream => HonorsCount && options.GroupAt == 0
         ? options.Count
         : Math.Min(options.Count, Math.Max(1, MostEntries / options.Keys.Count));
 
@@ -43,7 +45,7 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         var sources = new List<(int At, StreamValue Stream, StreamId After)>();
         for (var at = options.Keys.First; at <= options.Keys.Last; at++)
         {
-            if (!call.TryOpenStream(at, out var stream) || !TryPosition(at, stream, out var after))
+            if (!call.TryOpenStream(at, out var stream) || !TryReadStartId(at, stream, out var after))
             {
                 return;
             }
@@ -56,7 +58,12 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         {
             var group = options.GroupAt == 0 ? null : stream.FindGroup(call[options.GroupAt]);
             var isHistory = group is not null && after != StreamId.Max;
-            var entries = group is null ? EntriesAfter(stream, after) : isHistory ? DeliverAgain(group, after) : DeliverNew(group);
+            var entries = group switch
+            {
+                null => EntriesAfter(stream, after),
+                _ when isHistory => DeliverAgain(group, after),
+                _ => DeliverNew(group),
+            };
             if (entries.Count > 0 || isHistory)
             {
                 found.Add((at, entries));
@@ -66,8 +73,11 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         Reply(found);
     }
 
-    // For a group, the highest id stands for its new entries.
-    private bool TryPosition(int keyAt, StreamValue stream, out StreamId after)
+    /// <summary>
+    /// Parses the id after which a stream is read. The ids <c>></c> (a group's new entries) and <c>$</c> (only future entries) both give
+    /// <see cref="StreamId.Max"/>. Returns false after writing an error.
+    /// </summary>
+    private bool TryReadStartId(int keyAt, StreamValue stream, out StreamId after)
     {
         after = StreamId.Max;
         var (text, ofGroup) = (call[keyAt + options.Keys.Count], options.GroupAt > 0);
@@ -94,15 +104,28 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     }
 
     private Entries EntriesAfter(StreamValue stream, StreamId after) =>
-        after >= stream.Head.LastId ? [] : Fitting(stream.Entries.Between(after.Next, StreamId.Max, Most));
+        after >= stream.Head.LastId ? [] : TakeWhatFits(stream.Entries.Between(after.Next, StreamId.Max, MaxEntriesPerStream));
 
-    private Entries Fitting(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
+    /// <summary>Takes the first entries that fit into one stream's portion of the reply, but always at least one.</summary>
+    private Entries TakeWhatFits(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
     {
-        var space = (IsCounted ? MostCountedBytes : MostBytes) / options.Keys.Count;
-        return [.. entries.TakeWhile((entry, index) => (space -= SizeOf(entry.Fields)) >= 0 || index == 0)];
+        var bytesLeft = (HonorsCount ? MostCountedBytes : MostBytes) / options.Keys.Count;
+        Entries taken = [];
+        foreach (var entry in entries)
+        {
+            bytesLeft -= SizeOf(entry.Fields);
+            if (bytesLeft < 0 && taken.Count > 0)
+            {
+                break;
+            }
+
+            taken.Add(entry);
+        }
+
+        return taken;
     }
 
-    private int SizeOf(ReadOnlyMemory<byte> fields) => !IsCounted ? fields.Length
+    private int SizeOf(ReadOnlyMemory<byte> fields) => !HonorsCount ? fields.Length
         : fields.Length + BytesBesideEntry + (fields.IsEmpty ? 0 : BytesBesideField * StreamCalls.CountOf(fields));
 
     private Entries DeliverNew(ConsumerGroup group)
@@ -124,12 +147,15 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         return entries;
     }
 
+    /// <summary>
+    /// Reads a consumer's history: its pending entries after an id. An entry that was deleted is returned without fields.
+    /// </summary>
     private Entries DeliverAgain(ConsumerGroup group, StreamId after)
     {
         var (consumer, stored) = (group.ConsumerOf(call[options.GroupAt + 1]), group.Stream.Entries);
-        var pending = group.PendingBetween(after.Next, StreamId.Max, Most, consumer).ToList();
+        var pending = group.PendingBetween(after.Next, StreamId.Max, MaxEntriesPerStream, consumer).ToList();
         stored.Expect(pending.ConvertAll(static one => one.Id));
-        var entries = Fitting(pending.Select(one => (one.Id, stored.TryGet(one.Id, out var fields) ? fields : default)));
+        var entries = TakeWhatFits(pending.Select(one => (one.Id, stored.TryGet(one.Id, out var fields) ? fields : default)));
         foreach (var (one, _) in pending.Zip(entries).Where(static pair => !pair.Second.Fields.IsEmpty))
         {
             group.Deliver(one.Id, consumer, call.Records.WallMs, one.Deliveries + 1);

@@ -25,10 +25,12 @@ internal sealed class ReadOptions
     /// <summary>The error for invalid arguments; null if they are valid.</summary>
     public string? Error { get; }
 
-    /// <summary>The keys. As many ids follow them.</summary>
+    /// <summary>Where the keys are among the arguments. They are followed by one id for each key.</summary>
     public KeyPositions Keys { get; private set; }
 
-    /// <summary>The index of the group, which the consumer follows; 0 for none.</summary>
+    /// <summary>
+    /// The index of the argument with the group's name; 0 without <c>GROUP</c>. The next argument is the consumer's name.
+    /// </summary>
     public int GroupAt { get; private set; }
 
     /// <summary>The most entries of each stream.</summary>
@@ -45,12 +47,15 @@ internal sealed class ReadOptions
     private static string OnlyOfGroup(string option) =>
         $"ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.";
 
+    /// <summary>Whether an argument is this keyword, and is followed by at least the given number of values.</summary>
     private bool Is(int at, ReadOnlySpan<byte> word, int values = 0) =>
         at + values < _arguments.Count && Ascii.EqualsIgnoreCase(_arguments[at].Span, word);
 
     private long? NumberAt(int at) => IntegerText.TryParse(_arguments[at].Span, out var number) ? number : null;
 
-    // Reads one option, and returns its error.
+    /// <summary>
+    /// Parses one option, and moves <c>at</c> to the last value that it takes. Returns the error, or null if the option is valid.
+    /// </summary>
     private string? Read(ref int at, bool ofGroup)
     {
         if (Is(at, "STREAMS"u8, values: 1))
@@ -64,10 +69,13 @@ internal sealed class ReadOptions
         if (Is(at, "BLOCK"u8, values: 1))
         {
             BlockMs = NumberAt(++at);
-            return BlockMs is null ? "ERR timeout is not an integer or out of range"
-                : BlockMs < 0 ? "ERR timeout is negative"
-                : BlockMs > LongestBlockMs ? "ERR timeout is out of range"
-                : null;
+            return BlockMs switch
+            {
+                null => "ERR timeout is not an integer or out of range",
+                < 0 => "ERR timeout is negative",
+                > LongestBlockMs => "ERR timeout is out of range",
+                _ => null,
+            };
         }
 
         if (Is(at, "COUNT"u8, values: 1))
@@ -84,6 +92,11 @@ internal sealed class ReadOptions
         }
 
         NeedsNoAck = Is(at, "NOACK"u8);
-        return !NeedsNoAck ? DataErrors.Syntax : ofGroup ? null : OnlyOfGroup("NOACK");
+        if (!NeedsNoAck)
+        {
+            return DataErrors.Syntax;
+        }
+
+        return ofGroup ? null : OnlyOfGroup("NOACK");
     }
 }

@@ -3,7 +3,11 @@ using Flotilla.Redis.Collections;
 
 namespace Flotilla.Redis.Streams;
 
-/// <summary>The elements of a stream whose keys have one prefix, followed by an id or a name. Its last byte is not 255.</summary>
+/// <summary>
+/// A view of one key range in the B+tree that stores a stream, such as its entries or the consumers of one group (<see cref="StreamValue"/>
+/// lists the ranges). All keys of a section consist of its prefix and a stream id or a name.
+/// <para>The last byte of the prefix must be below 255, because the section's end is found by incrementing that byte.</para>
+/// </summary>
 internal readonly struct Section(DataRun call, Collection elements, byte[] prefix)
 {
     private const int NameBytesPerStep = 128;
@@ -20,8 +24,10 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
         }
     }
 
+    /// <summary>The index of the section's first element in the whole tree.</summary>
     private long Start => elements.RankOf(prefix);
 
+    /// <summary>The index after the section's last element.</summary>
     private long End => elements.RankOf([.. prefix.AsSpan(..^1), (byte)(prefix[^1] + 1)]);
 
     /// <summary>The subsection whose keys continue with the given number.</summary>
@@ -50,7 +56,7 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
 
     public void Clear() => elements.RemoveRange(Start, End);
 
-    /// <summary>Names the ids that the command will look for, so that their pages come from the disk together.</summary>
+    /// <summary>Prefetches the pages of the ids that the command will look up, so that they are read from the disk in one batch.</summary>
     public void Expect(List<StreamId> ids)
     {
         if (ids.Count > 1 && !call.Records.IsInMemory)

@@ -12,7 +12,10 @@ public sealed record GroupState(ReadOnlyMemory<byte> Name, string LastId, long E
 /// <summary>A pending entry. <paramref name="TimeOption"/> is the option of <c>XCLAIM</c> that says when it was delivered.</summary>
 public sealed record PendingState(string Id, ReadOnlyMemory<byte> Consumer, long Deliveries, string TimeOption);
 
-/// <summary>Reads the parts of a stream outside of any replica. <see cref="StreamValue"/> describes their keys.</summary>
+/// <summary>
+/// Reads the counters, groups and entries of a stream without a running replica, for example from a backup. <see cref="StreamValue"/>
+/// describes how they are stored.
+/// </summary>
 public sealed class StoredStream(StoredCollection collection)
 {
     /// <summary>The stream's counters.</summary>
@@ -55,6 +58,7 @@ public sealed class StoredStream(StoredCollection collection)
 
     private static string TextOf(StreamId id) => Encoding.ASCII.GetString(id.ToText());
 
+    /// <summary>The key prefix of a group's consumers or pending entries. Those keys name the group by its number.</summary>
     private byte[] PrefixOf(ReadOnlyMemory<byte> group, byte part)
     {
         var stored = collection.WithPrefix([.. StreamValue.GroupsPrefix, .. group.Span]).First();

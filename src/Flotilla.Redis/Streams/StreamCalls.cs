@@ -22,7 +22,13 @@ internal static class StreamCalls
     public static bool TryOpenGroup(this DataRun call, out ConsumerGroup group)
     {
         group = null!;
-        return call.TryOpenStream(1, out var stream) && ((group = stream.FindGroup(call[2])!) is not null || call.Fail(call.NoGroup(1, 2)));
+        if (!call.TryOpenStream(1, out var stream))
+        {
+            return false;
+        }
+
+        group = stream.FindGroup(call[2])!;
+        return group is not null || call.Fail(call.NoGroup(keyAt: 1, groupAt: 2));
     }
 
     /// <summary>Finds the group of a command whose arguments begin with a subcommand, a key and a group.</summary>
@@ -40,6 +46,7 @@ internal static class StreamCalls
     public static string Quote(this DataRun call, int at) =>
         Encoding.Latin1.GetString(call[at].Span[..Math.Min(call[at].Length, LongestQuote)]);
 
+    /// <summary>Parses a stream id. <c>sequence</c> is used if the text has only the milliseconds.</summary>
     public static bool TryId(this DataRun call, ReadOnlyMemory<byte> text, out StreamId id, ulong sequence = 0)
     {
         var parsed = StreamId.Parse(text.Span, sequence);
@@ -67,8 +74,11 @@ internal static class StreamCalls
     }
 
     /// <summary>Reads all arguments from an index on as ids.</summary>
-    public static bool TryIds(this DataRun call, int at, out List<StreamId> ids) =>
-        at + (ids = call.IdsFrom(at)).Count == call.Count || call.Fail(InvalidId);
+    public static bool TryIds(this DataRun call, int at, out List<StreamId> ids)
+    {
+        ids = call.IdsFrom(at);
+        return at + ids.Count == call.Count || call.Fail(InvalidId);
+    }
 
     /// <summary>Reads the first or the last id of a range. A parenthesis before an id excludes it.</summary>
     public static bool TryBound(this DataRun call, int at, bool isEnd, out StreamId id)
@@ -81,15 +91,21 @@ internal static class StreamCalls
 
         var isId = call.TryId(call[at][1..], out var excluded, sequence);
         id = isEnd ? excluded.Previous : excluded.Next;
-        return isId
-            && ((isEnd ? id < excluded : id > excluded) || call.Fail($"ERR invalid {(isEnd ? "end" : "start")} ID for the interval"));
+        var hasWrappedAround = isEnd ? id >= excluded : id <= excluded;
+        return isId && (!hasWrappedAround || call.Fail($"ERR invalid {(isEnd ? "end" : "start")} ID for the interval"));
     }
 
     /// <summary>Checks the number of arguments, as <see cref="CommandSpec.Arity"/> gives it; 0 for an unknown subcommand.</summary>
-    public static bool TrySubcommand(this DataRun call, int arity) => arity == 0
-        ? call.Fail($"ERR unknown subcommand '{call.Quote(1)}'. Try {call.Option(0)} HELP.")
-        : (arity < 0 ? call.Count >= -arity : call.Count == arity)
-            || call.Fail(DataErrors.WrongCount($"{call.Option(0)}|{call.Option(1)}".ToLowerInvariant()));
+    public static bool TrySubcommand(this DataRun call, int arity)
+    {
+        if (arity == 0)
+        {
+            return call.Fail($"ERR unknown subcommand '{call.Quote(1)}'. Try {call.Option(0)} HELP.");
+        }
+
+        var isAccepted = arity < 0 ? call.Count >= -arity : call.Count == arity;
+        return isAccepted || call.Fail(DataErrors.WrongCount($"{call.Option(0)}|{call.Option(1)}".ToLowerInvariant()));
+    }
 
     public static bool FailForOptions(this DataRun call) =>
         call.Fail($"ERR unknown subcommand or wrong number of arguments for '{call.Quote(1)}'. Try {call.Option(0)} HELP.");
@@ -106,7 +122,7 @@ internal static class StreamCalls
 
     public static void Id(this ReplyWriter reply, StreamId id) => reply.Bytes(id.ToText());
 
-    /// <summary>Writes an entry. One without bytes was deleted.</summary>
+    /// <summary>Writes an entry as its id and its fields. Empty fields stand for a deleted entry, and are written as null.</summary>
     public static void ReplyEntry(this DataRun call, (StreamId Id, ReadOnlyMemory<byte> Fields) entry)
     {
         call.Reply.Array(2);

@@ -38,11 +38,24 @@ internal readonly record struct StreamId(UInt128 Value)
     public static StreamId? Parse(ReadOnlySpan<byte> text, ulong sequence = 0)
     {
         const NumberStyles style = NumberStyles.AllowLeadingWhite | NumberStyles.AllowLeadingSign;
-        return text.Length <= LongestText && text.IndexOf((byte)'-') is var dash
-            && ulong.TryParse(dash < 0 ? text : text[..dash], style, CultureInfo.InvariantCulture, out var ms)
-            && (dash < 0 || ulong.TryParse(text[(dash + 1)..], style, CultureInfo.InvariantCulture, out sequence))
-                ? new StreamId(ms, sequence)
-                : null;
+        if (text.Length > LongestText)
+        {
+            return null;
+        }
+
+        var dash = text.IndexOf((byte)'-');
+        var hasSequence = dash >= 0;
+        if (!ulong.TryParse(hasSequence ? text[..dash] : text, style, CultureInfo.InvariantCulture, out var ms))
+        {
+            return null;
+        }
+
+        if (hasSequence && !ulong.TryParse(text[(dash + 1)..], style, CultureInfo.InvariantCulture, out sequence))
+        {
+            return null;
+        }
+
+        return new StreamId(ms, sequence);
     }
 
     /// <summary>The id with which some bytes end.</summary>

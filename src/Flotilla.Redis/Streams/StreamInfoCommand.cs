@@ -53,18 +53,27 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
         }
     }
 
+    /// <summary>Parses <c>FULL [COUNT count]</c>, which follows the key. Returns false after writing an error.</summary>
     private bool TryFullOptions()
     {
         var isValid = call.Option(3) == "FULL" && (call.Count == 4 || (call.Count == 6 && call.Option(4) == "COUNT"))
             ? call.Count == 4 || call.TryInteger(call[5], out _most)
             : call.FailForOptions();
-        _most = _most < 0 ? DefaultCount : _most == 0 ? long.MaxValue : _most;
+        _most = _most switch
+        {
+            < 0 => DefaultCount,
+            0 => long.MaxValue, // COUNT 0 means no limit.
+            _ => _most,
+        };
         return isValid;
     }
 
     private List<ConsumerGroup> AllGroups() => [.. stream.Groups.All.Select(group => ConsumerGroup.Decode(stream, group.Key, group.Value))];
 
-    // There is no radix tree. Clients expect its fields, so they count blocks of entries.
+    /// <summary>
+    /// Begins the reply's map with the stream's counters. Clients expect the fields about Redis's radix tree. Flotilla has no such tree, so
+    /// these fields report the number of blocks that the entries would fill.
+    /// </summary>
     private void DescribeHead(int furtherFields)
     {
         var (head, blocks) = (stream.Head, (stream.Length + TrimOptions.BlockEntries - 1) / TrimOptions.BlockEntries);
@@ -150,6 +159,7 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
             Reply.Number(pending.Deliveries);
         });
 
+    /// <summary>Writes the name of a field, and returns the writer for its value.</summary>
     private ReplyWriter Field(ReadOnlySpan<byte> name)
     {
         Reply.Bytes(name);

@@ -2,7 +2,11 @@ using Flotilla.Redis.Collections;
 
 namespace Flotilla.Redis.Streams;
 
-/// <summary>A stream during one command. One collection holds all its parts. The entries come last, so a new one is appended.</summary>
+/// <summary>
+/// Reads and changes a Redis stream during one command. One B+tree (a <see cref="Collection"/>) holds the stream's consumer groups, their
+/// consumers and pending entries, and the stream's entries. The first byte of a key tells them apart, as the table shows. The entries sort
+/// last, so adding one appends to the tree. The stream's counters lie beside the tree, in its <see cref="Head"/>.
+/// </summary>
 /// <remarks>
 /// <code>
 /// key                          value
@@ -45,9 +49,12 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     /// <summary>The id of the last entry; zero without entries.</summary>
     public StreamId TopId => Length == 0 ? default : StreamId.AtEndOf(elements[elements.Count - 1].Key);
 
-    /// <summary>About the size of an entry with its id. Pending entries of groups make it seem lower.</summary>
+    /// <summary>
+    /// An estimate of an entry's size, including its id. It is too low if groups have many pending entries, which are small.
+    /// </summary>
     public long MeanBytes => elements.Bytes / Math.Max(1, elements.Count);
 
+    /// <summary>The index of the first entry among all elements of the tree.</summary>
     private long FirstIndex => elements.Count - Length;
 
     public void Append(StreamId id, ReadOnlySpan<byte> fields)
@@ -79,9 +86,15 @@ internal sealed class StreamValue(DataRun call, Collection elements)
 
     public long CountBelow(StreamId id) => elements.RankOf(Entries.KeyOf(id)) - FirstIndex;
 
-    public long NewNumber() => (Head = Head with { LastNumber = Head.LastNumber + 1 }).LastNumber;
+    /// <summary>Allocates the number that identifies a new group or consumer. Numbers are never reused.</summary>
+    public long NewNumber()
+    {
+        var number = Head.LastNumber + 1;
+        Head = Head with { LastNumber = number };
+        return number;
+    }
 
-    /// <summary>The number for a new consumer.</summary>
+    /// <summary>Allocates the number of a new consumer, and records its creation for the keyspace notifications.</summary>
     public long NewConsumer()
     {
         (call.NewConsumersIn ??= []).Add(elements.Name);
@@ -91,7 +104,9 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     public ConsumerGroup? FindGroup(ReadOnlyMemory<byte> name) =>
         Groups.TryGet(name, out var value) ? ConsumerGroup.Decode(this, name, value) : null;
 
-    /// <summary>Whether an entry may have been deleted between the others, at or after an id.</summary>
+    /// <summary>
+    /// Whether <c>XDEL</c> may have left a gap at or after an id. Deletions before the first remaining entry leave no gap.
+    /// </summary>
     public bool HasGapFrom(StreamId id) =>
         Head is { Length: > 0, MaxDeletedId: var deleted } && deleted != StreamId.Zero && id <= deleted && FirstId <= deleted;
 
@@ -99,10 +114,27 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     public long AddedUpTo(StreamId id)
     {
         var head = Head;
-        return head.Added == 0 ? 0
-            : id > head.LastId ? Unknown
-            : id == head.LastId || head.Length == 0 ? head.Added
-            : id > FirstId || HasGapFrom(StreamId.Zero) ? Unknown
-            : head.Added - head.Length + (id == FirstId ? 1 : 0);
+        if (head.Added == 0)
+        {
+            return 0;
+        }
+
+        if (id > head.LastId)
+        {
+            return Unknown;
+        }
+
+        if (id == head.LastId || head.Length == 0)
+        {
+            return head.Added;
+        }
+
+        if (id > FirstId || HasGapFrom(StreamId.Zero))
+        {
+            return Unknown;
+        }
+
+        var removedBeforeFirst = head.Added - head.Length;
+        return id == FirstId ? removedBeforeFirst + 1 : removedBeforeFirst;
     }
 }

@@ -61,16 +61,20 @@ internal static class CommonSubsequence
             : null;
     }
 
-    // Returns the matches in reverse order.
+    /// <summary>
+    /// Fills the dynamic programming table, whose cell (i, j) has the LCS length of the first i bytes of <c>a</c> and the first j of
+    /// <c>b</c>. Then walks back from the last cell, and returns the runs of matching bytes, the last run first.
+    /// </summary>
     private static List<Match> MatchesOf(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
     {
-        var row = b.Length + 1;
-        var lengths = new ushort[(a.Length + 1) * row];
+        var rowLength = b.Length + 1;
+        var lengths = new ushort[(a.Length + 1) * rowLength];
         for (var i = 1; i <= a.Length; i++)
         {
-            for (var (j, at) = (1, (i * row) + 1); j <= b.Length; j++, at++)
+            for (var (j, at) = (1, (i * rowLength) + 1); j <= b.Length; j++, at++)
             {
-                lengths[at] = a[i - 1] == b[j - 1] ? (ushort)(lengths[at - row - 1] + 1) : Math.Max(lengths[at - row], lengths[at - 1]);
+                var above = at - rowLength;
+                lengths[at] = a[i - 1] == b[j - 1] ? (ushort)(lengths[above - 1] + 1) : Math.Max(lengths[above], lengths[at - 1]);
             }
         }
 
@@ -89,7 +93,7 @@ internal static class CommonSubsequence
             }
             else
             {
-                (i, j) = lengths[((i - 1) * row) + j] > lengths[(i * row) + j - 1] ? (i - 1, j) : (i, j - 1);
+                (i, j) = lengths[((i - 1) * rowLength) + j] > lengths[(i * rowLength) + j - 1] ? (i - 1, j) : (i, j - 1);
             }
         }
 

@@ -66,7 +66,8 @@ internal static class NumberCommands
         }
 
         sum = unchecked(number + amount);
-        return ((number ^ sum) & (amount ^ sum)) >= 0 || call.Fail(DataErrors.Overflow);
+        var hasOverflowed = ((number ^ sum) & (amount ^ sum)) < 0; // The sign of the sum differs from the signs of both operands.
+        return !hasOverflowed || call.Fail(DataErrors.Overflow);
     }
 
     public static byte[] TextOf(long number) => Encoding.ASCII.GetBytes(number.ToString(CultureInfo.InvariantCulture));

@@ -143,7 +143,7 @@ internal static class StringCommands
         var old = text?.Value ?? default;
         if (offset > int.MaxValue)
         {
-            _ = call.TryFit(offset);
+            _ = call.TryFit(offset); // Fails, and writes the error. Adding the part's length could overflow.
         }
         else if (call.TryFit(offset + part.Length, old.Length))
         {

@@ -105,7 +105,10 @@ internal static class StringWrites
         }
     }
 
-    // Redis lets an option repeat, but not contradict another one.
+    /// <summary>
+    /// Parses the options of <c>SET</c>, which start at argument 3, or of <c>GETEX</c>, which start at 2. Redis lets an option repeat, but
+    /// not contradict another one. Returns false after writing an error.
+    /// </summary>
     private static bool TryOptions(DataRun call, int from, out Options options)
     {
         options = default;
@@ -160,8 +163,8 @@ internal static class StringWrites
             return false;
         }
 
-        var unitMs = unit[0] == 'E' ? 1000 : 1;
-        var isAbsolute = unit.Length > 2;
+        var unitMs = unit is "EX" or "EXAT" ? 1000 : 1;
+        var isAbsolute = unit is "EXAT" or "PXAT";
         var fromMs = isAbsolute ? 0 : call.Records.NowMs;
         if (time <= 0 || time > (long.MaxValue - fromMs) / unitMs)
         {

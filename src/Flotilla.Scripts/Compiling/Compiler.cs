@@ -3,7 +3,11 @@ using Lua.Runtime;
 
 namespace Flotilla.Scripts.Compiling;
 
-/// <summary>Compiles Lua 5.1 with LuaCSharp's compiler, which reads Lua 5.2. It never loads bytecode.</summary>
+/// <summary>
+/// Compiles Lua 5.1, the language of Redis scripts, with the library LuaCSharp, which implements Lua 5.2. The source is first translated
+/// where the two versions differ, and the compiled instructions are then patched by the <see cref="Rewriter"/>. Bytecode is never accepted
+/// as input.
+/// </summary>
 internal static class Compiler
 {
     /// <summary>The suffix that is appended, during compilation, to names that only Lua 5.2 reserves.</summary>
@@ -48,11 +52,15 @@ internal static class Compiler
     public static int SizeOf(Prototype code) => 256 + (8 * code.Code.Length) + code.ChildPrototypes.ToArray().Sum(SizeOf)
         + (48 * (code.Constants.Length + code.LocalVariables.Length + code.UpValues.Length));
 
-    // LuaCSharp writes an expected token as the character with its number.
+    /// <summary>
+    /// Makes an error of LuaCSharp readable. It prints an expected token as the character whose code is 256 plus the token's index in
+    /// <see cref="Tokens"/>.
+    /// </summary>
     private static string Reworded(string message) => string.Concat(
         message.Replace("Go levels", "syntax levels", StringComparison.Ordinal)
             .Select(static character => Tokens.ElementAtOrDefault(character - 256) is { } token ? $"'{token}'" : $"{character}"));
 
+    /// <summary>Rewrites Lua 5.1 source so that it means the same in Lua 5.2, and counts the words that compile to jumps.</summary>
     private static string Translate(ReadOnlySpan<char> source, out int jumps)
     {
         var translated = new StringBuilder(source.Length + 1);
@@ -66,14 +74,22 @@ internal static class Compiler
 
             var token = source[..TokenLength(source)];
             jumps += token is "and" or "or" or "elseif" or "break" ? 1 : 0;
-            translated.Append(token).Append(token is "goto" or "_ENV" ? NameSuffix : token is ":" ? " " : ""); // There are no ::labels::.
+            translated.Append(token).Append(token switch
+            {
+                "goto" or "_ENV" => NameSuffix,
+                ":" => " ", // Lua 5.1 has no ::labels::, so two colons must not form one token.
+                _ => "",
+            });
             source = source[token.Length..];
         }
 
         return translated.Append(' ').ToString();
     }
 
-    // In Lua 5.1 a backslash before any other character means that character.
+    /// <summary>
+    /// Copies a quoted string, and returns its length in the source. Drops the backslash of an unknown escape, because in Lua 5.1 that
+    /// escape means the character itself.
+    /// </summary>
     private static int TranslateString(ReadOnlySpan<char> source, StringBuilder translated)
     {
         translated.Append(source[0]);
@@ -96,6 +112,8 @@ internal static class Compiler
     private static int TokenLength(ReadOnlySpan<char> source)
     {
         var start = source.StartsWith("--") ? 2 : 0;
+
+        // A long string or a long comment opens with [[, [=[, [==[ and so on, and closes with as many equals signs.
         if (source[start..] is ['[', .. var rest] && rest.IndexOfAnyExcept('=') is >= 0 and var level && rest[level] == '[')
         {
             return source.IndexOf($"]{rest[..level]}]") is >= 0 and var end ? end + level + 2 : source.Length;
@@ -112,7 +130,7 @@ internal static class Compiler
             length++;
         }
 
-        // LuaCSharp would read "1or" as two words, which would not be counted.
+        // LuaCSharp would read "1or" as a number and an "or", which would escape the count of jumps.
         return char.IsAsciiDigit(source[0]) && length > 1 && Numbers.Read(source, out _) < length
             ? throw new FormatException($"malformed number near '{source[..Math.Min(length, 80)]}'")
             : Math.Max(1, length);

@@ -2,7 +2,10 @@ using Lua.Runtime;
 
 namespace Flotilla.Scripts.Compiling;
 
-/// <summary>The functions that the <see cref="Rewriter"/> puts in the place of instructions.</summary>
+/// <summary>
+/// Implements Lua operators with the semantics of Lua 5.1, and within a script's time and memory limits. The library LuaCSharp, which runs
+/// the scripts, gives neither. So the <see cref="Rewriter"/> replaces its instructions for these operators by calls of the functions here.
+/// </summary>
 internal static class Operators
 {
     private const int MaxMetatables = 100;
@@ -15,10 +18,14 @@ internal static class Operators
 
     public static LuaValue Modulo { get; } = Arithmetic("__mod", static (a, b) => a - (Math.Floor(a / b) * b)).Method;
 
+    /// <summary>The operator <c>==</c>. The metamethod <c>__eq</c> is called only if both operands have the same one.</summary>
     public static LuaValue Equal { get; } = new LuaFunction(static async (call, _) => call.Return(call.At(0) == call.At(1)
         || (call.At(0).Metamethod("__eq") is { Type: not LuaValueType.Nil } method && method == call.At(1).Metamethod("__eq")
             && (await Sandbox.Current.CallAsync(method, call.At(0), call.At(1))).ToBoolean())));
 
+    /// <summary>
+    /// Runs before <c>table[key] = value</c>, and checks the memory that the table, or a table in its <c>__newindex</c> chain, may grow by.
+    /// </summary>
     public static LuaValue MakeRoom { get; } = new LuaFunction(static (call, _) =>
     {
         var target = call.At(0);
@@ -30,9 +37,12 @@ internal static class Operators
         return new(call.Return());
     });
 
+    /// <summary>Does nothing. It is called only because a call resets the top of the stack.</summary>
     public static LuaValue Nothing { get; } = new LuaFunction(static (call, _) => new(call.Return()));
 
-    /// <summary>Follows a constructor that ends with all results of a call, or with <c>...</c>.</summary>
+    /// <summary>
+    /// Runs after a table constructor that ends with a call or with <c>...</c>, so that <c>#</c> gives the length of Lua 5.1.
+    /// </summary>
     public static LuaValue Fit { get; } = new LuaFunction(static (call, _) => new(call.Return(call.Table(0).Fitted())));
 
     public static LuaValue[] All { get; } = [Concat, Length, Modulo, Equal, MakeRoom, Nothing, Fit];
@@ -66,6 +76,7 @@ internal static class Operators
         static async ValueTask<int> ReturnAsync(Call call, ValueTask<LuaValue> value) => call.Return(await value);
     }
 
+    /// <summary>Concatenates strings and numbers. Returns null if any value has another type.</summary>
     private static string? Join(params ReadOnlySpan<LuaValue> values)
     {
         var (parts, length) = (new string[values.Length], 0L);
@@ -102,37 +113,45 @@ internal static class Operators
             : throw (isLeftWrong ? Refusal(call, verb, index, left) : Refusal(call, verb, index + 1, right));
     }
 
+    /// <summary>Builds the error for an operand of the wrong type, such as "attempt to concatenate local 'x' (a nil value)".</summary>
     private static ScriptError Refusal(Call call, string verb, int operand, LuaValue value)
     {
         var frames = call.State.GetCallStackFrames();
         var (code, at) = (((LuaClosure)frames[^2].Function).Proto, frames[^1].CallerInstructionIndex);
-        var step = code.Code[at];
-        var register = step.OpCode == OpCode.Call ? step.A + 1 + operand : operand == 0 ? step.B : step.C;
+        var instruction = code.Code[at];
+
+        // The arguments of a call follow the function in register A. An arithmetic instruction has its operands in B and C.
+        var arithmeticOperand = operand == 0 ? instruction.B : instruction.C;
+        var register = instruction.OpCode == OpCode.Call ? instruction.A + 1 + operand : arithmeticOperand;
         return ScriptError.Of(ScriptError.Attempted(verb, NameOf(code, at, register), value.TypeName()));
     }
 
-    // Walks back to where the value of a register came from.
+    /// <summary>
+    /// Names the variable or field whose value a register holds, by walking back through the instructions. Empty if that is unknown.
+    /// </summary>
     private static string NameOf(Prototype code, int at, int register)
     {
         var locals = code.LocalVariables.ToArray().Where(one => one.StartPc <= at && at < one.EndPc).ToArray();
         while (register >= locals.Length && --at >= 0)
         {
-            var step = code.Code[at];
-            if (step.A != register || !Instruction.TestAMode(step.OpCode))
+            var instruction = code.Code[at];
+            if (instruction.A != register || !Instruction.TestAMode(instruction.OpCode))
             {
                 continue;
             }
 
-            switch (step.OpCode)
+            switch (instruction.OpCode)
             {
                 case OpCode.Move:
-                    register = step.B;
+                    register = instruction.B;
                     break;
                 case OpCode.GetTable or OpCode.GetTabUp:
-                    var key = Instruction.IsConstant(step.C) ? code.Constants[Instruction.ConstantIndex(step.C)].AsString() : null;
-                    return $"{(step.OpCode == OpCode.GetTable ? "field" : "global")} '{key ?? "?"}'";
+                    var key = Instruction.IsConstant(instruction.C)
+                        ? code.Constants[Instruction.ConstantIndex(instruction.C)].AsString()
+                        : null;
+                    return $"{(instruction.OpCode == OpCode.GetTable ? "field" : "global")} '{key ?? "?"}'";
                 default:
-                    return step.OpCode == OpCode.GetUpVal ? $"upvalue '{code.UpValues[step.B].Name}'" : "";
+                    return instruction.OpCode == OpCode.GetUpVal ? $"upvalue '{code.UpValues[instruction.B].Name}'" : "";
             }
         }
 

@@ -2,7 +2,12 @@ using Lua.Runtime;
 
 namespace Flotilla.Scripts.Compiling;
 
-/// <summary>Replaces the instructions of one function that LuaCSharp runs without a bound, or differently from Lua 5.1.</summary>
+/// <summary>
+/// Patches the bytecode of one compiled Lua function. The virtual machine, LuaCSharp, runs some instructions without a bound on time or
+/// memory, or differently from Lua 5.1. These are replaced, mostly by calls of <see cref="Operators"/>. Jumps and debug information are
+/// then adjusted to the new positions.
+/// <para>A, B and C are the operands of Lua's register-based instructions. A is usually the target register.</para>
+/// </summary>
 /// <param name="function">The function.</param>
 /// <param name="definesEquality">The script names <c>__eq</c>, which LuaCSharp would call even to compare a table with nil.</param>
 internal sealed class Rewriter(Prototype function, bool definesEquality)
@@ -24,11 +29,12 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
             throw new FormatException($"function at line {function.LineDefined} has more than {MaxUpValues} upvalues");
         }
 
-        var (starts, lines) = (new int[function.Code.Length + 1], new List<int>());
+        // For each old instruction, the index at which its replacement begins.
+        var (newIndexes, lines) = (new int[function.Code.Length + 1], new List<int>());
         for (var at = 0; at < function.Code.Length; at++)
         {
             Add(function.Code[at]);
-            starts[at + 1] = _code.Count;
+            newIndexes[at + 1] = _code.Count;
             lines.AddRange(Enumerable.Repeat(function.LineInfo[at], _code.Count - lines.Count));
         }
 
@@ -36,9 +42,9 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
         {
             if (function.Code[at] is { OpCode: OpCode.Jmp or OpCode.ForLoop or OpCode.ForPrep or OpCode.TForLoop } jump)
             {
-                var distance = starts[at + 1 + jump.SBx] - starts[at + 1];
+                var distance = newIndexes[at + 1 + jump.SBx] - newIndexes[at + 1];
                 jump.SBx = Math.Abs(distance) <= Instruction.MaxArgSBx ? distance : throw new FormatException("control structure too long");
-                _code[starts[at]] = jump;
+                _code[newIndexes[at]] = jump;
             }
         }
 
@@ -46,10 +52,12 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
             function.ChunkName, function.LineDefined, function.LastLineDefined, function.ParameterCount,
             function.MaxStackSize + SpareRegisters, function.HasVariableArguments, [.. _constants], [.. _code],
             [.. function.ChildPrototypes.ToArray().Select(child => new Rewriter(child, definesEquality).Rewrite())], [.. lines],
-            [.. function.LocalVariables.ToArray().Select(one => one with { StartPc = starts[one.StartPc], EndPc = starts[one.EndPc] })],
+            [.. function.LocalVariables.ToArray()
+                .Select(local => local with { StartPc = newIndexes[local.StartPc], EndPc = newIndexes[local.EndPc] })],
             [.. function.UpValues]);
     }
 
+    /// <summary>Removes the suffix that the <see cref="Compiler"/> has appended to the names that only Lua 5.2 reserves.</summary>
     private static LuaValue Restored(LuaValue constant) =>
         constant.AsString() is ("goto" + Compiler.NameSuffix or "_ENV" + Compiler.NameSuffix) and var name
             ? name[..^Compiler.NameSuffix.Length]
@@ -108,8 +116,13 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
         _code.Add(old);
     }
 
+    /// <summary>Whether an operand is a constant string. Setting such a key cannot grow the array part of a table.</summary>
     private bool IsName(int key) => Instruction.IsConstant(key) && _constants[Instruction.ConstantIndex(key)].Type == LuaValueType.String;
 
+    /// <summary>
+    /// Emits a call. The function goes into <c>register</c>, and the operands into the registers after it. <c>result</c> is the register
+    /// for the result, or null to discard it.
+    /// </summary>
     private void AddCall(LuaValue callee, int register, int? result, params ReadOnlySpan<int> operands)
     {
         for (var i = operands.Length - 1; i >= 0; i--)

@@ -4,15 +4,18 @@ using static Flotilla.Scripts.Libraries.Library;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>The global names.</summary>
+/// <summary>
+/// The global names that a script sees: the basic functions of Lua 5.1, and the libraries that Redis provides. They are implemented here,
+/// instead of taken from LuaCSharp, so that they respect the script's <see cref="Budget"/>. Arguments are counted from 0.
+/// </summary>
 internal static class BaseFunctions
 {
     private static readonly LuaFunction NextPair = new("next", static (call, _) => new(Next(call)));
     private static readonly LuaFunction NextItem = new("ipairs", static (call, _) => new(
         call.Number(1) + 1 is var index && call.Table(0).TryGetValue(index, out var item) ? call.Return(index, item) : call.Return()));
 
-    private static readonly LuaTable OfStrings = Tables.ReadOnly(new Library { { "__index", StringFunctions.All } }.Content);
-    private static readonly LuaTable OfReadOnly = Tables.ReadOnly(new LuaTable(0, 0));
+    private static readonly LuaTable StringMetatable = Tables.ReadOnly(new Library { { "__index", StringFunctions.All } }.Content);
+    private static readonly LuaTable ReadOnlyMetatable = Tables.ReadOnly(new LuaTable(0, 0));
 
     public static Library All { get; } = new()
     {
@@ -61,11 +64,26 @@ internal static class BaseFunctions
         return call.Table(0).Content().TryGetNext(call.At(1), out var pair) ? call.Return(pair.Key, pair.Value) : call.Return(LuaValue.Nil);
     }
 
-    private static LuaValue GetMetatable(Call call) =>
-        call.Any(0).Type == LuaValueType.String ? OfStrings
-        : call.At(0).AsTable() is not { Metatable: { } metatable } table ? LuaValue.Nil
-        : table.Content() != table ? OfReadOnly
-        : metatable.TryGetValue("__metatable", out var shown) ? shown : metatable;
+    private static LuaValue GetMetatable(Call call)
+    {
+        // Scripts share the real metatables of strings and of read-only tables, so they get only read-only substitutes.
+        if (call.Any(0).Type == LuaValueType.String)
+        {
+            return StringMetatable;
+        }
+
+        if (call.At(0).AsTable() is not { Metatable: { } metatable } table)
+        {
+            return LuaValue.Nil;
+        }
+
+        if (table.Content() != table)
+        {
+            return ReadOnlyMetatable;
+        }
+
+        return metatable.TryGetValue("__metatable", out var shown) ? shown : metatable;
+    }
 
     private static LuaValue SetMetatable(Call call)
     {
@@ -116,9 +134,14 @@ internal static class BaseFunctions
     private static double? ToNumber(Call call)
     {
         var radix = call.Integer(1, 10);
-        if (radix is 10 or < 2 or > 36)
+        if (radix == 10)
         {
-            return radix == 10 ? call.Any(0).AsNumber() : throw call.BadArgument(1, "base out of range");
+            return call.Any(0).AsNumber();
+        }
+
+        if (radix is < 2 or > 36)
+        {
+            throw call.BadArgument(1, "base out of range");
         }
 
         var text = call.Text(0).AsSpan().Trim(Numbers.Spaces);
@@ -143,9 +166,14 @@ internal static class BaseFunctions
             ? await Sandbox.Current.CallAsync(method, call.At(0))
             : Values.Show(call.At(0)));
 
+    /// <summary><c>pcall</c>, or <c>xpcall</c> if there is a handler. A script cannot catch the error of an exceeded limit.</summary>
     private static async ValueTask<int> ProtectAsync(Call call, LuaValue? handler)
     {
-        var (at, stack, _) = (call.FrameBase, call.State.Stack, call.Any(0));
+        var at = call.FrameBase;
+        var stack = call.State.Stack;
+        _ = call.Any(0); // Throws if the function to call is missing.
+
+        // The function is called in place on the stack. pcall passes its other arguments on, and xpcall passes none.
         stack.PopUntil(handler is null ? stack.Count : at + 1);
         try
         {

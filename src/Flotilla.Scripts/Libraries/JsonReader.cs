@@ -3,7 +3,10 @@ using System.Text;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary><c>cjson.decode</c>. Tokens have the names that its errors show.</summary>
+/// <summary>
+/// Implements <c>cjson.decode</c>: parses JSON into Lua values. It keeps the unfinished arrays and objects on an explicit stack instead of
+/// recursing, so that the script can pause between items. Tokens are identified by the names that cjson's errors show.
+/// </summary>
 internal sealed class JsonReader(JsonSettings settings, string json)
 {
     private const string ObjectBegin = "T_OBJ_BEGIN", ObjectEnd = "T_OBJ_END", ArrayBegin = "T_ARR_BEGIN", ArrayEnd = "T_ARR_END";
@@ -13,7 +16,7 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     private readonly Stack<OpenTable> _open = new();
     private string _token = End; // the current token, or a description of what is wrong with it
     private LuaValue _value;
-    private int _start;
+    private int _tokenStart;
     private int _at;
 
     /// <summary>Reads the value. It pauses between two items when the script's turn is over.</summary>
@@ -39,12 +42,19 @@ internal sealed class JsonReader(JsonSettings settings, string json)
         return value;
     }
 
-    private static char? UnitOf(ReadOnlySpan<char> escape) => escape is ['\\', 'u', _, _, _, _, ..]
+    /// <summary>The UTF-16 code unit of a <c>\uXXXX</c> escape at the start of a text; null if there is none.</summary>
+    private static char? ParseUnicodeEscape(ReadOnlySpan<char> escape) => escape is ['\\', 'u', _, _, _, _, ..]
         && ushort.TryParse(escape[2..6], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var unit) ? (char)unit : null;
 
+    /// <summary>Returns the value of the current token, and advances. Throws if the token is not of the given kind.</summary>
     private LuaValue Take(string token, string expected)
     {
-        var value = _token == token ? _value : throw ScriptError.Of($"Expected {expected} but found {_token} at character {_start + 1}");
+        if (_token != token)
+        {
+            throw ScriptError.Of($"Expected {expected} but found {_token} at character {_tokenStart + 1}");
+        }
+
+        var value = _value;
         Advance();
         return value;
     }
@@ -97,36 +107,47 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     {
         Budget.Current.Spend(Budget.ValueSteps / 4);
         var rest = json.AsSpan(_at).TrimStart(" \t\r\n");
-        _at = _start = json.Length - rest.Length;
+        _at = _tokenStart = json.Length - rest.Length;
         _token = rest switch
         {
             [] or ['\0', ..] => End,
-            ['{', ..] => Pass(1, ObjectBegin),
-            ['}', ..] => Pass(1, ObjectEnd),
-            ['[', ..] => Pass(1, ArrayBegin),
-            [']', ..] => Pass(1, ArrayEnd),
-            [':', ..] => Pass(1, Colon),
-            [',', ..] => Pass(1, Comma),
+            ['{', ..] => Consume(1, ObjectBegin),
+            ['}', ..] => Consume(1, ObjectEnd),
+            ['[', ..] => Consume(1, ArrayBegin),
+            [']', ..] => Consume(1, ArrayEnd),
+            [':', ..] => Consume(1, Colon),
+            [',', ..] => Consume(1, Comma),
             ['"', ..] => ReadString(),
-            _ when rest.StartsWith("true") => Pass(4, Boolean, true),
-            _ when rest.StartsWith("false") => Pass(5, Boolean, false),
-            _ when rest.StartsWith("null") => Pass(4, Null, JsonSettings.Null),
+            _ when rest.StartsWith("true") => Consume(4, Boolean, true),
+            _ when rest.StartsWith("false") => Consume(5, Boolean, false),
+            _ when rest.StartsWith("null") => Consume(4, Null, JsonSettings.Null),
             _ => ReadNumber(rest),
         };
     }
 
-    private string Pass(int length, string token, LuaValue value = default)
+    /// <summary>Moves past a token of the given length, stores its value, and returns its kind.</summary>
+    private string Consume(int length, string token, LuaValue value = default)
     {
         (_at, _value) = (_at + length, value);
         return token;
     }
 
+    /// <summary>Reads a number. Returns its token, or a description of the error.</summary>
     private string ReadNumber(ReadOnlySpan<char> rest)
     {
-        var isStrict = rest[(rest[0] == '-' ? 1 : 0)..] is [>= '0' and <= '9', ..] and not ['0', 'x' or 'X' or (>= '0' and <= '9'), ..];
-        return rest[0] != '.' && (isStrict || settings.DecodesInvalid) && Numbers.Read(rest, out var number) is > 0 and var length
-            ? Pass(length, Number, number)
-            : rest[0] is '-' or (>= '0' and <= '9') ? "invalid number" : "invalid token";
+        // Strict JSON starts with a digit, and has no hexadecimal numbers and no leading zeros.
+        var unsigned = rest[0] == '-' ? rest[1..] : rest;
+        var isStrict = unsigned is [>= '0' and <= '9', ..] and not ['0', 'x' or 'X' or (>= '0' and <= '9'), ..];
+        if (rest[0] != '.' && (isStrict || settings.DecodesInvalid))
+        {
+            var length = Numbers.Read(rest, out var number);
+            if (length > 0)
+            {
+                return Consume(length, Number, number);
+            }
+        }
+
+        return rest[0] is '-' or (>= '0' and <= '9') ? "invalid number" : "invalid token";
     }
 
     private string ReadString()
@@ -140,12 +161,12 @@ internal sealed class JsonReader(JsonSettings settings, string json)
             rest = rest[plain.Length..];
             if (rest.StartsWith('"'))
             {
-                return Pass(1, Text, text?.Add(plain).Build() ?? Values.TextOf(plain));
+                return Consume(1, Text, text?.Add(plain).Build() ?? Values.TextOf(plain));
             }
 
             if (!rest.StartsWith('\\') || !TryUnescape(rest, (text ??= new()).Add(plain)))
             {
-                _start = _at;
+                _tokenStart = _at;
                 return rest.StartsWith("\\u") ? "invalid unicode escape code"
                     : rest.StartsWith('\\') ? "invalid escape code" : "unexpected end of string";
             }
@@ -161,8 +182,9 @@ internal sealed class JsonReader(JsonSettings settings, string json)
             return true;
         }
 
-        if (UnitOf(escape) is not { } unit
-            || !(Rune.TryCreate(unit, out var rune) || Rune.TryCreate(unit, UnitOf(escape[6..]) ?? '\0', out rune)))
+        // A code point is one \uXXXX escape of 6 characters, or a surrogate pair of two.
+        if (ParseUnicodeEscape(escape) is not { } unit
+            || !(Rune.TryCreate(unit, out var rune) || Rune.TryCreate(unit, ParseUnicodeEscape(escape[6..]) ?? '\0', out rune)))
         {
             return false;
         }

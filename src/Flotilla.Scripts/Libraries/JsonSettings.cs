@@ -2,7 +2,10 @@ using static Flotilla.Scripts.Libraries.Library;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>The library <c>cjson</c>, and what a script has set in it. Unlike in Redis, a setting ends with its script.</summary>
+/// <summary>
+/// The Lua library <c>cjson</c>, and the settings that a script has changed in it. Unlike in Redis, a setting ends with its script. Each
+/// setting is a function that takes an optional new value, and returns the current one.
+/// </summary>
 internal sealed class JsonSettings
 {
     /// <summary>The deepest nesting, whatever a script sets.</summary>
@@ -16,11 +19,15 @@ internal sealed class JsonSettings
 
     public int Precision { get; private set; } = 14;
 
-    /// <summary>True, false or "null".</summary>
+    /// <summary>How NaN and infinity are encoded: true writes them as they are, "null" writes null, and false raises an error.</summary>
     public LuaValue EncodesInvalid { get; private set; } = false;
 
     public bool DecodesInvalid { get; private set; } = true;
 
+    /// <summary>
+    /// An array is too sparse if its highest index exceeds both <c>Safe</c> and <c>Ratio</c> times its number of items. It is then encoded
+    /// as an object if <c>Converts</c> is set, and is an error otherwise. A ratio of 0 allows any array.
+    /// </summary>
     public (bool Converts, int Ratio, int Safe) Sparse { get; private set; } = (false, 2, 10);
 
     private bool KeepsBuffer { get; set; } = true;
@@ -33,8 +40,8 @@ internal sealed class JsonSettings
         { "encode_max_depth", call => settings().EncodeDepth = Integer(call, 0, settings().EncodeDepth, 1) },
         { "decode_max_depth", call => settings().DecodeDepth = Integer(call, 0, settings().DecodeDepth, 1) },
         { "encode_number_precision", call => settings().Precision = Integer(call, 0, settings().Precision, 1, 14) },
-        { "encode_keep_buffer", call => settings().KeepsBuffer = Switch(call) ?? settings().KeepsBuffer },
-        { "decode_invalid_numbers", call => settings().DecodesInvalid = Switch(call) ?? settings().DecodesInvalid },
+        { "encode_keep_buffer", call => settings().KeepsBuffer = ReadSwitch(call) ?? settings().KeepsBuffer },
+        { "decode_invalid_numbers", call => settings().DecodesInvalid = ReadSwitch(call) ?? settings().DecodesInvalid },
         { "encode_invalid_numbers", call => settings().SetInvalid(call) },
         { "encode_sparse_array", Many(call => settings().SetSparse(call)) },
         { "new", static _ => New() },
@@ -52,17 +59,27 @@ internal sealed class JsonSettings
         call.Integer(index, present) is var value && value >= least && value <= most ? value
         : throw call.BadArgument(0, $"expected integer between {least} and {most}");
 
-    private static bool? Switch(Call call) =>
-        !call.HasArgument(0) ? null
-        : call.At(0).Type == LuaValueType.Boolean ? call.At(0).ToBoolean()
-        : call.Text(0) is "on" or "off" ? call.Text(0) == "on"
-        : throw call.BadArgument(0, $"invalid option '{call.Text(0)}'");
+    /// <summary>Reads the first argument as a boolean, "on" or "off". Null if it is missing, so that the setting stays.</summary>
+    private static bool? ReadSwitch(Call call)
+    {
+        if (!call.HasArgument(0))
+        {
+            return null;
+        }
 
-    private LuaValue SetInvalid(Call call) => EncodesInvalid = call.At(0) == "null" ? call.At(0) : Switch(call) ?? EncodesInvalid;
+        if (call.At(0).Type == LuaValueType.Boolean)
+        {
+            return call.At(0).ToBoolean();
+        }
+
+        return call.Text(0) is "on" or "off" ? call.Text(0) == "on" : throw call.BadArgument(0, $"invalid option '{call.Text(0)}'");
+    }
+
+    private LuaValue SetInvalid(Call call) => EncodesInvalid = call.At(0) == "null" ? call.At(0) : ReadSwitch(call) ?? EncodesInvalid;
 
     private int SetSparse(Call call)
     {
-        Sparse = (Switch(call) ?? Sparse.Converts, Integer(call, 1, Sparse.Ratio, 0), Integer(call, 2, Sparse.Safe, 0));
+        Sparse = (ReadSwitch(call) ?? Sparse.Converts, Integer(call, 1, Sparse.Ratio, 0), Integer(call, 2, Sparse.Safe, 0));
         return call.Return(Sparse.Converts, Sparse.Ratio, Sparse.Safe);
     }
 }

@@ -5,7 +5,9 @@ namespace Flotilla.Scripts.Libraries;
 /// <summary><c>cjson.encode</c>.</summary>
 internal sealed class JsonWriter(JsonSettings settings)
 {
-    /// <summary>The characters with a short escape, and the letters of these.</summary>
+    /// <summary>
+    /// The characters that have a two-character escape, and at the same indexes the characters that follow their backslashes.
+    /// </summary>
     public const string Escaped = "\"\\/\b\f\n\r\t", Escapes = "\"\\/bfnrt";
 
     private static readonly SearchValues<char> Special =
@@ -32,10 +34,16 @@ internal sealed class JsonWriter(JsonSettings settings)
         };
     }
 
-    private string TextOf(double number) =>
-        double.IsFinite(number) || settings.EncodesInvalid == true
-            ? (double.IsNaN(number) ? "nan" : Numbers.Format(number, settings.Precision))
-            : settings.EncodesInvalid.AsString() ?? throw Refusal(number, "must not be NaN or Inf");
+    private string TextOf(double number)
+    {
+        if (double.IsFinite(number) || settings.EncodesInvalid == true)
+        {
+            return double.IsNaN(number) ? "nan" : Numbers.Format(number, settings.Precision);
+        }
+
+        // The setting is now either the text "null" or false.
+        return settings.EncodesInvalid.AsString() ?? throw Refusal(number, "must not be NaN or Inf");
+    }
 
     private TextBuilder WriteString(ReadOnlySpan<char> text)
     {
@@ -75,7 +83,7 @@ internal sealed class JsonWriter(JsonSettings settings)
         return _json.Add('}');
     }
 
-    // 0 for an object.
+    /// <summary>The highest index of a table that is encoded as a JSON array, or 0 if the table must be encoded as an object.</summary>
     private double ArrayLength(LuaTable table)
     {
         var (highest, count) = (0.0, 0L);
@@ -90,7 +98,12 @@ internal sealed class JsonWriter(JsonSettings settings)
         }
 
         var (converts, ratio, safe) = settings.Sparse;
-        return ratio == 0 || highest <= Math.Max(count * ratio, safe) ? highest
-            : converts || highest > int.MaxValue ? 0 : throw Refusal(table, "excessively sparse array");
+        var isDenseEnough = ratio == 0 || highest <= Math.Max(count * ratio, safe);
+        if (isDenseEnough)
+        {
+            return highest;
+        }
+
+        return converts || highest > int.MaxValue ? 0 : throw Refusal(table, "excessively sparse array");
     }
 }

@@ -2,12 +2,15 @@ using System.Collections;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>Named functions and constants. All scripts share them, and see them through a read-only table.</summary>
+/// <summary>
+/// A Lua library, such as <c>string</c>: a table of named functions and constants, written as a collection initializer. All scripts share a
+/// library, so they see it through a read-only table.
+/// </summary>
 internal sealed class Library : IEnumerable<KeyValuePair<LuaValue, LuaValue>>
 {
     public LuaTable Content { get; } = new(0, 0);
 
-    /// <summary>The body of a function with any number of results, which it passes to <c>Return</c>.</summary>
+    /// <summary>Adapts a function that has any number of results. It passes them to <c>call.Return</c>, and returns their count.</summary>
     public static Func<Call, ValueTask<int>> Many(Func<Call, int> body) => call => new(body(call));
 
     public void Add(string name, LuaValue constant) => Content[name] = constant;

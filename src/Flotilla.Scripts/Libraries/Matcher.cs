@@ -2,12 +2,22 @@ using System.Buffers;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>Finds a pattern of Lua 5.1 in a text by backtracking, and counts every step.</summary>
+/// <summary>
+/// Matches a Lua 5.1 pattern against a text by backtracking, and charges the work to the script's <see cref="Budget"/>.
+/// <para>In all methods, <c>at</c> is an index in the text. <c>item</c> is the index in the pattern at which the current item starts, and
+/// <c>next</c> the index after that item's character class. A method that matches returns the index in the text at which the match ends, or
+/// <see cref="None"/>.</para>
+/// </summary>
 internal sealed class Matcher(string text, string pattern, bool mayAnchor)
 {
     private const int None = -1;
+
+    /// <summary>In place of a capture's length: its closing parenthesis was not reached yet.</summary>
     private const int Unclosed = -1;
-    private const int Position = -2;
+
+    /// <summary>In place of a capture's length: it is <c>()</c>, which captures a position instead of a text.</summary>
+    private const int PositionCapture = -2;
+
     private const int MaxCaptures = 32;
     private const int MaxDepth = 500;
 
@@ -25,6 +35,7 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
 
     public static bool IsPlain(string pattern) => !pattern.AsSpan().ContainsAny(Special);
 
+    /// <summary>Finds the first match, or the one after the previous match. An anchored pattern matches only once.</summary>
     public bool TryFindNext() => (Start == None || !_isAnchored) && TryFind(Math.Max(End, Start + 1));
 
     public bool TryFind(int from)
@@ -32,7 +43,8 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         for (Start = from; Start <= (_isAnchored ? from : text.Length); Start++)
         {
             _captures.Clear();
-            if ((End = Match(Start, _isAnchored ? 1 : 0, 0)) != None)
+            End = Match(Start, item: _isAnchored ? 1 : 0, depth: 0);
+            if (End != None)
             {
                 return true;
             }
@@ -43,15 +55,25 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
 
     public LuaValue[] Captures(bool orWhole = true) => [.. Enumerable.Range(0, Math.Max(_captures.Count, orWhole ? 1 : 0)).Select(Capture)];
 
-    public LuaValue Capture(int index) =>
-        index >= _captures.Count ? (index == 0 ? Values.TextOf(Whole) : throw ScriptError.Of("invalid capture index"))
-        : _captures[index] switch
+    /// <summary>A capture of the last match. If the pattern has no captures, index 0 is the whole match.</summary>
+    public LuaValue Capture(int index)
+    {
+        if (index >= _captures.Count)
+        {
+            return index == 0 ? Values.TextOf(Whole) : throw ScriptError.Of("invalid capture index");
+        }
+
+        return _captures[index] switch
         {
             (_, Unclosed) => ScriptError.Throw("unfinished capture"),
-            (var start, Position) => start + 1,
+            (var start, PositionCapture) => start + 1,
             var (start, length) => Values.TextOf(text.AsSpan(start, length)),
         };
+    }
 
+    /// <summary>
+    /// Whether a character matches <c>%name</c>. An upper-case name negates its class, and a name that is no class stands for itself.
+    /// </summary>
     private static bool IsOfClass(char character, char name) => (char.IsAsciiLetter(name) ? char.ToLowerInvariant(name) : '\0') switch
     {
         'a' => char.IsAsciiLetter(character),
@@ -84,23 +106,25 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
                 case ('$', '\0'):
                     return at == text.Length ? at : None;
                 case ('(', var second):
-                    return second == ')' ? Open(at, item + 2, Position, depth) : Open(at, item + 1, Unclosed, depth);
+                    return second == ')'
+                        ? OpenCapture(at, item + 2, PositionCapture, depth)
+                        : OpenCapture(at, item + 1, Unclosed, depth);
                 case (')', _):
-                    return Close(at, item + 1, depth);
+                    return CloseCapture(at, item + 1, depth);
                 case ('%', 'b'):
-                    (at, item) = (Balanced(at, PatternAt(item + 2), PatternAt(item + 3)), item + 4);
+                    (at, item) = (MatchBalanced(at, PatternAt(item + 2), PatternAt(item + 3)), item + 4);
                     break;
                 case ('%', 'f'):
                     (at, item) = (IsFrontier(at, item + 2) ? at : None, EndOfClass(item + 2));
                     break;
                 case ('%', >= '0' and <= '9' and var digit):
-                    (at, item) = (Again(at, digit - '1'), item + 2);
+                    (at, item) = (MatchBackReference(at, digit - '1'), item + 2);
                     break;
                 default:
                     var next = EndOfClass(item);
                     if (PatternAt(next) is '*' or '+' or '?' or '-')
                     {
-                        return pattern[next] == '-' ? Shortest(at, item, next, depth) : Longest(at, item, next, depth);
+                        return pattern[next] == '-' ? MatchLazily(at, item, next, depth) : MatchGreedily(at, item, next, depth);
                     }
 
                     (at, item) = (FitsAt(at, item, next) ? at + 1 : None, next);
@@ -111,7 +135,7 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return None;
     }
 
-    private int Open(int at, int item, int kind, int depth)
+    private int OpenCapture(int at, int item, int kind, int depth)
     {
         _captures.Add(_captures.Count < MaxCaptures ? (at, kind) : throw ScriptError.Of("too many captures"));
         var end = Match(at, item, depth);
@@ -123,7 +147,7 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return end;
     }
 
-    private int Close(int at, int item, int depth)
+    private int CloseCapture(int at, int item, int depth)
     {
         var open = _captures.FindLastIndex(static capture => capture.Length == Unclosed);
         var start = open >= 0 ? _captures[open].Start : throw ScriptError.Of("invalid pattern capture");
@@ -133,7 +157,8 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return end;
     }
 
-    private int Balanced(int at, char opening, char closing)
+    /// <summary>Matches <c>%bxy</c>: an opening character, and everything up to the closing character that balances it.</summary>
+    private int MatchBalanced(int at, char opening, char closing)
     {
         if (opening == 0 || closing == 0)
         {
@@ -143,7 +168,16 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         for (var (end, level) = (at + 1, 1); end < text.Length && text[at] == opening; end++)
         {
             _budget.Spend(1);
-            if ((level += text[end] == closing ? -1 : text[end] == opening ? 1 : 0) == 0)
+            if (text[end] == closing)
+            {
+                level--;
+            }
+            else if (text[end] == opening)
+            {
+                level++;
+            }
+
+            if (level == 0)
             {
                 return end + 1;
             }
@@ -152,21 +186,23 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return None;
     }
 
+    /// <summary>Matches <c>%f[set]</c>: the previous character is outside the set, and the current one is in it.</summary>
     private bool IsFrontier(int at, int item)
     {
         var next = PatternAt(item) == '[' ? EndOfClass(item) : throw ScriptError.Of("missing '[' after '%f' in pattern");
         return !IsInSet(at == 0 ? '\0' : text[at - 1], item, next) && IsInSet(at < text.Length ? text[at] : '\0', item, next);
     }
 
-    private int Again(int at, int index)
+    private int MatchBackReference(int at, int index)
     {
         var (start, length) = index >= 0 && index < _captures.Count && _captures[index].Length != Unclosed ? _captures[index]
             : throw ScriptError.Of("invalid capture index");
         _budget.SpendText(length);
-        return length != Position && text.AsSpan(at).StartsWith(text.AsSpan(start, length)) ? at + length : None;
+        return length != PositionCapture && text.AsSpan(at).StartsWith(text.AsSpan(start, length)) ? at + length : None;
     }
 
-    private int Shortest(int at, int item, int next, int depth)
+    /// <summary>Matches an item with the suffix <c>-</c>, repeated as few times as possible, and then the rest of the pattern.</summary>
+    private int MatchLazily(int at, int item, int next, int depth)
     {
         int end;
         while ((end = Match(at, next + 1, depth)) == None && FitsAt(at, item, next))
@@ -177,7 +213,10 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return end;
     }
 
-    private int Longest(int at, int item, int next, int depth)
+    /// <summary>
+    /// Matches an item with the suffix <c>*</c>, <c>+</c> or <c>?</c>, repeated as often as possible, and then the rest of the pattern.
+    /// </summary>
+    private int MatchGreedily(int at, int item, int next, int depth)
     {
         var (count, end) = (0, None);
         while ((count == 0 || pattern[next] != '?') && FitsAt(at + count, item, next))
@@ -193,6 +232,7 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return end;
     }
 
+    /// <summary>The index after the character class that starts at <c>item</c>: a single character, <c>%x</c> or <c>[set]</c>.</summary>
     private int EndOfClass(int item)
     {
         if (pattern[item] != '[')

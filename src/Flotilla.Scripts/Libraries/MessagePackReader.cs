@@ -1,6 +1,9 @@
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>Reads the values of <c>cmsgpack.unpack</c> and its relatives.</summary>
+/// <summary>
+/// Decodes MessagePack (msgpack.org) into Lua values, for <c>cmsgpack.unpack</c> and its variants. The input has one character for each
+/// byte. Unfinished arrays and maps are kept on an explicit stack instead of recursing, so that the script can pause between items.
+/// </summary>
 internal sealed class MessagePackReader(string packed, int offset)
 {
     private const int MaxDepth = 1000;
@@ -20,9 +23,11 @@ internal sealed class MessagePackReader(string packed, int offset)
                 await ScriptRun.Current.PauseAsync();
             }
 
-            if ((_open.TryPeek(out var innermost) && innermost.IsFull ? (LuaValue)_open.Pop().Table : ReadItem()) is not { } value)
+            var isTableComplete = _open.TryPeek(out var innermost) && innermost.IsFull;
+            var completed = isTableComplete ? (LuaValue)_open.Pop().Table : ReadItem();
+            if (completed is not { } value)
             {
-                continue;
+                continue; // A table was opened, and its items follow.
             }
 
             if (_open.Count == 0)
@@ -34,15 +39,24 @@ internal sealed class MessagePackReader(string packed, int offset)
         }
     }
 
-    // Null if it has opened a table.
+    /// <summary>Reads a scalar value. For an array or a map, reads only its header, opens a table for it, and returns null.</summary>
     private LuaValue? ReadItem()
     {
         Budget.Current.Spend(Budget.ValueSteps);
         int code = Take(1)[0];
-        if (code is (>= 0x80 and < 0xa0) or (>= 0xdc and < 0xe0))
+        switch (code)
         {
-            Open(code < 0xa0 ? code & 15 : Bits(2 << (code & 1)), isList: code is >= 0x90 and < 0xde);
-            return null;
+            case >= 0x80 and < 0xa0: // fixmap, or from 0x90 on fixarray: the low four bits are the count.
+                Open(code & 15, isList: code >= 0x90);
+                return null;
+            case 0xdc or 0xde: // array 16, map 16
+                Open(Bits(2), isList: code == 0xdc);
+                return null;
+            case 0xdd or 0xdf: // array 32, map 32
+                Open(Bits(4), isList: code == 0xdd);
+                return null;
+            default:
+                break;
         }
 
         return ReadPlain(code);
@@ -50,15 +64,15 @@ internal sealed class MessagePackReader(string packed, int offset)
 
     private LuaValue ReadPlain(int code) => code switch
     {
-        < 0x80 or >= 0xe0 => (sbyte)code,
-        < 0xc0 => Values.TextOf(Take(code & 31)),
+        < 0x80 or >= 0xe0 => (sbyte)code, // fixint
+        < 0xc0 => Values.TextOf(Take(code & 31)), // fixstr: the low five bits are the length.
         0xc0 => LuaValue.Nil,
         0xc2 or 0xc3 => code == 0xc3,
         0xca => BitConverter.Int32BitsToSingle((int)Bits(4)),
         0xcb => BitConverter.Int64BitsToDouble(Bits(8)),
-        >= 0xcc and <= 0xcf => Bits(1 << (code - 0xcc)),
-        >= 0xd0 and <= 0xd3 => TextBuilder.SignedOf(Take(1 << (code - 0xd0))),
-        >= 0xd9 and <= 0xdb => Values.TextOf(Take(Bits(1 << (code - 0xd9)))),
+        >= 0xcc and <= 0xcf => Bits(1 << (code - 0xcc)), // unsigned integers of 1, 2, 4 or 8 bytes
+        >= 0xd0 and <= 0xd3 => TextBuilder.SignedOf(Take(1 << (code - 0xd0))), // signed integers of 1, 2, 4 or 8 bytes
+        >= 0xd9 and <= 0xdb => Values.TextOf(Take(Bits(1 << (code - 0xd9)))), // strings with a length of 1, 2 or 4 bytes
         _ => throw ScriptError.Of("Bad data format in input."),
     };
 
@@ -75,6 +89,7 @@ internal sealed class MessagePackReader(string packed, int offset)
         return taken;
     }
 
+    /// <summary>Reads a big-endian number of this many bytes.</summary>
     private long Bits(int bytes) => (long)TextBuilder.BitsOf(Take(bytes));
 
     private sealed class OpenTable(LuaTable table, long count, bool isList)

@@ -50,7 +50,9 @@ internal static class NumberFunctions
 
     private static Func<Call, LuaValue> Shift(Func<int, int, int> shift) => call => shift(BitsOf(call.Number(0)), BitsOf(call.Number(1)));
 
-    // Adding 2^52 + 2^51 leaves the rounded number in the lowest bits.
+    /// <summary>
+    /// Converts a number to 32 bits, as LuaBitOp does. Adding 2^52 + 2^51 leaves the rounded integer in the lowest bits of the double.
+    /// </summary>
     private static int BitsOf(double number) => (int)BitConverter.DoubleToInt64Bits(number + (3L << 51));
 
     private static double FractionOf(double number) => double.IsInfinity(number) ? 0 : number % 1;
@@ -89,7 +91,9 @@ internal static class NumberFunctions
 
     private static LuaValue Random(Call call)
     {
-        var state = ScriptRun.Current.Seed = ((ScriptRun.Current.Seed * 0x5DEECE66D) + 11) & ((1UL << 48) - 1);
+        // One step of lrand48: a linear congruential generator with 48 bits of state, whose result is the highest 31 bits.
+        var state = ((ScriptRun.Current.Seed * 0x5DEECE66D) + 11) & ((1UL << 48) - 1);
+        ScriptRun.Current.Seed = state;
         var fraction = (double)((state >> 17) % int.MaxValue) / int.MaxValue;
         if (call.ArgumentCount is 0 or > 2)
         {

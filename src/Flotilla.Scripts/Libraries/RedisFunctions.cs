@@ -2,7 +2,9 @@ using static Flotilla.Scripts.Libraries.Library;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>The library <c>redis</c>.</summary>
+/// <summary>
+/// The Lua library <c>redis</c>, through which a script runs Redis commands. <c>Budget</c> calls charge work to the script's limits.
+/// </summary>
 internal static class RedisFunctions
 {
     private const int CommandSteps = 500;
@@ -12,8 +14,8 @@ internal static class RedisFunctions
 
     public static Library All { get; } = new()
     {
-        { "call", static call => CallAsync(call, raises: true) },
-        { "pcall", static call => CallAsync(call, raises: false) },
+        { "call", static call => CallAsync(call, raisesErrors: true) },
+        { "pcall", static call => CallAsync(call, raisesErrors: false) },
         { "acl_check_cmd", CheckPermissions },
         { "error_reply", static call => Tables.With("err", OnlyString(call) is { } text ? WithCode(text) : WrongArguments) },
         { "status_reply", static call => OnlyString(call) is { } text ? Tables.With("ok", text) : Tables.With("err", WrongArguments) },
@@ -33,12 +35,16 @@ internal static class RedisFunctions
 
     private static string? OnlyString(Call call) => call.ArgumentCount == 1 ? call.At(0).AsString() : null;
 
+    /// <summary>
+    /// Normalizes the text of <c>redis.error_reply</c>. A text of a single word has no error code, so it gets <c>ERR</c>.
+    /// </summary>
     private static string WithCode(string error)
     {
         error = Values.TextOf(error.AsSpan(error.StartsWith('-') ? 1 : 0).Trim("\r\n"));
         return error.Contains(' ', StringComparison.Ordinal) ? error : $"ERR {error}";
     }
 
+    /// <summary>Converts the call's arguments to a Redis command. Returns the error if that is impossible, and otherwise null.</summary>
     private static string? CommandRefusal(Call call, out ReadOnlyMemory<byte>[] command)
     {
         command = new ReadOnlyMemory<byte>[call.ArgumentCount];
@@ -57,11 +63,12 @@ internal static class RedisFunctions
         return command.Length == 0 ? "Please specify at least one argument for this redis lib call" : null;
     }
 
-    private static async ValueTask<int> CallAsync(Call call, bool raises)
+    /// <summary><c>redis.call</c>, which raises an error reply as a Lua error, or <c>redis.pcall</c>, which returns it.</summary>
+    private static async ValueTask<int> CallAsync(Call call, bool raisesErrors)
     {
         if (CommandRefusal(call, out var command) is { } refusal)
         {
-            return raises ? throw Error(refusal) : call.Return(Error(refusal).ErrorObject);
+            return raisesErrors ? throw Error(refusal) : call.Return(Error(refusal).ErrorObject);
         }
 
         var run = ScriptRun.Current;
@@ -81,9 +88,10 @@ internal static class RedisFunctions
 
         var rest = reply.Span;
         var value = Replies.Decode(ref rest, run.CallsResp2);
-        return raises && reply.Span[0] == '-' ? throw ScriptError.With(value) : call.Return(value);
+        return raisesErrors && reply.Span[0] == '-' ? throw ScriptError.With(value) : call.Return(value);
     }
 
+    /// <summary>Runs a command in the host. What the host allocates meanwhile is not counted as an allocation of the script.</summary>
     private static bool TryCall(ScriptRun run, ReadOnlyMemory<byte>[] command, bool usesReply, out ReadOnlyMemory<byte> reply)
     {
         run.Budget.IgnoreMemory();
@@ -123,6 +131,8 @@ internal static class RedisFunctions
         if (ScriptRun.Current.LogLines++ < MaxLogLines)
         {
             var words = call.Arguments[1..].ToArray().Select(Values.AsText).OfType<string>();
+
+            // Joins the words with spaces lazily, so that no more than the longest line is ever copied.
             var line = string.Concat(words.SelectMany(static word => word.Prepend(' ')).Skip(1).Take(LongestLogLine));
             ScriptRun.Current.Engine.Log?.Invoke(level, Replies.OneLine(line));
         }
@@ -137,8 +147,16 @@ internal static class RedisFunctions
         return call.Return();
     }
 
-    private static int SetReplication(Call call) =>
-        call.ArgumentCount != 1 ? throw Error("redis.set_repl() requires one argument.")
-        : call.At(0).AsNumber() is 3 ? call.Return()
-        : throw Error("Invalid replication flags. Flotilla replicates every write: use REPL_ALL.");
+    private static int SetReplication(Call call)
+    {
+        const int ReplicateAll = 3;
+        if (call.ArgumentCount != 1)
+        {
+            throw Error("redis.set_repl() requires one argument.");
+        }
+
+        return call.At(0).AsNumber() is ReplicateAll
+            ? call.Return()
+            : throw Error("Invalid replication flags. Flotilla replicates every write: use REPL_ALL.");
+    }
 }

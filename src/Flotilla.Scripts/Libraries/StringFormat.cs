@@ -1,6 +1,9 @@
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>One directive of <c>string.format</c>, which follows C's <c>printf</c>.</summary>
+/// <summary>
+/// Implements Lua's <c>string.format</c>, which follows C's <c>printf</c>. An instance is one parsed directive, such as <c>%-8.2f</c>,
+/// whose last letter is the <c>Kind</c>.
+/// </summary>
 internal readonly record struct StringFormat(string Flags, int Width, int? Precision, char Kind)
 {
     private const string AllFlags = "-+ #0";
@@ -16,7 +19,13 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
             rest = rest[(isLiteral ? at + 2 : at + 1)..];
             if (!isLiteral)
             {
-                Budget.Current.Spend(++index < call.ArgumentCount ? Budget.ValueSteps : throw call.BadArgument(index, "no value"));
+                index++;
+                if (index >= call.ArgumentCount)
+                {
+                    throw call.BadArgument(index, "no value");
+                }
+
+                Budget.Current.Spend(Budget.ValueSteps);
                 result.Add(Take(ref rest).Apply(call, index));
             }
         }
@@ -24,6 +33,7 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
         return result.Add(rest).Build();
     }
 
+    /// <summary>Parses the directive after a <c>%</c>, and removes it from the rest of the format.</summary>
     private static StringFormat Take(ref ReadOnlySpan<char> rest)
     {
         var flags = rest[..^rest.TrimStart(AllFlags).Length];
@@ -81,9 +91,23 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
 
     private string Signed(long number) => Whole(SignOf(number < 0), number.ToString().TrimStart('-'));
 
-    private string Unsigned(ulong number) => Whole(
-        !Has('#') || number == 0 || Kind == 'u' ? "" : Kind == 'o' ? "0" : $"0{Kind}",
-        Kind == 'o' ? Convert.ToString((long)number, 8) : number.ToString(Kind == 'u' ? "d" : $"{Kind}"));
+    private string Unsigned(ulong number)
+    {
+        var radixPrefix = Kind switch
+        {
+            _ when !Has('#') || number == 0 => "",
+            'u' => "",
+            'o' => "0",
+            _ => $"0{Kind}",
+        };
+        var digits = Kind switch
+        {
+            'o' => Convert.ToString((long)number, 8),
+            'u' => number.ToString("d"),
+            _ => number.ToString($"{Kind}"),
+        };
+        return Whole(radixPrefix, digits);
+    }
 
     private string Whole(string prefix, string digits) =>
         Padded(prefix, digits.TrimStart('0').PadLeft(Precision ?? 1, '0'), mayHaveZeros: Precision is null);
@@ -98,8 +122,16 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
         return Padded(SignOf(double.IsNegative(number)), Kind is 'E' or 'G' ? digits.ToUpperInvariant() : digits, double.IsFinite(number));
     }
 
-    private string Padded(string prefix, string body, bool mayHaveZeros) =>
-        Has('-') ? (prefix + body).PadRight(Width)
-        : Has('0') && mayHaveZeros ? prefix + body.PadLeft(Math.Max(0, Width - prefix.Length), '0')
-        : (prefix + body).PadLeft(Width);
+    /// <summary>Pads to the width: on the right for the flag '-', with zeros after the prefix for '0', and else on the left.</summary>
+    private string Padded(string prefix, string body, bool mayHaveZeros)
+    {
+        if (Has('-'))
+        {
+            return (prefix + body).PadRight(Width);
+        }
+
+        return Has('0') && mayHaveZeros
+            ? prefix + body.PadLeft(Math.Max(0, Width - prefix.Length), '0')
+            : (prefix + body).PadLeft(Width);
+    }
 }

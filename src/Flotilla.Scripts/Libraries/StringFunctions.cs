@@ -2,7 +2,10 @@ using static Flotilla.Scripts.Libraries.Library;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>The library <c>string</c>.</summary>
+/// <summary>
+/// Lua 5.1's library <c>string</c>, implemented so that it charges its work to the script's <see cref="Budget"/>. A string has one
+/// character for each byte. Lua's positions start at 1, and negative ones count from the end.
+/// </summary>
 internal static class StringFunctions
 {
     private const int MaxMetatables = 100;
@@ -55,9 +58,9 @@ internal static class StringFunctions
         return string.Create(text.Length * count, text, static (result, part) =>
         {
             part.CopyTo(result);
-            for (var done = part.Length; done < result.Length; done *= 2)
+            for (var copied = part.Length; copied < result.Length; copied *= 2)
             {
-                result[..Math.Min(done, result.Length - done)].CopyTo(result[done..]);
+                result[..Math.Min(copied, result.Length - copied)].CopyTo(result[copied..]);
             }
         });
     }
@@ -101,13 +104,17 @@ internal static class StringFunctions
             : call.Return(withPositions ? [matcher.Start + 1, matcher.End, .. matcher.Captures(orWhole: false)] : matcher.Captures());
     }
 
-    // A search may compare the whole pattern at each place, so it goes window by window.
+    /// <summary>
+    /// Searches for plain text. The worst case compares the whole pattern at each position. So the text is searched in windows, and the
+    /// script's limits are checked between them.
+    /// </summary>
     private static int IndexOf(string text, string pattern, int from)
     {
         const int CharactersPerWindow = 1 << 20;
-        for (var places = 1 + (CharactersPerWindow / (pattern.Length + 1)); from <= text.Length - pattern.Length; from += places)
+        var startsPerWindow = 1 + (CharactersPerWindow / (pattern.Length + 1));
+        for (; from <= text.Length - pattern.Length; from += startsPerWindow)
         {
-            var length = Math.Min(text.Length - from, places + pattern.Length - 1);
+            var length = Math.Min(text.Length - from, startsPerWindow + pattern.Length - 1);
             if (text.IndexOf(pattern, from, length, StringComparison.Ordinal) is >= 0 and var at)
             {
                 return at;
@@ -125,15 +132,18 @@ internal static class StringFunctions
         return new LuaFunction((next, _) => new(matcher.TryFindNext() ? next.Return(matcher.Captures()) : next.Return()));
     }
 
+    /// <summary>
+    /// <c>string.gsub</c>. The replacement is a template text, a table to look each match up in, or a function to call for it.
+    /// </summary>
     private static async ValueTask<int> ReplaceAsync(Call call)
     {
         var (text, by, most) = (call.Text(0), call.At(2), call.Integer(3, int.MaxValue));
-        var (matcher, result, done, count) = (new Matcher(text, call.Text(1), mayAnchor: true), new TextBuilder(), 0, 0);
+        var (matcher, result, copied, count) = (new Matcher(text, call.Text(1), mayAnchor: true), new TextBuilder(), 0, 0);
         var template = by.Type is LuaValueType.Function or LuaValueType.Table ? null
             : by.AsText() ?? throw call.BadArgument(2, "string/function/table expected");
-        for (; count < most && matcher.TryFindNext(); count++, done = matcher.End)
+        for (; count < most && matcher.TryFindNext(); count++, copied = matcher.End)
         {
-            result.Add(text.AsSpan(done..matcher.Start));
+            result.Add(text.AsSpan(copied..matcher.Start));
             if (template is not null)
             {
                 Expand(template, matcher, result);
@@ -152,20 +162,35 @@ internal static class StringFunctions
             }
         }
 
-        return call.Return(result.Add(text.AsSpan(done)).Build(), count);
+        return call.Return(result.Add(text.AsSpan(copied)).Build(), count);
     }
 
+    /// <summary>Appends a replacement template, in which <c>%0</c> is the whole match, and <c>%1</c> to <c>%9</c> are captures.</summary>
     private static void Expand(string template, Matcher matcher, TextBuilder result)
     {
         for (var at = 0; at < template.Length; at++)
         {
-            _ = template[at] != '%' ? result.Add(template[at])
-                : ++at == template.Length ? result.Add('\0')
-                : !char.IsAsciiDigit(template[at]) ? result.Add(template[at])
-                : result.Add(template[at] == '0' ? matcher.Whole : matcher.Capture(template[at] - '1').AsText());
+            if (template[at] != '%')
+            {
+                result.Add(template[at]);
+                continue;
+            }
+
+            // After a final '%', Lua 5.1 reads the zero that ends a C string.
+            at++;
+            var escaped = at < template.Length ? template[at] : '\0';
+            if (char.IsAsciiDigit(escaped))
+            {
+                result.Add(escaped == '0' ? matcher.Whole : matcher.Capture(escaped - '1').AsText());
+            }
+            else
+            {
+                result.Add(escaped);
+            }
         }
     }
 
+    /// <summary>Evaluates <c>owner[key]</c>, following <c>__index</c> metamethods.</summary>
     private static ValueTask<LuaValue> GetAsync(LuaValue owner, LuaValue key)
     {
         for (var i = 0; i < MaxMetatables && owner.AsTable() is { } table; i++)

@@ -2,7 +2,11 @@ using static Flotilla.Scripts.Libraries.Library;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>The library <c>struct</c>: walks over the fields of the format in a call's first argument.</summary>
+/// <summary>
+/// The Lua library <c>struct</c>, which packs values into binary strings and unpacks them. The first argument of each function is a format
+/// with one letter for each field. An instance runs one call. <see cref="TryReadNextField"/> steps through the format, and describes the
+/// current field in <c>_kind</c> and <c>_size</c>.
+/// </summary>
 internal sealed class StructFormat(Call call)
 {
     private const int MaxIntegerBytes = 32;
@@ -11,7 +15,14 @@ internal sealed class StructFormat(Call call)
     private int _at;
     private int _alignment = 1;
     private bool _isBigEndian;
+
+    /// <summary>
+    /// The current field's letter: <c>x</c> for a padding byte, <c>s</c> for a zero-terminated string, <c>c</c> for a string of fixed
+    /// length, <c>f</c> or <c>d</c> for a float. All others are integers, which are signed if the letter is lower case.
+    /// </summary>
     private char _kind;
+
+    /// <summary>The current field's size in bytes. It is 0 for <c>s</c> and <c>c0</c>, whose sizes depend on the data.</summary>
     private int _size;
 
     public static Library All { get; } = new()
@@ -24,7 +35,7 @@ internal sealed class StructFormat(Call call)
     private string Pack()
     {
         var packed = new TextBuilder();
-        for (var index = 1; TryAdvance(); index += _kind == 'x' ? 0 : 1)
+        for (var index = 1; TryReadNextField(); index += _kind == 'x' ? 0 : 1)
         {
             packed.Add('\0', PaddingAt(packed.Length));
             _ = _kind switch
@@ -46,7 +57,7 @@ internal sealed class StructFormat(Call call)
     {
         var (packed, values) = (call.Text(1), new List<LuaValue>());
         var at = call.Integer(2, 1) is > 0 and var first ? first - 1L : throw call.BadArgument(2, "offset must be 1 or greater");
-        for (; TryAdvance(); at += _size)
+        for (; TryReadNextField(); at += _size)
         {
             at += PaddingAt(at);
             if (_kind == 'c' && _size == 0)
@@ -57,9 +68,10 @@ internal sealed class StructFormat(Call call)
 
             var rest = _size >= 0 && at + _size <= packed.Length ? packed.AsSpan((int)at)
                 : throw call.BadArgument(1, "data string too short");
-            if (_kind == 's' && (_size = rest.IndexOf('\0') + 1) == 0)
+            if (_kind == 's')
             {
-                throw ScriptError.Of("unfinished string in data");
+                var terminator = rest.IndexOf('\0');
+                _size = terminator >= 0 ? terminator + 1 : throw ScriptError.Of("unfinished string in data");
             }
 
             if (_kind != 'x')
@@ -84,7 +96,7 @@ internal sealed class StructFormat(Call call)
     private long Size()
     {
         var size = 0L;
-        while (TryAdvance())
+        while (TryReadNextField())
         {
             size += _size == 0 && _kind is 's' or 'c'
                 ? throw call.BadArgument(0, $"option '{(_kind == 's' ? "s" : "c0")}' has no fixed size")
@@ -94,26 +106,38 @@ internal sealed class StructFormat(Call call)
         return size;
     }
 
+    /// <summary>The number of padding bytes that align the current field if it would start at this offset.</summary>
     private int PaddingAt(long offset)
     {
         var unit = _size == 0 || _kind == 'c' ? 1 : Math.Min(_size, _alignment);
         return (int)(unit - (offset & (unit - 1))) & (unit - 1);
     }
 
-    private bool TryAdvance()
+    /// <summary>Moves to the next field, and applies the options for byte order and alignment before it. False at the end.</summary>
+    private bool TryReadNextField()
     {
-        while (_at < _format.Length && (_kind = _format[_at++]) != 0)
+        while (_at < _format.Length)
         {
+            _kind = _format[_at++];
+            if (_kind == '\0')
+            {
+                break; // As in C, a zero ends the format.
+            }
+
             Budget.Current.Spend(Budget.ValueSteps);
             if (_kind is '<' or '>')
             {
                 _isBigEndian = _kind == '>';
             }
-            else if (_kind == '!' && !int.IsPow2(_alignment = TakeNumber(sizeof(double))))
+            else if (_kind == '!')
             {
-                throw ScriptError.Of($"alignment {_alignment} is not a power of 2");
+                _alignment = TakeNumber(sizeof(double));
+                if (!int.IsPow2(_alignment))
+                {
+                    throw ScriptError.Of($"alignment {_alignment} is not a power of 2");
+                }
             }
-            else if (_kind is not (' ' or '!'))
+            else if (_kind != ' ')
             {
                 _size = TakeSize();
                 return true;

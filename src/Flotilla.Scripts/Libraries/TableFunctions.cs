@@ -2,7 +2,7 @@ using static Flotilla.Scripts.Libraries.Library;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary>The library <c>table</c>.</summary>
+/// <summary>Lua 5.1's library <c>table</c>, implemented so that it charges its work to the script's <see cref="Budget"/>.</summary>
 internal static class TableFunctions
 {
     private const int MoveSteps = 4;
@@ -109,8 +109,13 @@ internal static class TableFunctions
             while (low < high)
             {
                 var middle = low + ((high - low) / 2);
-                _ = await OrderAsync(low, high);
-                _ = middle == low || await OrderAsync(low, middle) || await OrderAsync(middle, high);
+                _ = await SwapIfReversedAsync(low, high);
+                if (middle != low && !await SwapIfReversedAsync(low, middle))
+                {
+                    _ = await SwapIfReversedAsync(middle, high);
+                }
+
+                // The first, middle and last items are now in order, which sorts a range of up to three.
                 if (high - low <= 2)
                 {
                     return;
@@ -149,7 +154,7 @@ internal static class TableFunctions
 
         private static void Require(bool isWithin) => _ = isWithin ? default : ScriptError.Throw("invalid order function for sorting");
 
-        private async ValueTask<bool> OrderAsync(int first, int second)
+        private async ValueTask<bool> SwapIfReversedAsync(int first, int second)
         {
             var isReversed = await IsLessAsync(table[second], table[first]);
             if (isReversed)
@@ -178,10 +183,23 @@ internal static class TableFunctions
             }
 
             var function = order.IsNil() && a.Type == b.Type ? a.Metamethod("__lt") : order;
-            return !function.IsNil() ? (await run.Sandbox.CallAsync(function, a, b)).ToBoolean()
-                : a.Type != b.Type ? throw ScriptError.With($"attempt to compare {a.TypeName()} with {b.TypeName()}")
-                : a.IsNumber() ? a.Read<double>() < b.Read<double>()
-                : a.AsString() is { } text ? string.CompareOrdinal(text, b.AsString()) < 0
+            if (!function.IsNil())
+            {
+                return (await run.Sandbox.CallAsync(function, a, b)).ToBoolean();
+            }
+
+            if (a.Type != b.Type)
+            {
+                throw ScriptError.With($"attempt to compare {a.TypeName()} with {b.TypeName()}");
+            }
+
+            if (a.IsNumber())
+            {
+                return a.Read<double>() < b.Read<double>();
+            }
+
+            return a.AsString() is { } text
+                ? string.CompareOrdinal(text, b.AsString()) < 0
                 : throw ScriptError.With($"attempt to compare two {a.TypeName()} values");
         }
     }

@@ -16,6 +16,8 @@ namespace Flotilla.Cli;
 /// <summary>Reads the command line and runs the command.</summary>
 internal static class Application
 {
+    private const int BrokenPipeErrno = 32; // EPIPE
+
     private static readonly ParserConfiguration Parsing = new()
     {
         // `put k @x` stores "@x", and `-5` is a value, not a bundle of flags.
@@ -112,7 +114,7 @@ internal static class Application
             case HelpAction:
                 await Help.WriteAsync(parse, shell, shell.Out);
                 return ExitCode.Done;
-            case not null and not ParseErrorAction:
+            case not null and not ParseErrorAction: // The only other action is that of --version.
                 await shell.Out.WriteLineAsync($"flotilla {Version}");
                 return ExitCode.Done;
             default:
@@ -132,7 +134,7 @@ internal static class Application
 
         var invocation = new Invocation(parse, shell, arguments, [.. commands.SelectMany(c => c.Flags), CommonFlags.Config]);
         invocation.Check(command.Flags);
-        WarnOfPoints(invocation, command.Flags);
+        WarnOfAmbiguousNumbers(invocation, command.Flags);
         try
         {
             return await command.RunAsync(invocation);
@@ -143,8 +145,11 @@ internal static class Application
         }
     }
 
-    // Only a warning, because scripts that print three decimals do mean a fraction.
-    private static void WarnOfPoints(Invocation invocation, IEnumerable<Flag> flags)
+    /// <summary>
+    /// Warns about a duration or size such as 3.600, in which the user may have meant a thousands separator. This is only a warning,
+    /// because scripts that print three decimals do mean a fraction.
+    /// </summary>
+    private static void WarnOfAmbiguousNumbers(Invocation invocation, IEnumerable<Flag> flags)
     {
         foreach (var flag in flags.Where(static flag => flag is Flag<TimeSpan> or Flag<TimeSpan?> or Flag<long> or Flag<(long, long)>))
         {
@@ -186,7 +191,7 @@ internal static class Application
     }
 
     private static bool IsBrokenPipe(IOException problem) =>
-        problem.HResult == 32
-        || problem.InnerException is System.Net.Sockets.SocketException { ErrorCode: 32 }
+        problem.HResult == BrokenPipeErrno
+        || problem.InnerException is System.Net.Sockets.SocketException { ErrorCode: BrokenPipeErrno }
         || problem.Message.Contains("Broken pipe", StringComparison.Ordinal);
 }

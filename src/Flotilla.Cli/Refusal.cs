@@ -9,7 +9,7 @@ namespace Flotilla.Cli;
 internal static class Refusal
 {
     /// <summary>Our commands by their names in other stores.</summary>
-    private static readonly Dictionary<string, string> Elsewhere = new(StringComparer.OrdinalIgnoreCase)
+    private static readonly Dictionary<string, string> CommandSynonyms = new(StringComparer.OrdinalIgnoreCase)
     {
         ["set"] = "put",
         ["delete"] = "del",
@@ -27,9 +27,11 @@ internal static class Refusal
     };
 
     /// <summary>Explains an unknown command.</summary>
-    public static string NoCommand(string word, IReadOnlyCollection<string> commands) =>
-        "there is no command "
-            + $"'{word}'{(Elsewhere.TryGetValue(word, out var ours) ? Suggestions.Clause(ours) : Suggestions.Clause(word, commands))}";
+    public static string NoCommand(string word, IReadOnlyCollection<string> commands)
+    {
+        var clause = CommandSynonyms.TryGetValue(word, out var ours) ? Suggestions.Clause(ours) : Suggestions.Clause(word, commands);
+        return "there is no command " + $"'{word}'{clause}";
+    }
 
     /// <summary>
     /// Explains a misspelt flag, which the parser takes for an argument; null if there is none. Text after <c>--</c> and the
@@ -75,10 +77,12 @@ internal static class Refusal
     }
 
     /// <summary>Hides the user and password of a URL.</summary>
-    public static string WithoutLogin(string word) =>
-        word.IndexOf("://", StringComparison.Ordinal) is >= 0 and var scheme && word.LastIndexOf('@') is var at && at > scheme
-            ? $"{word[..scheme]}://…{word[at..]}"
-            : word;
+    public static string WithoutLogin(string word)
+    {
+        var schemeEnd = word.IndexOf("://", StringComparison.Ordinal);
+        var loginEnd = word.LastIndexOf('@');
+        return schemeEnd >= 0 && loginEnd > schemeEnd ? $"{word[..schemeEnd]}://…{word[loginEnd..]}" : word;
+    }
 
     /// <summary>The names of all flags of the command.</summary>
     private static List<string> FlagsOf(ParseResult parse) =>

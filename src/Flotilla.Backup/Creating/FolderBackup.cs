@@ -5,7 +5,11 @@ using Flotilla.Backup.Stores;
 
 namespace Flotilla.Backup.Creating;
 
-/// <summary>Adds one backup to a folder, and deletes the backups that it replaces.</summary>
+/// <summary>
+/// Adds one backup to a folder, and deletes the backups that it replaces. A "chain" is a full backup with the incremental backups that
+/// build on it. A "series" is the chains of one cluster: several clusters may share a folder, and each builds on and deletes only the
+/// backups of its own series.
+/// </summary>
 /// <param name="store">The folder.</param>
 /// <param name="own">The backups that the cluster has begun.</param>
 /// <param name="id">The <see cref="BackupName.Id"/> of the new backup.</param>
@@ -14,10 +18,10 @@ namespace Flotilla.Backup.Creating;
 internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IReporter reporter, CancellationToken stop)
 {
     /// <summary>The name of the new backup; null until it is stored and verified.</summary>
-    private BackupName? _made;
+    private BackupName? _newBackup;
 
     /// <summary>The series of the new backup if it differs from the one that the cluster has recorded; otherwise null.</summary>
-    public string? NewSeries => _made?.Series == own.Series ? null : _made?.Series;
+    public string? NewSeries => _newBackup?.Series == own.Series ? null : _newBackup?.Series;
 
     /// <summary>Writes the backup, and verifies it.</summary>
     /// <param name="run">Fetches the records.</param>
@@ -43,7 +47,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
     /// </summary>
     public async Task PruneAsync(BackupRun run, int keep, int longestChain)
     {
-        var made = _made!;
+        var newBackup = _newBackup!;
         try
         {
             var folder = await BackupFolder.ListAsync(store, stop);
@@ -67,7 +71,8 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
 
         // The new backup supersedes these unfinished ones. If one of them is still running, it will fail.
         bool IsReplaced(string file) =>
-            BackupName.Parse(file) is { } name && own.Has(name) && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0;
+            BackupName.Parse(file) is { } name && own.Has(name)
+            && (name.Chain, name.Step).CompareTo((newBackup.Chain, newBackup.Step)) <= 0;
     }
 
     private async Task<BackupSummary> AddAsync(BackupRun run, BackupFolder folder, string series, int longestChain)
@@ -78,7 +83,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         var check = await run.CheckAsync(store, next.Name.Text);
         if (check.Damage is not { } damage)
         {
-            _made = next.Name;
+            _newBackup = next.Name;
             reporter.Report(new Notice.BackupStored(summary.File));
             return check.Summary!; // Only the verification has read the unchanged values, so only its summary is complete.
         }
@@ -99,12 +104,12 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
     private async Task<IEnumerable<IEnumerable<BackupName>>> UnneededChainsAsync(
         BackupRun run, BackupFolder folder, int keep, int longestChain)
     {
-        var made = _made!;
-        var chains = folder.ChainsOf(made.Series);
+        var newBackup = _newBackup!;
+        var chains = folder.ChainsOf(newBackup.Series);
         var kept = 0;
         foreach (var chain in chains)
         {
-            var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, made.Chain) && other.All(IsOwn));
+            var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, newBackup.Chain) && other.All(IsOwn));
             var restorable = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
             if (older.Count == 0 || restorable.Count == 0)
             {
@@ -112,7 +117,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
             }
 
             var isOldestKept = kept + restorable.Count >= keep;
-            var needsCheck = chain.Key != made.Chain && (isOldestKept || restorable.Count < longestChain);
+            var needsCheck = chain.Key != newBackup.Chain && (isOldestKept || restorable.Count < longestChain);
             if (needsCheck && await run.CheckAsync(store, restorable[0].Text) is { Damage: { } damage })
             {
                 reporter.Warn($"--keep does not count {restorable[0].Text} and the backups that it builds on: {damage}");
@@ -129,7 +134,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
 
         return [];
 
-        bool IsOwn(BackupName name) => name == made || own.Has(name);
+        bool IsOwn(BackupName name) => name == newBackup || own.Has(name);
     }
 
     // Returns the number of deleted backups. Stops at a backup that can't be deleted, because it depends on the rest of the list.

@@ -8,8 +8,9 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Backup.Creating;
 
 /// <summary>
-/// Fetches the shards one after another without a backup snapshot, so each shows a different point in time. Such a backup is consistent
-/// only if no transaction spans several slots. It serves clusters that do not support transactions yet, and <c>--ignore-transactions</c>.
+/// Fetches the shards one after another without a backup snapshot, so the copy of each shard (its "image") shows a different point in time.
+/// Such a backup is consistent only if no transaction spans several slots. It serves clusters that do not support transactions yet, and
+/// <c>--ignore-transactions</c>.
 /// </summary>
 /// <param name="client">Looks up the shards and their nodes.</param>
 /// <param name="source">Fetches one shard.</param>

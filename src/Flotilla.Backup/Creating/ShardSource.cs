@@ -12,7 +12,11 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Creating;
 
-/// <summary>Fetches shards from nodes into a backup, one at a time. Not thread-safe, except <see cref="Records"/>.</summary>
+/// <summary>
+/// Downloads shards from nodes into a backup, one at a time. One download of a shard is called an "image". For an incremental backup, the
+/// node first sends a fingerprint (a hash) of each value, and only the changed values are then fetched. A "backup snapshot" is the
+/// consistent state of all shards that nodes keep during a backup. Not thread-safe, except <see cref="Records"/>.
+/// </summary>
 /// <param name="options">
 /// The endpoints forward a request if a node can't be reached directly. The timeout limits how long a node may send nothing.
 /// </param>
@@ -76,8 +80,8 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var errors = new List<CallError>();
         foreach (var endpoint in endpoints.Where(endpoint => !_unreached.Contains(endpoint)).ToList())
         {
-            var by = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
-            if (await TryFetchAsync(endpoint, path + by, shard, into, cancel) is not { } failure)
+            var nodeParameter = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
+            if (await TryFetchAsync(endpoint, path + nodeParameter, shard, into, cancel) is not { } failure)
             {
                 return null;
             }
@@ -117,6 +121,8 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         try
         {
             var blocks = await FetchImageAsync(url, shard, into, hasValues: !UsesFingerprints || !into.HasBaseOf(shard.Shard), cancel);
+
+            // If many values have changed, downloading the whole shard again is cheaper than fetching them by key.
             if (into.MissingValues > Math.Max(FewValues, blocks.Records / RecordsPerLookup))
             {
                 into.DropImage();

@@ -10,7 +10,9 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Backup.Creating;
 
 /// <summary>
-/// Fetches all shards from one backup snapshot, so that the file contains each transaction completely or not at all. Not thread-safe.
+/// Fetches all shards from one backup snapshot, so that the file contains each transaction completely or not at all. A backup snapshot is a
+/// consistent state of all shards, which the nodes keep for as long as this class renews it. The HTTP API calls it a "view". Not
+/// thread-safe.
 /// </summary>
 /// <param name="client">Looks up the addresses of the nodes.</param>
 /// <param name="source">Fetches one shard.</param>
@@ -46,8 +48,13 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     /// <summary>Fetches all shards, and discards any that the file already has. Returns null, or the reason for a failure.</summary>
     public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
     {
-        for (var snapshots = 0; snapshots < MaxSnapshots && await CreateAsync(stop) is var (snapshot, endpoint); snapshots++)
+        for (var snapshots = 0; snapshots < MaxSnapshots; snapshots++)
         {
+            if (await CreateAsync(stop) is not var (snapshot, endpoint))
+            {
+                break;
+            }
+
             using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
             var renewing = RenewAsync(snapshot, endpoint, timer);
             try
@@ -110,6 +117,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     private async ValueTask<bool> TryFetchAsync(
         ulong clusterId, BackupViewDocument snapshot, KeptShardDocument shard, CancellationToken stop)
     {
+        // Use the requested node if it is a voter of the shard, or if no status is known that could tell.
         var isOnly = only is not null
             && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
         List<string> nodes = isOnly ? [only!] : [.. shard.Nodes];

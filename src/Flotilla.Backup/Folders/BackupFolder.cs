@@ -7,8 +7,9 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Backup.Folders;
 
 /// <summary>
-/// A listing of the backups in a folder, used to name the next backup and to decide which ones may be deleted. No lock or catalog is
-/// needed, because:
+/// A listing of the backups in a folder, used to name the next backup and to decide which ones may be deleted. A "chain" is a full backup
+/// (step 0) with the incremental backups that build on it (steps 1, 2 and so on). A "series" is the chains of one cluster. No lock or
+/// catalog is needed, because:
 /// <list type="number">
 /// <item>A backup depends only on earlier steps of its own chain.</item>
 /// <item>A chain is deleted only as a whole, and only if enough backups of later chains are complete. So a running backup that loses

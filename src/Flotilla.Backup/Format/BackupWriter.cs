@@ -7,8 +7,10 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Backup.Format;
 
 /// <summary>
-/// Writes a backup sequentially, so that it can go into a pipe or an object store. An incremental backup compares the records with the
-/// index of its base, and stores only the differences. Memory use does not grow with the data. Not thread-safe.
+/// Writes a backup file sequentially, so that it can go into a pipe or an object store. The file has an "image" of each shard: the shard's
+/// metadata (its "head"), its records, and optionally an index with a fingerprint (a hash) of each record. An incremental backup compares
+/// the records with the index of the previous backup (its "base"), and stores only the differences. Memory use does not grow with the data.
+/// Not thread-safe.
 /// </summary>
 internal sealed class BackupWriter : IDisposable
 {
@@ -47,7 +49,10 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>The number of shards that have a complete image in the file.</summary>
     public int Shards => _images.DistinctBy(static image => image.Shard).Count();
 
-    /// <summary>The highest mode epoch of the records' versions.</summary>
+    /// <summary>
+    /// The highest mode epoch of the records' versions. It is the B in a version A.B.C.D, and a restore makes the new cluster issue
+    /// versions above it.
+    /// </summary>
     public uint ModeEpoch { get; set; }
 
     /// <summary>Whether the images may hold half of a transaction.</summary>
@@ -82,11 +87,16 @@ internal sealed class BackupWriter : IDisposable
     /// <param name="stop">Cancels the writing.</param>
     public async Task BeginImageAsync(int shard, ValueSource? values, CancellationToken stop)
     {
-        if (_image?.Offset < Bytes && ++_abandoned > MaxAbandoned)
+        var abandonsWrittenBytes = _image is not null && _image.Offset < Bytes;
+        if (abandonsWrittenBytes)
         {
-            throw new StoreException(
-                $"shard transfers were interrupted {_abandoned} times: check the nodes' logs, and whether the destination is too slow",
-                FailureKind.Unavailable);
+            _abandoned++;
+            if (_abandoned > MaxAbandoned)
+            {
+                throw new StoreException(
+                    $"shard transfers were interrupted {_abandoned} times: check the nodes' logs, and whether the destination is too slow",
+                    FailureKind.Unavailable);
+            }
         }
 
         _section.Reset();
@@ -95,7 +105,7 @@ internal sealed class BackupWriter : IDisposable
         _changed?.Dispose();
         _changed = values is null ? null : new ChangedKeys(values, _fingerprints);
         _image = new OpenImage(shard, Bytes, (_base?.IndexOf(shard, stop) ?? AsyncEnumerable.Empty<Change>()).GetAsyncEnumerator(stop));
-        await _image.NextOldAsync();
+        await _image.NextBaseEntryAsync();
     }
 
     /// <summary>Adds a block that comes before the records.</summary>
@@ -108,10 +118,10 @@ internal sealed class BackupWriter : IDisposable
         var fingerprint = _changed is null
             ? _fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs)
             : ChangedKeys.FingerprintIn(record);
-        image.Sum += fingerprint;
-        if (image.Old is { } old && old.CompareKeys(record) == 0)
+        image.FingerprintSum += fingerprint;
+        if (image.BaseEntry is { } old && old.CompareKeys(record) == 0)
         {
-            await image.NextOldAsync();
+            await image.NextBaseEntryAsync();
             if (old.Fingerprint == fingerprint)
             {
                 return;
@@ -130,7 +140,8 @@ internal sealed class BackupWriter : IDisposable
             await _section.AddAsync(change.Bytes, stop);
         }
 
-        _images.Add(new StoredImage(image.Shard, image.Head!, await EndSectionAsync(stop), await CopyIndexAsync(stop), image.Sum));
+        _images.Add(new StoredImage(
+            image.Shard, image.Head!, await EndSectionAsync(stop), await CopyIndexAsync(stop), image.FingerprintSum));
         _image = null;
     }
 
@@ -170,15 +181,16 @@ internal sealed class BackupWriter : IDisposable
     {
         var image = _image!;
         image.Head ??= await EndSectionAsync(stop);
-        while (image.Old is { } old && (record is null || old.CompareKeys(record.Value) < 0))
+        while (image.BaseEntry is { } old && (record is null || old.CompareKeys(record.Value) < 0))
         {
             await KeepAsync(old.Deleted(), old.Deleted(), stop);
-            await image.NextOldAsync();
+            await image.NextBaseEntryAsync();
         }
 
         return image;
     }
 
+    /// <summary>Stores a change and its index entry. If values are fetched later, the change waits until the image ends.</summary>
     private async ValueTask KeepAsync(Change change, Change indexed, CancellationToken stop)
     {
         if (_changed is null)
@@ -234,11 +246,11 @@ internal sealed class BackupWriter : IDisposable
 
         public Section? Head { get; set; }
 
-        public ulong Sum { get; set; }
+        public ulong FingerprintSum { get; set; }
 
         /// <summary>The next entry of the base's index to compare with; null when the index has ended.</summary>
-        public Change? Old { get; private set; }
+        public Change? BaseEntry { get; private set; }
 
-        public async ValueTask NextOldAsync() => Old = await baseIndex.MoveNextAsync() ? baseIndex.Current : null;
+        public async ValueTask NextBaseEntryAsync() => BaseEntry = await baseIndex.MoveNextAsync() ? baseIndex.Current : null;
     }
 }

@@ -10,7 +10,7 @@ namespace Flotilla.Backup.Format;
 internal readonly record struct Change(byte[] Bytes)
 {
     /// <summary>Whether the bytes are long enough for the key and a body. If not, the other properties may throw.</summary>
-    public bool IsWellFormed => Bytes.Length > sizeof(ushort) && Bytes.Length - KeyEnd is 0 or >= sizeof(long);
+    public bool IsWellFormed => Bytes.Length > sizeof(ushort) && (Bytes.Length - KeyEnd is 0 or >= sizeof(long));
 
     /// <summary>The key.</summary>
     public ReadOnlySpan<byte> Key => Bytes.AsSpan(sizeof(ushort)..KeyEnd);
@@ -48,12 +48,15 @@ internal readonly record struct Change(byte[] Bytes)
         var hasOld = await old.MoveNextAsync();
         await foreach (var change in changes.WithCancellation(stop))
         {
-            for (; hasOld && old.Current.CompareKeys(change) is <= 0 and var order; hasOld = await old.MoveNextAsync())
+            // Pass on the earlier items with smaller keys, and drop the one that this change replaces.
+            while (hasOld && old.Current.CompareKeys(change) is <= 0 and var order)
             {
                 if (order < 0)
                 {
                     yield return old.Current;
                 }
+
+                hasOld = await old.MoveNextAsync();
             }
 
             if (!change.IsDeletion)

@@ -8,8 +8,9 @@ namespace Flotilla.Backup.Format;
 internal delegate IAsyncEnumerable<byte[]> ValueSource(ReadOnlyMemory<byte> request);
 
 /// <summary>
-/// The changes of one image whose values have not been fetched yet: deletions, and records with a fingerprint as their value. They wait in
-/// a temporary file until all fingerprints have arrived, because a backup snapshot allows only one reader at a time.
+/// The changes of one shard in an incremental backup, until their values are fetched. A node first sends only a fingerprint (a hash) in
+/// place of each value. The deletions and the records with a changed fingerprint wait in a temporary file until all fingerprints have
+/// arrived, because the node's backup snapshot allows only one reader at a time.
 /// </summary>
 internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints) : IDisposable
 {

@@ -2,7 +2,10 @@ using System.Text.Json.Serialization;
 
 namespace Flotilla.Backup.Format;
 
-/// <summary>The table of contents at the end of a backup (docs/internals/backups.md). The property names are part of the format.</summary>
+/// <summary>
+/// The table of contents at the end of a backup (docs/internals/backups.md). An "image" is the copy of one shard, and a "fingerprint" is a
+/// salted hash of a record, by which an incremental backup finds changes. The property names are part of the format.
+/// </summary>
 /// <param name="Salt">The salt of all fingerprints. An incremental backup uses the salt of its base.</param>
 /// <param name="ModeEpoch">The highest mode epoch of the records' versions.</param>
 /// <param name="Base">The backup whose records this one changes; null for a full backup.</param>

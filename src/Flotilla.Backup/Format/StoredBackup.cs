@@ -8,7 +8,11 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Format;
 
-/// <summary>An open backup of any format, with the backups that it builds on. Owns their files.</summary>
+/// <summary>
+/// An open backup file of any format, with the earlier backups that it builds on (its "bases"). It owns their files. A backup has an
+/// "image" of each shard, which is stored in compressed sections of the file. This class applies the changes of incremental backups to
+/// their bases, so that callers see complete images.
+/// </summary>
 internal sealed class StoredBackup : IDisposable
 {
     /// <summary>Limits memory use, because each section that is being read takes a few MiB.</summary>
@@ -59,14 +63,16 @@ internal sealed class StoredBackup : IDisposable
         var newest = new StoredBackup(path, file);
         try
         {
-            await newest.ReadEndsAsync(stop);
-            for (var (later, depth) = (newest, 1); later.Contents?.Base is var (name, id); (later, depth) = (later.Base, depth + 1))
+            await newest.ReadHeadAndContentsAsync(stop);
+            var later = newest;
+            for (var depth = 1; later.Contents?.Base is var (name, id); depth++)
             {
                 later.Require(BackupName.Parse(name) is not null && depth < BackupName.LongestChain, "its base backup is invalid", 0);
                 var earlier = await OpenBaseAsync(name);
                 later.Base = new StoredBackup(folder!.PathOf(name), earlier);
-                await later.Base.ReadEndsAsync(stop);
+                await later.Base.ReadHeadAndContentsAsync(stop);
                 later.Base.Require(later.Base.Id == id, $"it is not the backup that {later.Name} builds on", 0);
+                later = later.Base;
             }
 
             return newest;
@@ -202,7 +208,7 @@ internal sealed class StoredBackup : IDisposable
 
     private BackupFrameReader FramesOf(long offset, long end, uint checksum) => new(new RangeStream(_file, offset, end), checksum, offset);
 
-    private async Task ReadEndsAsync(CancellationToken stop)
+    private async Task ReadHeadAndContentsAsync(CancellationToken stop)
     {
         try
         {

@@ -66,6 +66,9 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>Called when all records of a shard's image, or of the merged images, have been delivered.</summary>
     public Func<Task> AfterImage { get; init; } = static () => Task.CompletedTask;
 
+    /// <summary>The number of the image that is being read, or is read next. Images are counted from 1.</summary>
+    private int CurrentImage => Cover.Images + 1;
+
     /// <summary>Reads the whole backup.</summary>
     /// <exception cref="BackupDamagedException">
     /// The backup is damaged or incomplete, possibly after some records were delivered.
@@ -130,7 +133,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     {
         foreach (var images in contents.Images.Chunk(MergesImages ? backup.MaxMergedImages : 1))
         {
-            var first = Cover.Images + 1;
+            var first = CurrentImage;
             foreach (var image in images)
             {
                 EndImage(await ReadHeadAsync(image, stop));
@@ -140,7 +143,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             await foreach (var (index, record) in backup.RecordsOf(images, stop))
             {
                 Deliver(first + index, record.Key, record.Value, record.ExpiresAtMs);
-                if ((bytes += record.Bytes.Length) >= ImageWriter.MaxBlockBytes)
+                bytes += record.Bytes.Length;
+                if (bytes >= ImageWriter.MaxBlockBytes)
                 {
                     bytes = 0;
                     await AfterBlock();
@@ -205,7 +209,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         {
             // An idempotency key does not say which records its write changed. In a partial restore, it could confirm a write whose record
             // was left out.
-            if (selection.IsAll && VerifiedCover?.ImageOf(key.Slot) == Cover.Images + 1)
+            if (selection.IsAll && VerifiedCover?.ImageOf(key.Slot) == CurrentImage)
             {
                 OnKey?.Invoke(key);
             }
@@ -217,7 +221,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
         if (VerifiedCover is not null)
         {
-            Deliver(Cover.Images + 1, key, value, expiresAtMs);
+            Deliver(CurrentImage, key, value, expiresAtMs);
         }
         else if (!HiddenRange.Contains(key) && selection.Has(key))
         {
@@ -232,6 +236,10 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         Volatile.Write(ref _records, _records + 1);
     }
 
+    /// <summary>
+    /// Passes a record on if its image is the one chosen for its slot. Hidden records, which hold the pages of collections, are passed on
+    /// regardless of the selection, because their keys do not show whether their collection is selected.
+    /// </summary>
     private void Deliver(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
     {
         if (!HiddenRange.Contains(key))

@@ -10,7 +10,10 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Backup.Reading;
 
-/// <summary>Validates and parses the blocks of one shard's image in their order, as they arrive from a file or from a node.</summary>
+/// <summary>
+/// Validates and parses the blocks of one shard's image (its serialized state) in their order, as they arrive from a file or from a node.
+/// The first blocks, the "head", hold the shard's slots, users and idempotency keys. The records follow.
+/// </summary>
 /// <param name="time">The clock.</param>
 /// <param name="record">Receives each record of the image; may be null.</param>
 /// <param name="key">Receives each idempotency key of the image; may be null.</param>

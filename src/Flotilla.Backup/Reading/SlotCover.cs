@@ -8,8 +8,9 @@ namespace Flotilla.Backup.Reading;
 /// class also counts the chosen records, and computes their digest. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// Each image shows one moment. The owner of a slot then has every write that was acknowledged for it, and an owner with a higher
-/// epoch started from that state. A frozen slot is ignored, because another shard may already own it.
+/// A slot's epoch grows each time the slot moves to another shard. Each image shows one moment. The owner of a slot then has every write
+/// that was acknowledged for it, and an owner with a higher epoch started from that state. A slot that is frozen for the last step of a
+/// move is ignored, because another shard may already own it.
 /// </remarks>
 internal sealed class SlotCover
 {

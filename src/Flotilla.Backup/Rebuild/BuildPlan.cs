@@ -15,7 +15,10 @@ internal sealed record BuildPart(byte[] Key, List<ReadOnlyMemory<byte>[]> Comman
         || Commands.Sum(static command => command.Sum(static word => (long)word.Length)) > RedisBatch.MaxBytes;
 }
 
-/// <summary>The transactions with which <see cref="ClusterCollections"/> replaces a record by a copy of a collection.</summary>
+/// <summary>
+/// The Redis transactions with which <see cref="ClusterCollections"/> replaces a record by a copy of a collection. A small collection needs
+/// one transaction. A larger one is built under a temporary "partial" key and then renamed, so that clients never see half of it.
+/// </summary>
 /// <param name="source">The collection.</param>
 /// <param name="key">The key of the copy.</param>
 /// <param name="expiresAtMs">When the copy expires; 0 for never.</param>
@@ -43,6 +46,8 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     {
         var slot = KeySlot.Of(key);
         var space = Math.Clamp(maxKeyBytes, ShortestPartialKey, LongestPartialKey);
+
+        // Try one suffix after another until the key hashes to the right slot. Key and suffix are cut to fit the length limit.
         for (var number = Crc32C.Compute(0, key); ; number++)
         {
             var suffix = Encoding.ASCII.GetBytes($".partial-{number:x8}");
@@ -59,6 +64,8 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     public async IAsyncEnumerable<BuildPart> PartsAsync(int maxSteps = MaxSteps)
     {
         var expire = expiresAtMs == 0 ? Command("PERSIST", key) : Command("PEXPIREAT", key, $"{expiresAtMs}");
+
+        // The key under which the collection is built. It is chosen with the first batch, which shows whether more will follow.
         byte[]? target = null;
         await foreach (var (steps, isLast) in BatchesAsync(maxSteps))
         {
@@ -87,6 +94,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
         }
     }
 
+    /// <summary>The commands for a batch. Except in a stream, all steps have the same command, so they are merged into one.</summary>
     private IEnumerable<ReadOnlyMemory<byte>[]> CommandsOf(byte[] target, List<BuildStep> steps) =>
         source.Type == RecordType.Stream || steps.Count == 0
             ? steps.Select(step => step.CommandFor(target))

@@ -75,7 +75,11 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
             if (ErrorOf(result) is { } error)
             {
                 // Delete the key, because the other commands of a transaction take effect despite an error.
-                _ = version is null ? default : await SendAsync(part.Key, [Command("DEL", part.Key)], version, stop);
+                if (version is not null)
+                {
+                    _ = await SendAsync(part.Key, [Command("DEL", part.Key)], version, stop);
+                }
+
                 return error;
             }
         }

@@ -43,7 +43,9 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
                 yield return element;
             }
 
-            count = (int)Math.Clamp((long)PageBytes * elements.Count / bytes, 1, Math.Min(8 * count, ElementPage.MaxCount));
+            // Size the next page by the average element of this page, but let it grow at most eightfold.
+            var fittingCount = (long)PageBytes * elements.Count / bytes;
+            count = (int)Math.Clamp(fittingCount, 1, Math.Min(8 * count, ElementPage.MaxCount));
         }
     }
 

@@ -27,6 +27,7 @@ internal static class StreamSteps
             yield return step;
         }
 
+        // A negative entries-added counter has overflowed. Set it before the entries are added, which raise it to its final value.
         foreach (var step in stream.Added < 0 ? CountAdded(stream.Added.Value - stream.Length) : [])
         {
             yield return step;
@@ -60,6 +61,8 @@ internal static class StreamSteps
             var deliveries = Settable(pending.Deliveries);
             yield return new("XADD", Words($"MAXLEN 1 {pending.Id} - -"));
             yield return new("XCLAIM", [.. claim, .. Words($"FORCE JUSTID RETRYCOUNT {deliveries}")], pending.TimeOption);
+
+            // If the delivery counter has overflowed, each further claim raises it by one, until it has the source's value.
             for (; deliveries != pending.Deliveries; deliveries++)
             {
                 yield return new("XCLAIM", claim, pending.TimeOption);

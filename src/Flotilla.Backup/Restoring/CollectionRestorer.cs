@@ -10,8 +10,10 @@ using Flotilla.Server;
 namespace Flotilla.Backup.Restoring;
 
 /// <summary>
-/// Restores the collections of a backup. In a shard's image, a collection's pages are far from its record, so both are spooled to disk
-/// until the image ends. Pages are never copied directly: their IDs could collide, and a malformed page would stop the replicas.
+/// Restores the Redis collections of a backup. A collection is stored as a root record under its key, and as pages of elements under hidden
+/// keys. In the backup of a shard the pages are far from their root, so both are spooled to disk until the shard has been read. The
+/// collection is then rebuilt with Redis commands. Pages are never copied directly: their IDs could collide, and a malformed page would
+/// stop the replicas.
 /// </summary>
 /// <param name="cluster">Builds the collections in the cluster.</param>
 /// <param name="time">The clock.</param>

@@ -11,8 +11,8 @@ using Flotilla.Shards.State;
 namespace Flotilla.Backup.Restoring;
 
 /// <summary>
-/// Renews the versions of a cluster before a restore writes to it. Clients may still hold versions and watch cursors from the lost cluster,
-/// and these must not match any record that is written from now on.
+/// Makes a cluster issue higher record versions from now on, before a restore writes to it. Clients use versions for compare-and-swap, and
+/// may still hold versions and watch cursors from the lost cluster. These must not match any record that is written from now on.
 /// </summary>
 internal static class NewVersions
 {
@@ -75,7 +75,7 @@ internal static class NewVersions
             }
 
             var isInProgress = result.Document is not null;
-            var isUnavailable = !isInProgress && result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
+            var isUnavailable = !isInProgress && (result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown);
             if ((isInProgress || isUnavailable) && time.GetElapsedTime(started) < timeout)
             {
                 await Task.Delay(Pause, time, stop);

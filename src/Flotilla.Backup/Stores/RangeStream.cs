@@ -84,6 +84,7 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
 
     private void RequestChunks(CancellationToken stop)
     {
+        // The first new chunk reuses the buffer of the chunk that has just been consumed.
         var free = _unread.Array;
         while (_next < end && _requested.Count < (ReadsAhead ? file.MaxReads : 1))
         {

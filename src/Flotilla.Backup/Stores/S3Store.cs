@@ -151,9 +151,10 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
             var range = new ByteRange(offset, offset + into.Length - 1);
             using var answer = await client.GetObjectAsync(new() { BucketName = bucket, Key = folder + name, ByteRange = range }, cancel);
             var read = 0;
-            for (; read < into.Length; progress())
+            while (read < into.Length)
             {
                 read += await answer.ResponseStream.ReadAtLeastAsync(into[read..], 1, throwOnEndOfStream: true, cancel);
+                progress();
             }
 
             return read;

@@ -39,6 +39,7 @@ internal sealed class BulkPuts(
     private const int MaxBatchBytes = 256 << 10;
     private const int MaxHeldBytes = 8 << 20;
 
+    // A signal that wakes AddAsync when a worker has released memory.
     private readonly Channel<bool> _space =
         Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
     private readonly List<Channel<(OutgoingRecord Record, uint Hash)>> _queues = [];
@@ -135,6 +136,7 @@ internal sealed class BulkPuts(
         hashes.Clear();
         lock (_taking)
         {
+            // A repeated hash may be a repeated key, so it ends the batch. The first record is taken however large it is.
             while (batch.Count < MaxBatchRecords && queue.TryPeek(out var next) && hashes.Add(next.Hash)
                 && (batch.Count == 0 || bytes + next.Record.HeldBytes <= MaxBatchBytes))
             {
@@ -159,7 +161,7 @@ internal sealed class BulkPuts(
         }
 
         var results = batch.Count == 1 ? [await PutAsync(batch[0], now)] : await PutTogetherAsync(batch, now);
-        var (stored, left) = (0, 0);
+        var (stored, toRetry) = (0, 0);
         for (var i = 0; i < batch.Count; i++)
         {
             if (results[i].Outcome == CallOutcome.Ok && IsBeyondMaxTtl(batch[i].ExpiresAtMs, now))
@@ -177,7 +179,7 @@ internal sealed class BulkPuts(
             }
             else if (budget.Retries(outcome, error!))
             {
-                batch[left++] = batch[i];
+                batch[toRetry++] = batch[i];
             }
             else if (!ended(batch[i], error))
             {
@@ -185,7 +187,7 @@ internal sealed class BulkPuts(
             }
         }
 
-        batch.RemoveRange(left, batch.Count - left);
+        batch.RemoveRange(toRetry, batch.Count - toRetry);
         if (stored > 0)
         {
             budget.Stored();

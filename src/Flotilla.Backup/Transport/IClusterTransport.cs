@@ -5,7 +5,9 @@ namespace Flotilla.Backup.Transport;
 
 /// <summary>
 /// The requests that a backup or a restore sends to a cluster. The program uses <see cref="ClientTransport"/>, and the simulator sends the
-/// requests over its simulated network. A request reports a failure in its result, and does not throw. Thread-safe.
+/// requests over its simulated network. The creation of a backup does not fetch the shards' records through this interface: it uses its own
+/// HTTP client (see <see cref="Creating.ShardSource"/> and <see cref="Creating.SnapshotFetcher"/>). A request reports a failure in its
+/// result, and does not throw. Thread-safe.
 /// </summary>
 internal interface IClusterTransport : IDisposable
 {

@@ -50,7 +50,7 @@ internal static class S3Flags
         }
 
         var encryption = invocation.TryGet(Encryption, out var kind) ? kind : null;
-        if (invocation.Has(KmsKey) && encryption is null or "AES256")
+        if (invocation.Has(KmsKey) && (encryption is null or "AES256"))
         {
             throw new UsageException($"{KmsKey.Name} needs {Encryption.Name} aws:kms");
         }

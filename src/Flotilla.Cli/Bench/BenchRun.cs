@@ -14,8 +14,8 @@ internal sealed class BenchRun(
     BenchPlan plan, IBenchTransport filling, IBenchTransport transport, ShardMap shards, HistoryWriter? history, Action<string> say,
     TimeProvider time)
 {
-    private const int MostFilledAtOnce = 100;
-    private const int MostBytesFilledAtOnce = 64 << 10;
+    private const int MaxFillBatchKeys = 100;
+    private const int MaxFillBatchBytes = 64 << 10;
     private readonly OperationSource _operations = new(plan);
     private readonly Tally _tally = new(shards, plan.Rate is not null);
 
@@ -45,7 +45,7 @@ internal sealed class BenchRun(
         var cpu = Environment.CpuUsage.TotalTime;
         _tally.Begin(from);
         rateLimiter?.SkipOverdue();
-        var seconds = await WatchAsync([.. clients.Select(client => client.Latencies)], from, end.Token);
+        var seconds = await ReportEachSecondAsync([.. clients.Select(client => client.Latencies)], from, end.Token);
         var to = Now();
         _tally.End(to);
         var used = Environment.CpuUsage.TotalTime - cpu;
@@ -73,14 +73,14 @@ internal sealed class BenchRun(
     private async Task<bool> FillAsync(CancellationToken stop)
     {
         say($"writing {plan.Keys} keys …");
-        var atOnce = Math.Clamp(MostBytesFilledAtOnce / (plan.KeyBytes + plan.ValueBytes.Max), 1, MostFilledAtOnce);
+        var batchSize = Math.Clamp(MaxFillBatchBytes / (plan.KeyBytes + plan.ValueBytes.Max), 1, MaxFillBatchKeys);
         var options = new ParallelOptions { MaxDegreeOfParallelism = plan.Clients, CancellationToken = stop };
         CallError? failure = null;
-        await Parallel.ForAsync(0, (plan.Keys + atOnce - 1) / atOnce, options, async (batch, interrupted) =>
+        await Parallel.ForAsync(0, (plan.Keys + batchSize - 1) / batchSize, options, async (batch, interrupted) =>
         {
-            var first = batch * atOnce;
+            var first = batch * batchSize;
             var random = new Random(plan.Seed + first);
-            var puts = Enumerable.Range(first, Math.Min(atOnce, plan.Keys - first)).Select(number => _operations.Fill(number, random));
+            var puts = Enumerable.Range(first, Math.Min(batchSize, plan.Keys - first)).Select(number => _operations.Fill(number, random));
             failure = await FillAsync([.. puts], interrupted) ?? failure;
         });
         if (failure is not null && Refusal is null)
@@ -116,7 +116,10 @@ internal sealed class BenchRun(
                     _tally.Refusal ??= answers[i].Error; // Without all keys there is nothing to measure.
                 }
 
-                failure = answers[i].Outcome == CallOutcome.Unknown ? failure : answers[i].Error ?? failure;
+                if (answers[i].Outcome != CallOutcome.Unknown)
+                {
+                    failure = answers[i].Error ?? failure;
+                }
             }
 
             puts = [.. puts.Where((_, i) => answers[i].Outcome == CallOutcome.Unknown)];
@@ -125,7 +128,7 @@ internal sealed class BenchRun(
         return failure;
     }
 
-    private async Task<List<BenchSecond>> WatchAsync(Latencies[] clients, long from, CancellationToken stop)
+    private async Task<List<BenchSecond>> ReportEachSecondAsync(Latencies[] clients, long from, CancellationToken stop)
     {
         var lines = new List<BenchSecond>();
         var before = new LatencyHistogram();

@@ -13,15 +13,15 @@ namespace Flotilla.Cli.Bench;
 internal sealed class GrpcTransport : IBenchTransport, IDisposable
 {
     private const string Service = "/flotilla.v1.KV/";
-    private static readonly TimeSpan LearnAgainAfter = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan RefreshDelay = TimeSpan.FromMilliseconds(50);
     private readonly FlotillaClient _client;
     private readonly bool _isDirect;
     private readonly int _connections;
     private readonly TimeSpan _timeout;
     private readonly Dictionary<string, RpcChannel[]> _channels = new(StringComparer.Ordinal);
-    private readonly SemaphoreSlim _learning = new(1);
+    private readonly SemaphoreSlim _refreshing = new(1);
     private Routes _routes;
-    private uint _turn;
+    private uint _requestCount;
 
     /// <summary>Creates the transport. Connects with the first request.</summary>
     /// <param name="client">Reads <c>/config</c>.</param>
@@ -82,7 +82,7 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
             channel.Dispose();
         }
 
-        _learning.Dispose();
+        _refreshing.Dispose();
     }
 
     private static BenchAnswer AnswerOf(Contracts.Protos.BatchResult result, in BenchOperation operation)
@@ -130,12 +130,13 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
         where T : class, IMessage<T>
     {
         var routes = _routes;
-        var turn = Interlocked.Increment(ref _turn);
+        var turn = Interlocked.Increment(ref _requestCount);
         var node = key is not null && _isDirect && routes.Leaders.TryGetValue(routes.Map.ShardOf(key), out var leader)
             ? leader
             : routes.Nodes[turn % routes.Nodes.Length];
         try
         {
+            // Use the node's connections in turn, and advance to the next connection after each round of all nodes.
             var channel = node[turn / (uint)routes.Nodes.Length % node.Length];
             return (await channel.UnaryAsync(Service + method, request, parser, _timeout), null);
         }
@@ -144,29 +145,32 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
             var failure = FailureOf(e, isWrite);
             if (failure.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown)
             {
-                await LearnAgainAsync(routes);
+                await RefreshRoutesAsync(routes);
             }
 
             return (null, failure);
         }
     }
 
-    /// <summary>Waits a moment. Then one of the callers reads <c>/config</c> again.</summary>
-    private async Task LearnAgainAsync(Routes old)
+    /// <summary>
+    /// Reads <c>/config</c> again after a short delay, unless another caller has already replaced the routes. If the read fails, the routes
+    /// are replaced by a copy, so that the waiting callers do not each repeat it.
+    /// </summary>
+    private async Task RefreshRoutesAsync(Routes old)
     {
-        await _learning.WaitAsync();
+        await _refreshing.WaitAsync();
         try
         {
             if (ReferenceEquals(_routes, old))
             {
-                await Task.Delay(LearnAgainAfter, _client.Options.TimeProvider);
+                await Task.Delay(RefreshDelay, _client.Options.TimeProvider);
                 var config = await _client.ConfigAsync();
                 _routes = ShardMap.Of(config.Document) is { RpcAddresses.Count: > 0 } map ? RoutesOf(map) : old with { };
             }
         }
         finally
         {
-            _learning.Release();
+            _refreshing.Release();
         }
     }
 

@@ -81,12 +81,15 @@ internal sealed class HistoryWriter : IAsyncDisposable
 
         json.WriteNumber("start_us", entry.StartUs);
         json.WriteNumber("end_us", entry.EndUs);
-        var found = entry.Outcome is CallOutcome.Ok or CallOutcome.NotFound;
-        var get = entry.Value is null;
-        json.WriteString(
-            "outcome",
-            entry.Outcome == CallOutcome.Ok || (get && found) ? "ok" : entry.Outcome == CallOutcome.Unknown ? "unknown" : "fail");
-        if (get && found)
+        var isAnsweredGet = entry.Value is null && (entry.Outcome is CallOutcome.Ok or CallOutcome.NotFound);
+        json.WriteString("outcome", entry.Outcome switch
+        {
+            CallOutcome.Ok => "ok",
+            CallOutcome.NotFound when isAnsweredGet => "ok",
+            CallOutcome.Unknown => "unknown",
+            _ => "fail",
+        });
+        if (isAnsweredGet)
         {
             if (entry.Read is { } read)
             {

@@ -64,14 +64,23 @@ internal sealed class KeyChooser
 
     private static int DigitsOf(int keys) => (keys - 1).ToString(CultureInfo.InvariantCulture).Length;
 
+    /// <summary>Draws a rank from the Zipf distribution; 0 is the most popular. The names are those of Gray's paper.</summary>
     private int Rank(Random random)
     {
         var u = random.NextDouble();
         var uz = u * _zetaN;
-        var rank = uz < 1 ? 0 : uz < 1 + Math.Pow(0.5, Theta) ? 1 : (int)(_keys * Math.Pow((_eta * u) - _eta + 1, _alpha));
+        var rank = uz switch
+        {
+            < 1 => 0,
+            _ when uz < 1 + Math.Pow(0.5, Theta) => 1,
+            _ => (int)(_keys * Math.Pow((_eta * u) - _eta + 1, _alpha)),
+        };
         return Math.Min(rank, _keys - 1);
     }
 
+    /// <summary>
+    /// Maps neighbouring ranks to distant numbers, by Fibonacci hashing: the constant is 2^64 divided by the golden ratio.
+    /// </summary>
     private static int Scatter(int rank)
     {
         var x = ((ulong)(uint)rank + 1) * 0x9E3779B97F4A7C15;

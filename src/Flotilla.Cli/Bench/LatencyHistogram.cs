@@ -98,6 +98,7 @@ internal sealed class LatencyHistogram
         return ((shift + 1) << SubBits) + (int)((value >> shift) - SubBuckets);
     }
 
+    /// <summary>The highest value that falls into a bucket. This is the inverse of <see cref="IndexOf"/>.</summary>
     private static long HighestOf(int index)
     {
         if (index < SubBuckets)
@@ -106,6 +107,8 @@ internal sealed class LatencyHistogram
         }
 
         var shift = (index >> SubBits) - 1;
-        return ((((long)(index & (SubBuckets - 1)) + SubBuckets + 1) << shift)) - 1;
+        long subBucket = index & (SubBuckets - 1);
+        var lowestOfNextBucket = (SubBuckets + subBucket + 1) << shift;
+        return lowestOfNextBucket - 1;
     }
 }

@@ -42,25 +42,29 @@ internal sealed class OperationSource(BenchPlan plan)
     /// <summary>The next operation.</summary>
     public BenchOperation Next(Random random)
     {
-        var share = random.NextDouble();
-        if ((share -= _workload.Inserts) < 0)
+        // Each kind of operation owns a part of the range from 0 to 1. Subtract the parts in turn, to find the one that was drawn.
+        var draw = random.NextDouble();
+        draw -= _workload.Inserts;
+        if (draw < 0)
         {
             return Fill(Interlocked.Increment(ref _records) - 1, random);
         }
 
         var key = _keys.KeyOf(_keys.Next(random, Volatile.Read(ref _records)));
-        if ((share -= _workload.Gets) < 0)
+        draw -= _workload.Gets;
+        if (draw < 0)
         {
             return new(OperationKind.Get, key);
         }
 
-        if ((share -= _workload.Scans) < 0)
+        draw -= _workload.Scans;
+        if (draw < 0)
         {
             // Without its last two digits a key is the prefix of a hundred keys.
             return new(OperationKind.Scan, key[..Math.Max(1, key.Length - 2)], Limit: random.Next(1, LongestScan + 1));
         }
 
-        return new(share < _workload.ReadModifyWrites ? OperationKind.ReadModifyWrite : OperationKind.Put, key, Value(random));
+        return new(draw < _workload.ReadModifyWrites ? OperationKind.ReadModifyWrite : OperationKind.Put, key, Value(random));
     }
 
     /// <summary>Every written value is unique, so that a checker knows which write a read has seen.</summary>

@@ -15,6 +15,8 @@ internal sealed class Tally(ShardMap shards, bool hasRate)
 {
     private readonly ConcurrentDictionary<string, long> _errors = new(StringComparer.Ordinal);
     private WriteGaps? _gaps;
+
+    // The measured period. Both ends are long.MaxValue until they are set, so nothing is counted during the warm-up.
     private long _from = long.MaxValue;
     private long _to = long.MaxValue;
     private long _errorCount;

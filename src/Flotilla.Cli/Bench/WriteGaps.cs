@@ -1,6 +1,9 @@
 namespace Flotilla.Cli.Bench;
 
-/// <summary>The longest time without a successful write, overall and for each shard. Thread-safe.</summary>
+/// <summary>
+/// Measures the longest time without a successful write during a benchmark, overall and for each shard. This is the outage that clients see
+/// in a failover. Thread-safe.
+/// </summary>
 internal sealed class WriteGaps
 {
     private readonly Gap _all;
@@ -31,7 +34,11 @@ internal sealed class WriteGaps
     }
 
     /// <summary>The longest gap until now: its length, and its beginning relative to the start, both in microseconds.</summary>
-    public (long Length, long Begin) Longest(long now) => _all.Longest(now) is var (length, begin) ? (length, begin - Start) : default;
+    public (long Length, long Begin) Longest(long now)
+    {
+        var (length, begin) = _all.Longest(now);
+        return (length, begin - Start);
+    }
 
     /// <summary>The longest gap of each shard.</summary>
     public IReadOnlyList<(int Shard, long Length, long Begin)> LongestByShard(long now) =>

@@ -30,9 +30,16 @@ internal static class AuthFlags
         var token = invocation.TryGet(Token, out file) ? file : null;
         try
         {
-            var credentials = isHttps || ca is not null || certificate is not null
-                ? Credentials.FromFiles(ca, certificate, token)
-                : token is null ? null : Credentials.FromToken(token);
+            Credentials? credentials = null;
+            if (isHttps || ca is not null || certificate is not null)
+            {
+                credentials = Credentials.FromFiles(ca, certificate, token);
+            }
+            else if (token is not null)
+            {
+                credentials = Credentials.FromToken(token);
+            }
+
             if (credentials is { IsPlain: true } && endpoints.Where(static at => !at.IsLoopback).ToArray() is [var far, ..])
             {
                 throw new UsageException(

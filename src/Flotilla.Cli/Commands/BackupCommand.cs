@@ -17,7 +17,10 @@ using Flotilla.Server;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla backup</c>.</summary>
+/// <summary>
+/// <c>flotilla backup</c>: creates a backup, verifies one, or lists those in a folder. This class checks the flags and prints the results.
+/// <see cref="BackupRun"/> fetches the records, and <see cref="FolderBackup"/> manages a folder of backups.
+/// </summary>
 internal sealed class BackupCommand : CliCommand
 {
     private static readonly Toggle Verify = new("--verify", "Check that a backup is complete, and show what it contains");
@@ -72,14 +75,18 @@ internal sealed class BackupCommand : CliCommand
             throw new UsageException(refusal);
         }
 
-        return await (invocation.Get(List) ? ListAsync(invocation, place.Folder!)
-            : invocation.Get(Verify) ? VerifyAsync(invocation, place)
-            : BackUpAsync(invocation, place));
+        if (invocation.Get(List))
+        {
+            return await ListAsync(invocation, place.Folder!);
+        }
+
+        return invocation.Get(Verify) ? await VerifyAsync(invocation, place) : await BackUpAsync(invocation, place);
     }
 
     private static string? RefusalOf(Invocation invocation, BackupPlace place)
     {
-        var reads = invocation.Get(List) ? List : invocation.Get(Verify) ? Verify : null;
+        // The flag that makes the command only read backups; null if the command creates one.
+        var reads = Array.Find<Toggle>([List, Verify], invocation.Get);
         Flag[] forWriting = [Incremental, FullEvery, Keep, Node, IgnoreTransactions, .. S3Flags.ForWriting];
         if (reads is not null && Typed([Verify, .. forWriting]) is { } other)
         {
@@ -96,10 +103,13 @@ internal sealed class BackupCommand : CliCommand
             return $"{FullEvery.Name} needs {Incremental.Name}";
         }
 
-        return reads is not null || place.Store is not null ? null
-            : invocation.Shell.OutIsTerminal ? "a backup is not written to a terminal: give a file, or a pipe to another command"
-            : CommonFlags.Json(invocation) ? "the backup itself goes to standard output: leave out --output json"
-            : null;
+        var writesToPipe = reads is null && place.Store is null;
+        if (writesToPipe && invocation.Shell.OutIsTerminal)
+        {
+            return "a backup is not written to a terminal: give a file, or a pipe to another command";
+        }
+
+        return writesToPipe && CommonFlags.Json(invocation) ? "the backup itself goes to standard output: leave out --output json" : null;
 
         Flag? Typed(params Flag[] flags) => flags.FirstOrDefault(flag => flag != reads && invocation.IsTyped(flag));
     }
@@ -140,6 +150,8 @@ internal sealed class BackupCommand : CliCommand
         using var backup = await place.OpenAsync(shell);
         using var reader = new BackupReader(backup, default, shell.Time);
         var summary = await reader.CheckAsync(output, shell.Stop);
+
+        // Checksums can't show whether a Redis hash or collection is well-formed, so read such a backup again and decode them.
         if (reader.Extremes.HasRedisTypes)
         {
             using var check = new RecordValidator(
@@ -197,7 +209,7 @@ internal sealed class BackupCommand : CliCommand
         try
         {
             return place.Folder is { } folder
-                ? await AddAsync(invocation, client, run, folder)
+                ? await AddToFolderAsync(invocation, client, run, folder)
                 : await WriteAsync(invocation, client, run, place);
         }
         catch (FetchFailedException failure)
@@ -230,7 +242,7 @@ internal sealed class BackupCommand : CliCommand
         return ExitCode.Done;
     }
 
-    private static async Task<int> AddAsync(Invocation invocation, FlotillaClient client, BackupRun run, IStore store)
+    private static async Task<int> AddToFolderAsync(Invocation invocation, FlotillaClient client, BackupRun run, IStore store)
     {
         var shell = invocation.Shell;
         var started = shell.Time.GetTimestamp();

@@ -157,7 +157,12 @@ internal sealed class BenchCommand : CliCommand
             BenchTables.Write(shell, report);
         }
 
-        return report.Operations > 0 ? ExitCode.Done : report.Refused > 0 ? ExitCode.Failed : ExitCode.Unavailable;
+        return report switch
+        {
+            { Operations: > 0 } => ExitCode.Done,
+            { Refused: > 0 } => ExitCode.Failed,
+            _ => ExitCode.Unavailable,
+        };
     }
 
     private static BenchPlan PlanOf(Invocation invocation)

@@ -46,7 +46,8 @@ internal sealed class CertCommand : CliCommand
     {
         var (kind, words) = (invocation.Argument(_kind), invocation.Argument(_words) ?? []);
         var folder = new CertificateFolder(invocation.Get(Folder));
-        var days = invocation.TryGet(Days, out var given) ? given : kind is "ca" ? DaysOfAuthority : DaysOfOthers;
+        var defaultDays = kind is "ca" ? DaysOfAuthority : DaysOfOthers;
+        var days = invocation.TryGet(Days, out var given) ? given : defaultDays;
         Secrets.Check(invocation.Shell, folder.AuthorityKey, "key of the CA");
         invocation.Shell.Out.WriteLine((kind, words) switch
         {

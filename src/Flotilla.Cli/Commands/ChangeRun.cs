@@ -7,7 +7,10 @@ using Flotilla.Server;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>Waits for the end of a cluster change, and prints its progress to standard error.</summary>
+/// <summary>
+/// Runs a change of the cluster that takes time, such as adding a node, for the commands that make one. It repeats the request until the
+/// response says that the change is done, and prints each shard's progress to standard error.
+/// </summary>
 internal static class ChangeRun
 {
     /// <summary>How long to wait.</summary>
@@ -21,7 +24,7 @@ internal static class ChangeRun
 
     private const string GoesOn = "the change continues by itself; run the same command again to see its state";
 
-    private static readonly TimeSpan AtOnce = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan WaitPerRequest = TimeSpan.FromSeconds(1);
 
     /// <summary>The selected shard, or null for all.</summary>
     public static int? ShardOf(Invocation invocation) => invocation.TryGet(Shard, out var shard) ? shard : null;
@@ -68,26 +71,27 @@ internal static class ChangeRun
 
         // The server waits before it answers, so allow more time than for a read.
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation) with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
-        var said = new Dictionary<int, string>();
+        var printedStates = new Dictionary<int, string>();
         var warned = new HashSet<string>(StringComparer.Ordinal);
         var isBegun = false;
         while (true)
         {
-            var result = await send(client, AtOnce, shell.Stop);
+            var result = await send(client, WaitPerRequest, shell.Stop);
             if (result.Document is not { Shards: not null } change)
             {
                 shell.Stop.ThrowIfCancellationRequested();
 
                 // One shard refused the change; others may have made it. The reason is printed once, at the end.
                 var refusal = result.Error?.Message ?? "";
-                Tell(shell, said, result.Error?.Shards.Where(s =>
-                    s.Done || s.Detail is not { Length: > 0 } detail || !refusal.Contains(detail, StringComparison.Ordinal)) ?? []);
+                var otherShards = result.Error?.Shards.Where(s =>
+                    s.Done || s.Detail is not { Length: > 0 } detail || !refusal.Contains(detail, StringComparison.Ordinal));
+                PrintProgress(shell, printedStates, otherShards ?? []);
                 isBegun |= result.Error?.Shards.Any(static shard => shard.Done) == true;
                 return End(shell, result.Outcome, result.Error, isBegun, undone);
             }
 
             isBegun = true;
-            Tell(shell, said, change.Shards);
+            PrintProgress(shell, printedStates, change.Shards);
             foreach (var warning in (change.Warnings ?? []).Where(warned.Add))
             {
                 shell.Err.WriteLine($"warning: {Printable.Field(warning)}");
@@ -116,14 +120,14 @@ internal static class ChangeRun
     }
 
     /// <summary>Prints the state of each shard if it has changed.</summary>
-    private static void Tell(Shell shell, Dictionary<int, string> said, IEnumerable<ShardChangeDocument> shards)
+    private static void PrintProgress(Shell shell, Dictionary<int, string> printedStates, IEnumerable<ShardChangeDocument> shards)
     {
         foreach (var shard in shards)
         {
             var text = shard.Detail ?? (shard.Done ? "done" : "under way");
-            if (!said.TryGetValue(shard.Shard, out var before) || !string.Equals(before, text, StringComparison.Ordinal))
+            if (!printedStates.TryGetValue(shard.Shard, out var before) || !string.Equals(before, text, StringComparison.Ordinal))
             {
-                said[shard.Shard] = text;
+                printedStates[shard.Shard] = text;
                 shell.Err.WriteLine($"shard {shard.Shard}: {text}");
             }
         }

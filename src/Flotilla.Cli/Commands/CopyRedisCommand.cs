@@ -111,6 +111,8 @@ internal sealed class CopyRedisCommand : CliCommand
 
         var into = invocation.Get(Into) is { } database ? $" as database {database.Name}" : "";
         var run = new Run(invocation, client, retries, $"{url} {invocation.Get(Match)}{into}", path);
+
+        // The loop repeats only if Redis restarts, because a restart invalidates the cursor of the scan.
         while (true)
         {
             using var source = new RedisSource(
@@ -119,7 +121,7 @@ internal sealed class CopyRedisCommand : CliCommand
             try
             {
                 await source.OpenAsync();
-                return Report(invocation, await run.OnAsync(source));
+                return Report(invocation, await run.CopyAndCompareAsync(source));
             }
             catch (CopyException restart) when (restart.IsRestart && !invocation.Get(DeleteExtra))
             {
@@ -156,9 +158,17 @@ internal sealed class CopyRedisCommand : CliCommand
         var (ca, certificate) = (invocation.WrittenAnywhere(Authorities), invocation.WrittenAnywhere(Certificate));
         try
         {
-            return url.IsTls ? Credentials.FromFiles(ca, certificate)
-                : (ca ?? certificate ?? invocation.WrittenAnywhere(TlsName)) is null ? null
-                : throw new UsageException($"{Authorities.Name}, {Certificate.Name} and {TlsName.Name} need a URL with rediss://");
+            if (url.IsTls)
+            {
+                return Credentials.FromFiles(ca, certificate);
+            }
+
+            if ((ca ?? certificate ?? invocation.WrittenAnywhere(TlsName)) is not null)
+            {
+                throw new UsageException($"{Authorities.Name}, {Certificate.Name} and {TlsName.Name} need a URL with rediss://");
+            }
+
+            return null;
         }
         catch (CredentialsException problem)
         {
@@ -187,7 +197,12 @@ internal sealed class CopyRedisCommand : CliCommand
             }
         }
 
-        return report.Differences.Count > 0 ? ExitCode.Differs : report.NotCopied.Count > 0 ? ExitCode.NotAllCopied : ExitCode.Done;
+        return report switch
+        {
+            { Differences.Count: > 0 } => ExitCode.Differs,
+            { NotCopied.Count: > 0 } => ExitCode.NotAllCopied,
+            _ => ExitCode.Done,
+        };
     }
 
     // Copies and compares; once more for each restart of Redis.
@@ -197,14 +212,21 @@ internal sealed class CopyRedisCommand : CliCommand
         private bool _hasCopied;
 
         // Advice on how to continue after a failure; null if nothing was done.
-        public string? AdviceAfter(Exception problem) =>
-            _copier is { IsUnfinished: true } && problem is CopyException { Kind: FailureKind.Permanent }
-                ? "Remove the cause, then run the same command again to continue."
-            : _copier is { IsUnfinished: true } ? "Run the same command again to continue."
-            : _hasCopied ? $"The keys are copied, but not compared. {CompareOnly.Name} compares, and {Force.Name} copies again."
-            : null;
+        public string? AdviceAfter(Exception problem)
+        {
+            if (_copier is { IsUnfinished: true })
+            {
+                return problem is CopyException { Kind: FailureKind.Permanent }
+                    ? "Remove the cause, then run the same command again to continue."
+                    : "Run the same command again to continue.";
+            }
 
-        public async Task<CopyReport> OnAsync(RedisSource source)
+            return _hasCopied
+                ? $"The keys are copied, but not compared. {CompareOnly.Name} compares, and {Force.Name} copies again."
+                : null;
+        }
+
+        public async Task<CopyReport> CopyAndCompareAsync(RedisSource source)
         {
             var reader = new KeyReader(source, invocation.Get(MaxKey), invocation.Get(MaxValue));
             if (!invocation.Get(CompareOnly))

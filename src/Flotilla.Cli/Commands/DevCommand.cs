@@ -22,12 +22,12 @@ internal sealed class DevCommand : CliCommand
     /// <summary>
     /// The default of <c>--replace-after</c> in development, where nobody wants to wait ten minutes to see a cluster heal.
     /// </summary>
-    private const string SoonGone = "20s";
+    private const string DevReplaceAfter = "20s";
 
     private static readonly Flag<int> Nodes = new("--nodes", "N", "Number of nodes", Readers.Number(1, MaxNodes), "3");
     private static readonly Flag<int?> Zones = new(
         "--zones", "N|off",
-        $"Spread the nodes over N zones. By default, each zone then has two nodes, and --replace-after is {SoonGone}",
+        $"Spread the nodes over N zones. By default, each zone then has two nodes, and --replace-after is {DevReplaceAfter}",
         Readers.OrOff(Readers.Number(1, MaxNodes)), "off");
     private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Folder for data and logs", Readers.SomeText, "./data/dev");
     private static readonly Flag<int> HttpBase = new(
@@ -102,10 +102,10 @@ internal sealed class DevCommand : CliCommand
         // Start all nodes with the flags of the first start: a node without data would begin another cluster if its flags differed.
         var given = new GenesisFlags([], shards, invocation.Get(NodeFlags.Replicas)) { Mode = mode };
         var earlier = EarlierStart.FlagsIn(dataDir, MaxNodes);
-        var began = earlier ?? given;
+        var genesis = earlier ?? given;
         var firstNodes = earlier?.Members.Count ?? nodes;
         var healAfter = invocation.WrittenAnywhere(NodeCommand.HealAfter);
-        var replaceAfter = invocation.WrittenAnywhere(NodeCommand.ReplaceAfter) ?? SoonGone;
+        var replaceAfter = invocation.WrittenAnywhere(NodeCommand.ReplaceAfter) ?? DevReplaceAfter;
         var database = invocation.Get(NodeCommand.RespDatabase);
         string[] tuning =
         [
@@ -116,9 +116,9 @@ internal sealed class DevCommand : CliCommand
             .. NodeFlags.GivenTuning(invocation),
         ];
         var first = DevPlan.Make(
-            firstNodes, began.Shards, began.Replicas, httpBase, rpcBase, invocation.Get(RouterPort), dataDir,
+            firstNodes, genesis.Shards, genesis.Replicas, httpBase, rpcBase, invocation.Get(RouterPort), dataDir,
             [
-                "--mode", ShardModes.NameOf(began.Mode), .. token is not null ? [DevToken.Flag, token] : Array.Empty<string>(),
+                "--mode", ShardModes.NameOf(genesis.Mode), .. token is not null ? [DevToken.Flag, token] : Array.Empty<string>(),
                 NodeCommand.BootstrapAfter.Name, earlier is null ? "0s" : "off", .. tuning,
             ],
             [
@@ -127,6 +127,9 @@ internal sealed class DevCommand : CliCommand
             ]);
         var security = DevSecurity.Make(invocation.Get(Secure), dataDir);
         var later = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
+
+        // The plan has the initial nodes, then the nodes that join later, and last the router. So SkipLast(1) selects the nodes, and [^1]
+        // the router.
         IReadOnlyList<DevProcess> plan =
         [
             .. first.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Node),
@@ -178,7 +181,7 @@ internal sealed class DevCommand : CliCommand
 
             if (earlier is not null)
             {
-                await FollowAsync(invocation, earlier, given, options, ready);
+                await ApplyToExistingClusterAsync(invocation, earlier, given, options, ready);
             }
 
             if (security is not null && await security.MakeTokenAsync(options, shell.Stop) is { } missing)
@@ -187,7 +190,7 @@ internal sealed class DevCommand : CliCommand
             }
 
             await redis.RequestAsync(plan.SkipLast(1), options, shell.Stop);
-            Greet(shell, plan, cluster, security, redis, dataDir, shell.Time.GetElapsedTime(started));
+            PrintWelcome(shell, plan, cluster, security, redis, dataDir, shell.Time.GetElapsedTime(started));
             if (string.Join(", ", plan.SkipLast(1).SelectMany(redis.MissingOf).Order()) is { Length: > 0 } taken)
             {
                 await shell.Err.WriteLineAsync(
@@ -234,7 +237,7 @@ internal sealed class DevCommand : CliCommand
     }
 
     /// <summary>Switches an existing cluster to the given mode, and reports the flags that no longer have an effect.</summary>
-    private static async Task FollowAsync(
+    private static async Task ApplyToExistingClusterAsync(
         Invocation invocation, GenesisFlags earlier, GenesisFlags given, FlotillaClientOptions options, TimeSpan timeout)
     {
         var shell = invocation.Shell;
@@ -255,7 +258,7 @@ internal sealed class DevCommand : CliCommand
         }
     }
 
-    private static void Greet(
+    private static void PrintWelcome(
         Shell shell, IReadOnlyList<DevProcess> plan, DevCluster cluster, DevSecurity? security, DevRedis ports, string dataDir,
         TimeSpan took)
     {

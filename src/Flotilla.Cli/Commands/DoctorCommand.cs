@@ -90,9 +90,12 @@ internal sealed class DoctorCommand : CliCommand
         }
 
         Diagnosis[] all = [.. report.Machine ?? [], .. report.Cluster ?? []];
-        return Array.Exists(all, static finding => finding.Level == StatusProblem.Bad) ? ExitCode.Failed
-            : Array.Exists(all, static finding => finding.Level == StatusProblem.Warning) ? ExitCode.Warnings
-            : ExitCode.Done;
+        if (Array.Exists(all, static finding => finding.Level == StatusProblem.Bad))
+        {
+            return ExitCode.Failed;
+        }
+
+        return Array.Exists(all, static finding => finding.Level == StatusProblem.Warning) ? ExitCode.Warnings : ExitCode.Done;
     }
 
     private static async Task<IReadOnlyList<Diagnosis>> CheckClusterAsync(

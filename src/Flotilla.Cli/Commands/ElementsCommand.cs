@@ -68,6 +68,10 @@ internal sealed class ElementsCommand : CliCommand
         return string.Join('\t', parts.OfType<string>().Concat(one.Fields?.Select(LineOf) ?? []));
     }
 
-    private static string? Show(string? text, string? base64) =>
-        text is not null ? Printable.Field(text) : base64 is not null ? Printable.Field(Convert.FromBase64String(base64)) : null;
+    private static string? Show(string? text, string? base64) => (text, base64) switch
+    {
+        (not null, _) => Printable.Field(text),
+        (null, not null) => Printable.Field(Convert.FromBase64String(base64)),
+        _ => null,
+    };
 }

@@ -11,11 +11,15 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>Finds out how a quota change affects existing records, so that the operator can be asked to confirm it.</summary>
+/// <summary>
+/// Finds out whether a quota change puts existing records at risk, so that the operator can be asked to confirm it. A "cache" is a quota
+/// that evicts records when it is full. Quotas can be nested, and a record counts only against the one with the longest matching prefix. So
+/// removing a quota can also expose its records to an enclosing cache.
+/// </summary>
 internal sealed class EvictionNotice(Invocation invocation, QuotasDocument present)
 {
     /// <summary>A cache evicts down to about this fraction of its quota.</summary>
-    private const double Kept = 0.9;
+    private const double EvictionTarget = 0.9;
 
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(10);
 
@@ -23,14 +27,14 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
     /// The warning to show before a quota is set, or is removed if the new quota is null. Returns null if no record is at risk.
     /// </summary>
     public async Task<string?> OfAsync(string prefix, Quota? next) =>
-        await OfRecordsAsync(prefix, next) is { } notice ? notice + await OfQueuesAsync(prefix, next) : null;
+        await RecordWarningAsync(prefix, next) is { } notice ? notice + await QueueWarningAsync(prefix, next) : null;
 
     /// <summary>Whether the total includes all records. Nodes before release 1.10.0 tell that only through their warnings.</summary>
     internal static bool IsTotalExact(SizesDocument sizes) => sizes.TotalIsExact ?? sizes.Warnings.All(
         static text => EarlierProblems.Recognize(new(StatusProblem.Warning, text)).Kind == EarlierProblems.IncompleteRows);
 
     // Names a job queue that would be evictable after the change; empty if the search finds none.
-    private async Task<string> OfQueuesAsync(string prefix, Quota? next)
+    private async Task<string> QueueWarningAsync(string prefix, Quota? next)
     {
         var quotas = present.Quotas.Where(quota => quota.Prefix != prefix).Select(static quota => (quota.Prefix, quota.Evict)).ToList();
         quotas.AddRange(next is null ? [] : [(prefix, next.Evicts)]);
@@ -42,14 +46,14 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
             : "";
     }
 
-    private async Task<string?> OfRecordsAsync(string prefix, Quota? next)
+    private async Task<string?> RecordWarningAsync(string prefix, Quota? next)
     {
         var own = present.Quotas.FirstOrDefault(quota => quota.Prefix == prefix);
         var outer = present.Quotas.LastOrDefault(quota => IsWithin(prefix, quota.Prefix));
         if (next is null)
         {
             return own is not null && outer is { Evict: true } && (own.Keys > 0 || !own.Counted)
-                ? Notice(prefix, own, outer.Prefix, outer.Bytes + own.Bytes - (Kept * outer.MaxBytes))
+                ? Notice(prefix, own, outer.Prefix, outer.Bytes + own.Bytes - (EvictionTarget * outer.MaxBytes))
                 : null;
         }
 
@@ -61,7 +65,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
         }
 
         var records = own is { Counted: true } ? own : await MeasureAsync(prefix);
-        var excess = records.Bytes - (Kept * next.MaxBytes);
+        var excess = records.Bytes - (EvictionTarget * next.MaxBytes);
         var changesNothing = own is { Evict: true } && (own.MaxBytes <= next.MaxBytes || (records.Counted && excess <= 0));
         return changesNothing || records is { Counted: true, Keys: 0 } ? null : Notice(prefix, records, prefix, excess);
     }

@@ -33,9 +33,14 @@ internal sealed class ExpireCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         var (key, text) = (KeyArgument.Read(invocation, _key), invocation.Argument(_time) ?? "");
-        TimeSpan? life = text is "never" ? null
-            : ReadLife(text, out var time, out var expected) ? time
-            : throw new UsageException($"TIME: never, or {expected}, not '{text}'");
+        TimeSpan? life = null;
+        if (text is not "never")
+        {
+            life = ReadLife(text, out var time, out var expected)
+                ? time
+                : throw new UsageException($"TIME: never, or {expected}, not '{text}'");
+        }
+
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         return PutCommand.Report(invocation, key, await client.ExpireAsync(Encoding.UTF8.GetBytes(key), life, invocation.Shell.Stop));
     }

@@ -9,7 +9,10 @@ using Flotilla.Server.Insight;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>A command that prints the first rows of a list about the keys under a prefix.</summary>
+/// <summary>
+/// The base of the commands that show what causes load or takes space: <c>slowlog</c>, <c>hot-keys</c>, <c>clients</c> and <c>sizes</c>.
+/// Each prints the top rows of a list, optionally only for the keys under a prefix.
+/// </summary>
 internal abstract class InsightCommand : CliCommand
 {
     protected InsightCommand(string name, string description, params string[] examples)

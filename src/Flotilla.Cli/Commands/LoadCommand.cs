@@ -8,7 +8,10 @@ using Flotilla.Client;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla load</c>.</summary>
+/// <summary>
+/// <c>flotilla load</c>: imports records. A regular file is first checked as a whole, so that a bad line is found before anything is
+/// stored. A checkpoint in a progress file lets an interrupted load resume.
+/// </summary>
 internal sealed class LoadCommand : CliCommand
 {
     private static readonly Flag<string> Format = new(
@@ -69,7 +72,8 @@ internal sealed class LoadCommand : CliCommand
         // A pipe can be read only once, even if it has a file name (`load <(zcat …)`).
         await using var input = file is "-" ? shell.StdIn() : Open(file);
         var isFile = file is not "-" && input.CanSeek;
-        var path = invocation.TryGet(ProgressFile, out var given) ? given : isFile ? file + ".flotilla-progress" : null;
+        var defaultPath = isFile ? file + ".flotilla-progress" : null;
+        var path = invocation.TryGet(ProgressFile, out var given) ? given : defaultPath;
         var progress = new ProgressFile(path, client);
         var (begin, outcome, error) = await progress.ReadAsync(shell.Stop);
         if (outcome != CallOutcome.Ok)

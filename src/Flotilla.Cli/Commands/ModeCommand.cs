@@ -57,7 +57,7 @@ internal sealed class ModeCommand : CliCommand
             throw new UsageException($"'{mode}' is not a mode: raft, sync, chain, quorum or async");
         }
 
-        if (await ForetellAsync(invocation, mode, shard) is { } exit)
+        if (await PrintConsequencesAsync(invocation, mode, shard) is { } exit)
         {
             return exit;
         }
@@ -69,39 +69,39 @@ internal sealed class ModeCommand : CliCommand
     }
 
     /// <summary>Prints how the mode would affect clients now. Returns an exit code if the command ends here.</summary>
-    private static async Task<int?> ForetellAsync(Invocation invocation, string mode, int? shard)
+    private static async Task<int?> PrintConsequencesAsync(Invocation invocation, string mode, int? shard)
     {
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        var (shell, isAll) = (invocation.Shell, invocation.Get(DryRun));
+        var (shell, isDryRun) = (invocation.Shell, invocation.Get(DryRun));
         var result = await client.ConfigAsync(shell.Stop);
         if (result.Document is not { } config)
         {
             // If the switch fails too, it reports its own error.
-            return isAll ? CommonFlags.Explain(invocation, result.Outcome, result.Error) : null;
+            return isDryRun ? CommonFlags.Explain(invocation, result.Outcome, result.Error) : null;
         }
 
-        if (isAll && shard is not null && config.Shards.All(one => one.Id != shard))
+        if (isDryRun && shard is not null && config.Shards.All(one => one.Id != shard))
         {
             await shell.Err.WriteLineAsync($"flotilla mode: there is no shard {shard}");
             return ExitCode.NotFound;
         }
 
         var effects = ModeOutlook.Of(config, mode, shard, invocation.Get(Force));
-        if (isAll)
+        if (isDryRun)
         {
             // A dry run also names the limits of a mode that the shards have already.
             effects = [.. effects.Union(ModeOutlook.LimitsOf(mode), StringComparer.Ordinal)];
         }
 
-        if (isAll && CommonFlags.Json(invocation))
+        if (isDryRun && CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, effects);
             return ExitCode.Done;
         }
 
-        foreach (var effect in isAll && effects.Count == 0 ? ["Nothing is refused or lost."] : effects)
+        foreach (var effect in isDryRun && effects.Count == 0 ? ["Nothing is refused or lost."] : effects)
         {
-            if (isAll)
+            if (isDryRun)
             {
                 await shell.Out.WriteLineAsync(Printable.Field(effect));
             }
@@ -111,7 +111,7 @@ internal sealed class ModeCommand : CliCommand
             }
         }
 
-        return isAll ? ExitCode.Done : null;
+        return isDryRun ? ExitCode.Done : null;
     }
 
     private static async Task<int> ShowAsync(Invocation invocation, int? only)

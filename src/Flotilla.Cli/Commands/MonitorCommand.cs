@@ -77,9 +77,9 @@ internal sealed class MonitorCommand : CliCommand
     private static async Task<int> LoopAsync(
         FlotillaClient client, TimeSpan interval, int left, Func<MonitorSample, Task> show, CancellationToken stop)
     {
-        ClusterOverview? before = null;
-        var checkedAt = 0L;
-        var anything = false;
+        ClusterOverview? previous = null;
+        var previousAt = 0L;
+        var hasAnyAnswer = false;
         var time = client.Options.TimeProvider;
         try
         {
@@ -90,16 +90,16 @@ internal sealed class MonitorCommand : CliCommand
                 var rates = new Dictionary<int, double>();
                 if (result.Document is { } overview)
                 {
-                    anything = true;
+                    hasAnyAnswer = true;
                     foreach (var shard in overview.Shards)
                     {
-                        var old = before?.Shards.FirstOrDefault(s => s.Id == shard.Id);
+                        var old = previous?.Shards.FirstOrDefault(s => s.Id == shard.Id);
                         rates[shard.Id] = old is null or { Replicas.Count: 0 } || shard.CommitIndex < old.CommitIndex
                             ? 0
-                            : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(checkedAt, now).TotalSeconds, 1);
+                            : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(previousAt, now).TotalSeconds, 1);
                     }
 
-                    (before, checkedAt) = (overview, now);
+                    (previous, previousAt) = (overview, now);
                 }
 
                 await show(
@@ -107,7 +107,7 @@ internal sealed class MonitorCommand : CliCommand
                         time.GetUtcNow().ToString("O", CultureInfo.InvariantCulture), result.Document, rates, result.Error?.Message));
                 if (--left == 0)
                 {
-                    return anything ? ExitCode.Done : ExitCode.Unavailable;
+                    return hasAnyAnswer ? ExitCode.Done : ExitCode.Unavailable;
                 }
 
                 await Task.Delay(TimeSpan.FromTicks(Math.Max(0, (interval - time.GetElapsedTime(now)).Ticks)), time, stop);
@@ -116,7 +116,7 @@ internal sealed class MonitorCommand : CliCommand
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
             // Ctrl-C is the normal way to end the monitor.
-            return anything ? ExitCode.Done : ExitCode.Unavailable;
+            return hasAnyAnswer ? ExitCode.Done : ExitCode.Unavailable;
         }
     }
 

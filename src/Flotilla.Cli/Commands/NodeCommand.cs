@@ -9,7 +9,11 @@ using Flotilla.Storage.Identity;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla node</c>.</summary>
+/// <summary>
+/// <c>flotilla node</c>: turns the flags into the options of a node, and runs it. Addresses are given either with the standard flags
+/// (<c>--http</c>, <c>--rpc</c>, <c>--initial-cluster</c>) or with the compatibility flags (<c>--http-port</c>, <c>--grpc-port</c>,
+/// <c>--grpc-peers</c>), but never with both.
+/// </summary>
 internal sealed class NodeCommand : CliCommand
 {
     /// <summary>For a parent process that starts nodes and keeps their standard input open.</summary>
@@ -59,11 +63,11 @@ internal sealed class NodeCommand : CliCommand
     private static readonly Flag<int?> ShardsPerNode = new(
         "--shards-per-node", "N|off", "Number of shards per node, as an alternative to --shards",
         Readers.OrOff(Readers.Number(1, 1000)), "off");
-    private static readonly Flag<Entering> Join = new(
+    private static readonly Flag<JoinSetting> Join = new(
         "--join", "HOST:RPC|wait|off",
         "Join the cluster of the node at this RPC address. With wait, the node waits until flotilla add-node adds it. "
             + "On later starts, give the current address of any other node",
-        Entering.Read, "off");
+        JoinSetting.Read, "off");
     private static readonly Flag<bool> Forward = new(
         "--forward", "on|off", "Forward requests to the leader (on), or respond with 409 not_leader and the leader's address (off)",
         Readers.OnOff, "on");
@@ -160,16 +164,16 @@ internal sealed class NodeCommand : CliCommand
     internal static NodeOptions Read(Invocation invocation)
     {
         var mode = NodeFlags.ModeOf(invocation);
-        var entering = invocation.Get(Join);
-        var begins = new Flag[] { InitialCluster, Token, GrpcPeers, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode }
+        var join = invocation.Get(Join);
+        var bootstrapFlag = new Flag[] { InitialCluster, Token, GrpcPeers, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode }
             .FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
-        if (entering.Enters && begins is not null)
+        if (join.Joins && bootstrapFlag is not null)
         {
             throw new UsageException(
-                $"--join and {begins.Name} can't be used together: a node that joins a cluster uses the settings of that cluster");
+                $"--join and {bootstrapFlag.Name} can't be used together: a node that joins a cluster uses the settings of that cluster");
         }
 
-        if (entering.Enters && invocation.Get(BootstrapAfter) is not null && invocation.WrittenAnywhere(BootstrapAfter) is not null)
+        if (join.Joins && invocation.Get(BootstrapAfter) is not null && invocation.WrittenAnywhere(BootstrapAfter) is not null)
         {
             throw new UsageException($"--join and a time in {BootstrapAfter.Name} can't be used together: such a node never bootstraps");
         }
@@ -181,25 +185,25 @@ internal sealed class NodeCommand : CliCommand
         }
 
         var name = invocation.Get(NodeName);
-        var ported = new Flag[] { GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers }
+        var compatibilityFlag = new Flag[] { GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers }
             .FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
-        var plain = new Flag[] { Http, Rpc, InitialCluster }.FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
-        if (ported is not null && plain is not null)
+        var standardFlag = new Flag[] { Http, Rpc, InitialCluster }.FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
+        if (compatibilityFlag is not null && standardFlag is not null)
         {
             throw new UsageException(
-                $"{ported.Name} and {plain.Name} can't be used together: "
+                $"{compatibilityFlag.Name} and {standardFlag.Name} can't be used together: "
                 + "use either --http, --rpc and --initial-cluster, or --http-port, --grpc-port and --grpc-peers");
         }
 
-        var options = ported is null ? ReadPlain(invocation, name) : ReadPorted(invocation, name);
+        var options = compatibilityFlag is null ? ReadStandardFlags(invocation, name) : ReadCompatibilityFlags(invocation, name);
         var security = SecurityFlags.Read(invocation);
         if (invocation.Has(JoinToken) && security.Credentials is not { AlsoPlain: false })
         {
             throw new UsageException($"{JoinToken.Name} needs --certs and --tls only: others could read the token on its way");
         }
 
-        security.CheckUse(invocation, name, beginsCluster: !entering.Enters && !HasData(options));
-        if (entering.Contact is null)
+        security.CheckUse(invocation, name, beginsCluster: !join.Joins && !HasData(options));
+        if (join.Contact is null)
         {
             invocation.WarnOfUnused([JoinToken], "--join HOST:RPC");
         }
@@ -226,8 +230,8 @@ internal sealed class NodeCommand : CliCommand
         security.CheckReach(
             invocation,
             [
-                (ported is null ? "--http" : "--host", options.Http),
-                (ported is null ? "--rpc" : "--host", options.Rpc),
+                (compatibilityFlag is null ? "--http" : "--host", options.Http),
+                (compatibilityFlag is null ? "--rpc" : "--host", options.Rpc),
                 .. new[] { Resp, RespCluster, RespSentinel, RespReplica }
                     .Where(flag => invocation.Get(flag) is not null).Select(flag => (flag.Name, invocation.Get(flag)!.Value)),
             ]);
@@ -248,10 +252,10 @@ internal sealed class NodeCommand : CliCommand
             RespDatabase = invocation.Get(RespDatabase),
             RespIfFree = invocation.Get(RespIfFree),
             ShardsPerNode = perNode,
-            Shards = perNode is { } each && !entering.Enters ? each * options.InitialCluster.Count : options.Shards,
-            Join = entering.Contact,
+            Shards = perNode is { } each && !join.Joins ? each * options.InitialCluster.Count : options.Shards,
+            Join = join.Contact,
             AcceptRollback = invocation.Get(AcceptRollback),
-            InitialCluster = entering.Enters ? [] : options.InitialCluster,
+            InitialCluster = join.Joins ? [] : options.InitialCluster,
             InitialClusterToken = invocation.TryGet(Token, out var token) ? token : null,
             BootstrapAfter = invocation.Get(BootstrapAfter),
             Replicas = invocation.Get(NodeFlags.Replicas),
@@ -267,10 +271,13 @@ internal sealed class NodeCommand : CliCommand
         });
     }
 
-    // Other files prove nothing: a new volume has lost+found, and a failed start leaves its lock file.
+    /// <summary>
+    /// Whether the node has run in its data directory before. Only the identity file shows that: a new volume has lost+found, and a failed
+    /// start leaves its lock file.
+    /// </summary>
     internal static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
 
-    private static NodeOptions ReadPlain(Invocation invocation, string name)
+    private static NodeOptions ReadStandardFlags(Invocation invocation, string name)
     {
         var rpc = invocation.Get(Rpc);
         var members = invocation.TryGet(InitialCluster, out var given) ? given : [(name, rpc)];
@@ -287,11 +294,11 @@ internal sealed class NodeCommand : CliCommand
     }
 
     /// <summary>Applies the flags of a compatibility command: one shard, and a 409 that names the leader instead of forwarding.</summary>
-    private static NodeOptions ReadPorted(Invocation invocation, string name)
+    private static NodeOptions ReadCompatibilityFlags(Invocation invocation, string name)
     {
         var host = invocation.TryGet(Host, out var given) ? given : "127.0.0.1";
-        if (!HostPort.TryParse(
-            host.Contains(':', StringComparison.Ordinal) && host[0] != '[' ? $"[{host}]:0" : $"{host}:0", out var address, out var problem))
+        var isBareIPv6 = host.Contains(':', StringComparison.Ordinal) && host[0] != '[';
+        if (!HostPort.TryParse(isBareIPv6 ? $"[{host}]:0" : $"{host}:0", out var address, out var problem))
         {
             throw new UsageException($"--host: {problem}");
         }
@@ -339,12 +346,12 @@ internal sealed class NodeCommand : CliCommand
     }
 
     /// <summary>Whether the node joins a cluster, and which node it asks.</summary>
-    private readonly record struct Entering(bool Enters, HostPort? Contact)
+    private readonly record struct JoinSetting(bool Joins, HostPort? Contact)
     {
-        public static bool Read(string text, out Entering value, out string expected)
+        public static bool Read(string text, out JoinSetting value, out string expected)
         {
-            value = new Entering(!string.Equals(text, "off", StringComparison.OrdinalIgnoreCase), null);
-            if (!value.Enters || string.Equals(text, "wait", StringComparison.OrdinalIgnoreCase))
+            value = new JoinSetting(!string.Equals(text, "off", StringComparison.OrdinalIgnoreCase), null);
+            if (!value.Joins || string.Equals(text, "wait", StringComparison.OrdinalIgnoreCase))
             {
                 expected = "";
                 return true;
@@ -352,7 +359,7 @@ internal sealed class NodeCommand : CliCommand
 
             var good = Readers.Address(text, out var contact, out expected);
             expected += " (or wait, or off)";
-            value = new Entering(true, contact);
+            value = new JoinSetting(true, contact);
             return good;
         }
     }

@@ -61,7 +61,8 @@ internal sealed class PutCommand : CliCommand
         }
 
         var fromFile = invocation.TryGet(FromFile, out var file);
-        if (fromFile == text is not null)
+        var hasValue = text is not null;
+        if (fromFile == hasValue)
         {
             throw new UsageException(
                 fromFile ? "either VALUE or --file is needed, not both" : "a VALUE is needed (or --file): flotilla put KEY VALUE");

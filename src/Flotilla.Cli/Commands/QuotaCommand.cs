@@ -85,7 +85,12 @@ internal sealed class QuotaCommand : CliCommand
     private static Quota QuotaOf(Invocation invocation, string[] words)
     {
         const string Form = "flotilla quota set PREFIX SIZE";
-        var prefix = PrefixOf(invocation, words is [.. var first, _] ? first : throw new UsageException($"a size is needed: {Form}"), Form);
+        if (words is not [.. var wordsBeforeSize, _])
+        {
+            throw new UsageException($"a size is needed: {Form}");
+        }
+
+        var prefix = PrefixOf(invocation, wordsBeforeSize, Form);
         if (!Readers.Size(1, Quota.MostBytes)(words[^1], out var bytes, out var expected))
         {
             throw new UsageException($"'{words[^1]}' is not a size: {expected}");
@@ -98,7 +103,7 @@ internal sealed class QuotaCommand : CliCommand
 
     private static string PrefixOf(Invocation invocation, string[] words, string form)
     {
-        if (invocation.TryGet(Database, out var database) && database is null && words is [] or [""])
+        if (invocation.TryGet(Database, out var database) && database is null && (words is [] or [""]))
         {
             throw new UsageException("the sharded database has no prefix of its own: name one, or the database of --resp-database");
         }

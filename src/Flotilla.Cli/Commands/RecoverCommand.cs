@@ -63,9 +63,9 @@ internal sealed class RecoverCommand : CliCommand
         }
 
         // Check all shards before changing any. A shard that can't be recovered does not stop the others.
-        var (able, refused) = await EachAsync(
+        var (succeeded, refused) = await RequestForEachAsync(
             invocation, client, [.. shards.Select(static shard => (shard, (string?)null))], confirm: false);
-        if (able.Count == 0)
+        if (succeeded.Count == 0)
         {
             return refused;
         }
@@ -75,7 +75,7 @@ internal sealed class RecoverCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        var (recovered, failed) = await EachAsync(invocation, client, able, confirm: true);
+        var (recovered, failed) = await RequestForEachAsync(invocation, client, succeeded, confirm: true);
         var exit = failed != ExitCode.Done ? failed : refused;
 
         // The exit code for "unavailable" promises that nothing was changed.
@@ -86,10 +86,10 @@ internal sealed class RecoverCommand : CliCommand
     /// Sends the request for each shard. Returns the shards that succeeded, each with the plan that was shown, and the exit code for the
     /// failures.
     /// </summary>
-    private static async Task<(List<(int Shard, string? Plan)> Able, int Exit)> EachAsync(
+    private static async Task<(List<(int Shard, string? Plan)> Succeeded, int Exit)> RequestForEachAsync(
         Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)
     {
-        var able = new List<(int Shard, string? Plan)>();
+        var succeeded = new List<(int Shard, string? Plan)>();
         var exit = ExitCode.Done;
         foreach (var (shard, plan) in shards)
         {
@@ -99,11 +99,13 @@ internal sealed class RecoverCommand : CliCommand
             if (result.Document is not { } change)
             {
                 var failure = CommonFlags.Explain(invocation, result.Outcome, result.Error, "flotilla status shows the shard's members");
+
+                // An unknown outcome is the most important one to report, so a later failure does not replace it.
                 exit = exit == ExitCode.Unknown ? exit : failure;
                 continue;
             }
 
-            able.Add((shard, change.Shards is [var shown] ? shown.Plan : null));
+            succeeded.Add((shard, change.Shards is [var shown] ? shown.Plan : null));
             foreach (var progress in change.Shards)
             {
                 var line = Printable.Field($"shard {progress.Shard}: {progress.Detail}.");
@@ -111,6 +113,6 @@ internal sealed class RecoverCommand : CliCommand
             }
         }
 
-        return (able, exit);
+        return (succeeded, exit);
     }
 }

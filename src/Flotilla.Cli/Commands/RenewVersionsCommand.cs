@@ -3,7 +3,10 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla renew-versions</c>.</summary>
+/// <summary>
+/// <c>flotilla renew-versions</c>. Clients use a record's version for compare-and-swap. After data loss, a cluster could issue a version
+/// again that a client still holds from the lost data. This command makes every shard continue with higher versions.
+/// </summary>
 internal sealed class RenewVersionsCommand : CliCommand
 {
     private static readonly Flag<uint> Above = new(

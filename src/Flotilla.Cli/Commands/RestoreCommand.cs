@@ -80,7 +80,7 @@ internal sealed class RestoreCommand : CliCommand
         var restore = new RestoreRun(options, new BackupOutput(invocation), shell.Time, shell.Stop);
         var outcome = await restore.RunAsync(backup, place.Store, () => Connect(invocation, options.Workers));
         var exit = Explain(invocation, outcome);
-        var hasRestoredAllRecords = exit is ExitCode.Done or ExitCode.NotAllCopied && options.Selection.IsAll;
+        var hasRestoredAllRecords = (exit is ExitCode.Done or ExitCode.NotAllCopied) && options.Selection.IsAll;
         if (hasRestoredAllRecords && options.Scope == RestoreScope.Records
             && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
         {

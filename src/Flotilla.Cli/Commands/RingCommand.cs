@@ -92,7 +92,11 @@ internal sealed class RingCommand : CliCommand
             async (to, wait, cancel) =>
             {
                 var answer = await to.SetRingAsync(Ring.Newest, isPaused, wait, cancel);
-                isPaused = answer.Document is null ? isPaused : null;
+                if (answer.Document is not null)
+                {
+                    isPaused = null; // Later requests leave the pause as it is.
+                }
+
                 return answer;
             },
             $"every slot is where version {Text(Ring.Newest)} of the ring places it");

@@ -49,13 +49,15 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
     public static SecurityFlags Read(Invocation invocation)
     {
         var folder = invocation.TryGet(Certificates, out var given) ? given : null;
-        var tls = invocation.TryGet(Tls, out var how) ? how : folder is null ? "off" : "only";
+        var defaultTls = folder is null ? "off" : "only";
+        var tls = invocation.TryGet(Tls, out var how) ? how : defaultTls;
         if (folder is null && tls != "off")
         {
             throw new UsageException($"--tls {tls} needs --certs DIR: flotilla cert makes the certificates");
         }
 
-        var auth = invocation.TryGet(Auth, out var checks) ? checks : tls == "only" ? "on" : "off";
+        var defaultAuth = tls == "only" ? "on" : "off";
+        var auth = invocation.TryGet(Auth, out var checks) ? checks : defaultAuth;
         try
         {
             return new SecurityFlags(
@@ -98,8 +100,9 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
             invocation.WarnOfUnused(AuthOptions.MaxAge is null ? [AuditFile] : [AuditFile, MaxAge], "--auth log or --auth on");
         }
 
+        // A router may use the certificate of any node or router. A node needs a certificate for its own name.
         if (Credentials?.Set is { Identity: var named }
-            && (node is null ? named is not { Kind: not IdentityKind.User } : named != new Identity(IdentityKind.Node, node)))
+            && (node is null ? named is null or { Kind: IdentityKind.User } : named != new Identity(IdentityKind.Node, node)))
         {
             invocation.Warn(
                 $"the certificate in --certs names {named?.ToString() ?? "nobody"}, so nodes with TLS refuse this process. Make one with "

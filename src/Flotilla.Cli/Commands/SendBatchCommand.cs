@@ -15,7 +15,7 @@ internal sealed class SendBatchCommand : CliCommand
     private static readonly Toggle Atomic = new("--atomic", "Apply all commands or none of them");
 
     // The most severe outcome comes first. The exit code is that of the first outcome in this list that occurred.
-    private static readonly CallOutcome[] Gravest =
+    private static readonly CallOutcome[] OutcomesBySeverity =
     [
         CallOutcome.Unknown, CallOutcome.Unavailable, CallOutcome.Failed, CallOutcome.VersionMismatch, CallOutcome.NotFound, CallOutcome.Ok,
     ];
@@ -94,26 +94,27 @@ internal sealed class SendBatchCommand : CliCommand
             }
         }
 
-        var gravest = Gravest.First(outcome => outcome == CallOutcome.Ok || results.Any(result => result.Outcome == outcome));
-        if (results.FirstOrDefault(result => result.Outcome == gravest).Error is { } error)
+        var worst = OutcomesBySeverity.First(outcome => outcome == CallOutcome.Ok || results.Any(result => result.Outcome == outcome));
+        if (results.FirstOrDefault(result => result.Outcome == worst).Error is { } error)
         {
             await shell.Out.FlushAsync(shell.Stop);
-            if (!ops.Zip(results).Any(static done => done.First != "get" && done.Second.Outcome == CallOutcome.Ok))
+            var hasSuccessfulNonGet = ops.Zip(results).Any(static done => done.First != "get" && done.Second.Outcome == CallOutcome.Ok);
+            if (!hasSuccessfulNonGet)
             {
-                return CommonFlags.Explain(invocation, gravest, error);
+                return CommonFlags.Explain(invocation, worst, error);
             }
 
-            await shell.Err.WriteLineAsync(Missing(results));
+            await shell.Err.WriteLineAsync(DescribeFailures(results));
 
             // The exit code for "unavailable" promises that nothing was written, so that a script may run the whole batch again.
-            return gravest == CallOutcome.Unavailable ? ExitCode.Failed : ExitCode.Of(gravest);
+            return worst == CallOutcome.Unavailable ? ExitCode.Failed : ExitCode.Of(worst);
         }
 
         return ExitCode.Done;
     }
 
     /// <summary>Reports the commands that failed in a batch where others succeeded.</summary>
-    private static string Missing(IReadOnlyList<BatchResult> results)
+    private static string DescribeFailures(IReadOnlyList<BatchResult> results)
     {
         const string perhaps = "may or may not have been done";
         var unknown = Named(static outcome => outcome == CallOutcome.Unknown, perhaps, perhaps);

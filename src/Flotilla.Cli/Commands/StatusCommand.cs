@@ -261,7 +261,10 @@ internal sealed class StatusCommand : CliCommand
             ? string.Create(CultureInfo.InvariantCulture, $"{Math.Max(0, now.ToUnixTimeMilliseconds() - began) / 1000.0:0.0}s")
             : "-";
 
-    /// <summary>A number of keys. <c>~</c> marks an approximate one, which only merging the register epoch could make exact.</summary>
+    /// <summary>
+    /// Formats a number of keys. <c>~</c> marks an approximate number: in the modes quorum and async, recent writes are stored apart from
+    /// the other records, and a key may be in both places.
+    /// </summary>
     internal static string About(long keys, bool approximate) => approximate ? $"~{Text(keys)}" : Text(keys);
 
     private static string Text(long number) => number.ToString(CultureInfo.InvariantCulture);

@@ -74,7 +74,11 @@ internal sealed class UserCommand : CliCommand
             throw new UsageException($"there is no user command '{step}': list, set, token, revoke or remove");
         }
 
-        if (string.IsNullOrEmpty(name) != step is "list" || permissions.Length > 0 != step is "set")
+        var hasName = !string.IsNullOrEmpty(name);
+        var hasPermissions = permissions.Length > 0;
+        var needsName = step is not "list";
+        var needsPermissions = step is "set";
+        if (hasName != needsName || hasPermissions != needsPermissions)
         {
             throw new UsageException(step switch
             {

@@ -51,15 +51,15 @@ internal sealed class KvServerCommand : CliCommand
     {
         var rpc = invocation.Get(Address);
         var id = invocation.Get(Id);
-        var begins = invocation.Get(Bootstrap);
+        var bootstraps = invocation.Get(Bootstrap);
         var options = new NodeOptions
         {
             NodeId = new NodeId(id),
-            Http = invocation.TryGet(Http, out var http) ? http : rpc with { Port = begins ? FirstHttpPort : BelowRpc(rpc) },
+            Http = invocation.TryGet(Http, out var http) ? http : rpc with { Port = bootstraps ? FirstHttpPort : BelowRpc(rpc) },
             Rpc = rpc,
             RpcFlag = $"{Address.Name} HOST:PORT",
             DataDir = invocation.TryGet(DataDir, out var directory) ? directory : Path.Combine("data", id),
-            InitialCluster = begins ? [new ClusterMember(new NodeId(id), rpc.ToString())] : [],
+            InitialCluster = bootstraps ? [new ClusterMember(new NodeId(id), rpc.ToString())] : [],
             Shards = 1,
             Insecure = invocation.Get(NodeFlags.Insecure),
         };

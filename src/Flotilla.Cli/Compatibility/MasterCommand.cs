@@ -11,7 +11,10 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary><c>flotilla master</c>: a compatibility command that forms a cluster of workers and runs a router for it.</summary>
+/// <summary>
+/// <c>flotilla master</c>: a compatibility command. It forms a cluster from nodes that wait in <c>flotilla worker</c>, and runs a router
+/// for that cluster. It can also run the autoscaler. The master holds no data.
+/// </summary>
 internal sealed class MasterCommand : CliCommand
 {
     private static readonly Flag<string> Mode = new(
@@ -48,6 +51,7 @@ internal sealed class MasterCommand : CliCommand
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
+        // The port is unused, but an invalid one is still refused.
         _ = WorkerCommand.AddressOf(invocation.Argument(_port)!);
         var mode = NodeFlags.ModeOf(invocation.Get(Mode));
         HostPort[] workers = [.. (invocation.Argument(_workers) ?? []).Select(AddressOf)];
@@ -63,7 +67,7 @@ internal sealed class MasterCommand : CliCommand
         }
 
         var rules = isScaled ? ScaleFlags.Read(invocation, workers.Length, 1000, shardsPerNode: 1) : null;
-        if (rules is not null && workers.FirstOrDefault(static worker => !IsHere(worker)) is { Port: not 0 } elsewhere)
+        if (rules is not null && workers.FirstOrDefault(static worker => !IsOnThisMachine(worker)) is { Port: not 0 } elsewhere)
         {
             throw new UsageException(
                 $"--autoscale starts workers on this machine, where the one at {elsewhere} can't reach them: "
@@ -114,7 +118,7 @@ internal sealed class MasterCommand : CliCommand
         return ExitCode.Done;
     }
 
-    private static bool IsHere(HostPort worker) =>
+    private static bool IsOnThisMachine(HostPort worker) =>
         worker.Host == "localhost" || (IPAddress.TryParse(worker.Host.Trim('[', ']'), out var address) && IPAddress.IsLoopback(address));
 
     private static HostPort AddressOf(string text) =>

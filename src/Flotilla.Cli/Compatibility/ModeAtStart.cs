@@ -18,7 +18,10 @@ internal static class ModeAtStart
         using var client = new FlotillaClient(options with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
         try
         {
-            for (var isReported = false; ; await Task.Delay(Pause, options.TimeProvider, stop))
+            var isReported = false;
+
+            // The pause is in the loop's header, so that it also follows a `continue`.
+            for (; ; await Task.Delay(Pause, options.TimeProvider, stop))
             {
                 var (outcome, config, error) = await client.ConfigAsync(stop);
                 if (RefusedException.IsRefusal(outcome, error))

@@ -65,7 +65,7 @@ internal sealed class ShardCommand : CliCommand
         var peers = invocation.TryGet(PeerShards, out var given) ? given : [];
         var join = invocation.Get(Join);
         var single = new SingleShard(new ShardId(invocation.Get(Shard)), invocation.Get(Node), [.. peers.Where(peer => peer != http)]);
-        var begins = join is null && single is { IsFirst: true } && single.Shard == SingleShard.First;
+        var bootstraps = join is null && single is { IsFirst: true } && single.Shard == SingleShard.First;
         NodeFlags.CheckReach(invocation, ("--port", http), (RaftAddress.Name, rpc));
         return NodeFlags.Tune(invocation, new NodeOptions
         {
@@ -77,7 +77,7 @@ internal sealed class ShardCommand : CliCommand
             DataDir = invocation.TryGet(DataDir, out var directory)
                 ? directory
                 : Path.Combine("data", $"unified_{single.Shard}_{single.Number}"),
-            InitialCluster = begins ? [new ClusterMember(single.Name, rpc.ToString())] : [],
+            InitialCluster = bootstraps ? [new ClusterMember(single.Name, rpc.ToString())] : [],
             Shards = 1,
             Join = join,
             Single = single,

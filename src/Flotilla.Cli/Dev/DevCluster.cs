@@ -13,14 +13,14 @@ internal sealed class DevCluster(
     IReadOnlyList<DevProcess> plan, string logDir, TextWriter say, FlotillaClientOptions options) : IDisposable
 {
     private static readonly TimeSpan EndTimeout = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan GonePause = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan Probe = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan ProbeTimeout = TimeSpan.FromMilliseconds(500);
     private readonly Lock _gate = new();
     private readonly SemaphoreSlim _changed = new(0);
-    private readonly HashSet<string> _endedHere = new(StringComparer.Ordinal);
-    private readonly HashSet<ChildProcess> _endedForGood = [];
+    private readonly HashSet<string> _killedForRestart = new(StringComparer.Ordinal);
+    private readonly HashSet<ChildProcess> _removed = [];
     private List<ChildProcess> _children = [];
-    private string? _word;
+    private string? _lineForAllChildren;
 
     /// <summary>The clock.</summary>
     public TimeProvider Time => options.TimeProvider;
@@ -44,9 +44,9 @@ internal sealed class DevCluster(
         lock (_gate)
         {
             var child = ChildProcess.Start(process, LogOf(process), Time);
-            _ = _endedHere.Remove(process.Name);
+            _ = _killedForRestart.Remove(process.Name);
             Volatile.Write(ref _children, [.. _children, child]);
-            if (_word is { } word)
+            if (_lineForAllChildren is { } word)
             {
                 child.Tell(word);
             }
@@ -71,7 +71,7 @@ internal sealed class DevCluster(
             {
                 var latest = Children.Where(static child => IsNode(child.Plan))
                     .GroupBy(static child => child.Plan.Name, StringComparer.Ordinal).Select(static same => same.Last());
-                return [.. latest.Where(child => !_endedForGood.Contains(child)).Select(static child => child.Plan)];
+                return [.. latest.Where(child => !_removed.Contains(child)).Select(static child => child.Plan)];
             }
         }
     }
@@ -81,7 +81,7 @@ internal sealed class DevCluster(
     {
         lock (_gate)
         {
-            _ = _endedHere.Add(child.Plan.Name);
+            _ = _killedForRestart.Add(child.Plan.Name);
         }
 
         child.Kill();
@@ -92,7 +92,7 @@ internal sealed class DevCluster(
     {
         lock (_gate)
         {
-            _ = _endedForGood.Add(child);
+            _ = _removed.Add(child);
         }
 
         child.RequestExit();
@@ -108,7 +108,7 @@ internal sealed class DevCluster(
     {
         lock (_gate)
         {
-            _word = line;
+            _lineForAllChildren = line;
             _children.ForEach(child => child.Tell(line));
         }
     }
@@ -153,7 +153,7 @@ internal sealed class DevCluster(
         var reported = new HashSet<ChildProcess>();
         var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         await using var registration = stop.Register(() => stopped.TrySetResult());
-        var byHand = new List<ByHand>();
+        var exited = new List<ExitedProcess>();
         var change = _changed.WaitAsync(CancellationToken.None);
         while (true)
         {
@@ -161,7 +161,7 @@ internal sealed class DevCluster(
             _ = await Task.WhenAny(alive.Select(c => (Task)c.Ended).Append(stopped.Task).Append(change));
             if (stopped.Task.IsCompleted)
             {
-                await Task.WhenAll(byHand.Select(static one => one.Followed));
+                await Task.WhenAll(exited.Select(static one => one.Followed));
                 return true;
             }
 
@@ -176,22 +176,22 @@ internal sealed class DevCluster(
                 _ = alive.Remove(gone);
                 lock (_gate)
                 {
-                    if (_endedForGood.Contains(gone))
+                    if (_removed.Contains(gone))
                     {
                         continue;
                     }
                 }
 
-                await TellEndAsync(gone);
-                var one = new ByHand(gone.Plan);
+                await ReportExitAsync(gone);
+                var one = new ExitedProcess(gone.Plan);
                 one.Followed = FollowAsync(one, stop);
-                byHand.Add(one);
+                exited.Add(one);
             }
 
             // Nodes that were restarted by hand also count, so the router continues.
             if (!alive.Exists(static child => IsNode(child.Plan))
-                && !byHand.Exists(static one => IsNode(one.Plan) && one.IsBack)
-                && !IsAnyAwaited())
+                && !exited.Exists(static one => IsNode(one.Plan) && one.IsBack)
+                && !IsRestartExpected())
             {
                 await say.WriteLineAsync("No node is left.");
                 return false;
@@ -209,7 +209,7 @@ internal sealed class DevCluster(
             child.RequestExit();
         }
 
-        await Task.WhenAll(others.Select(EndByHandAsync));
+        await Task.WhenAll(others.Select(StopExternalNodeAsync));
 
         var all = Task.WhenAll(children.Select(c => c.Ended));
         if (!await EndsInTimeAsync(all))
@@ -239,11 +239,11 @@ internal sealed class DevCluster(
     public string PidOf(DevProcess process) => Find(process.Name)?.Id.ToString(CultureInfo.InvariantCulture) ?? "-";
 
     /// <summary>True if <see cref="Kill"/> stopped the last nodes, so the caller intends to restart them.</summary>
-    private bool IsAnyAwaited()
+    private bool IsRestartExpected()
     {
         lock (_gate)
         {
-            return _endedHere.Count > 0;
+            return _killedForRestart.Count > 0;
         }
     }
 
@@ -254,7 +254,7 @@ internal sealed class DevCluster(
     }
 
     /// <summary>Stops a node that was restarted in another terminal. There is no pipe to such a process.</summary>
-    private async Task EndByHandAsync(DevProcess node)
+    private async Task StopExternalNodeAsync(DevProcess node)
     {
         if (node.Pid is not { } pid)
         {
@@ -262,12 +262,15 @@ internal sealed class DevCluster(
         }
 
         Processes.Terminate(pid);
-        for (var requested = Time.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause, Time))
+        var requested = Time.GetTimestamp();
+        while (node.Pid is not null)
         {
             if (Time.GetElapsedTime(requested) > EndTimeout)
             {
                 Processes.Kill(pid);
             }
+
+            await Task.Delay(PollInterval, Time);
         }
     }
 
@@ -275,9 +278,11 @@ internal sealed class DevCluster(
 
     private string LogOf(DevProcess process) => Path.Combine(logDir, process.Name + ".log");
 
-    private async Task TellEndAsync(ChildProcess gone)
+    private async Task ReportExitAsync(ChildProcess gone)
     {
         var code = await gone.Ended;
+
+        // By the convention of Unix, a process that a signal has killed has the exit code 128 plus the signal's number.
         var how = code > 128 ? $"was killed by signal {code - 128}" : $"exited with code {code}";
         await say.WriteLineAsync($"{gone.Plan.Name} (pid {gone.Id}) {how}; its log is {LogOf(gone.Plan)}");
         if (code is not (0 or > 128))
@@ -292,7 +297,7 @@ internal sealed class DevCluster(
     }
 
     /// <summary>Reports each time that a process is restarted in another terminal, and each time that it exits again.</summary>
-    private async Task FollowAsync(ByHand one, CancellationToken stop)
+    private async Task FollowAsync(ExitedProcess one, CancellationToken stop)
     {
         while (await ReadyAsync(one.Plan, stop) && Find(one.Plan.Name) is null)
         {
@@ -323,7 +328,7 @@ internal sealed class DevCluster(
             {
                 using var probe = new TcpClient();
                 await probe.ConnectAsync(address.Host, address.Port, cancel);
-                await Task.Delay(GonePause, Time, cancel);
+                await Task.Delay(PollInterval, Time, cancel);
             }
         }
         catch (SocketException)
@@ -339,7 +344,8 @@ internal sealed class DevCluster(
     /// <summary>Waits until the process is ready. False if cancelled before.</summary>
     public async Task<bool> ReadyAsync(DevProcess process, CancellationToken cancel)
     {
-        using var client = new FlotillaClient(options with { Endpoints = [process.Http], Timeout = Probe, ReadAttemptTimeout = Probe });
+        using var client = new FlotillaClient(
+            options with { Endpoints = [process.Http], Timeout = ProbeTimeout, ReadAttemptTimeout = ProbeTimeout });
         try
         {
             while (true)
@@ -368,7 +374,7 @@ internal sealed class DevCluster(
             shard => shard.Leader is not null && !shard.Voters.Concat(shard.Learners).Contains(name, StringComparer.Ordinal));
 
     /// <summary>A process that has exited and may have been restarted in another terminal.</summary>
-    private sealed class ByHand(DevProcess plan)
+    private sealed class ExitedProcess(DevProcess plan)
     {
         private volatile bool _isBack;
 

@@ -90,12 +90,14 @@ internal static class DevPlan
             {
                 foreach (var (port, purpose, flag) in process.Ports)
                 {
-                    busy ??= IsFree(port) ? null
-                        : process.Pid is { } pid
+                    if (busy is null && !IsFree(port))
+                    {
+                        busy = process.Pid is { } pid
                             ? $"{process.Name} is already running, as process {pid}: stop it (`kill {pid}`). Nothing was started."
-                        : $"port {port}, needed for {process.Name}'s {purpose}, is in use: "
-                            + $"stop the process on it (`{ShellLine.WhoListens(port)}` shows it, perhaps another `flotilla dev`), "
-                            + $"or choose other ports with {flag}. Nothing was started.";
+                            : $"port {port}, needed for {process.Name}'s {purpose}, is in use: "
+                                + $"stop the process on it (`{ShellLine.WhoListens(port)}` shows it, perhaps another `flotilla dev`), "
+                                + $"or choose other ports with {flag}. Nothing was started.";
+                    }
                 }
             }
 

@@ -28,10 +28,9 @@ internal static class DevToken
             return kept;
         }
 
-        return Directory.Exists(dataDir)
-            && Directory.EnumerateDirectories(dataDir).Any(static node => File.Exists(Path.Combine(node, IdentityFile.Name)))
-            ? null
-            : RandomNumberGenerator.GetHexString(12, lowercase: true);
+        var hasCluster = Directory.Exists(dataDir)
+            && Directory.EnumerateDirectories(dataDir).Any(static node => File.Exists(Path.Combine(node, IdentityFile.Name)));
+        return hasCluster ? null : RandomNumberGenerator.GetHexString(12, lowercase: true);
     }
 
     /// <summary>Stores a token for later starts. Call it before the nodes start.</summary>

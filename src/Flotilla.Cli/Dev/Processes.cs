@@ -10,6 +10,7 @@ internal static class Processes
     private const int KillSignal = 9;
     private const int TerminateSignal = 15;
 
+    // SIGSTOP and SIGCONT have different numbers on Linux and on macOS.
     private static int StopSignal => OperatingSystem.IsLinux() ? 19 : 17;
 
     private static int ContinueSignal => OperatingSystem.IsLinux() ? 18 : 19;

@@ -74,9 +74,13 @@ internal static class ClusterChecks
     private static Diagnosis Releases(StatusDocument status)
     {
         var known = status.Nodes.Where(static node => node.Release is not null).ToArray();
-        return status.Upgrade is not null
-                ? Warning("releases", "Finish the upgrade when you no longer need to roll back.", ShellLine.Flotilla("upgrade finish"))
-            : known.Length == 0 ? Unchecked("releases", "No node names its release.")
+        if (status.Upgrade is not null)
+        {
+            return Warning("releases", "Finish the upgrade when you no longer need to roll back.", ShellLine.Flotilla("upgrade finish"));
+        }
+
+        return known.Length == 0
+            ? Unchecked("releases", "No node names its release.")
             : Ok("releases", $"Release {known[0].Release} runs on {Names(known)}.");
     }
 
@@ -104,8 +108,13 @@ internal static class ClusterChecks
 
         var age = TimeSpan.FromMilliseconds(ageMs);
         var found = $"The last backup is {Span(age.Duration())} old, and has {backup.Bytes:N0} bytes.";
-        return ageMs < -ClockComparison.LimitMs ? Warning("backup", "The last backup is dated in the future. Set the clocks, and back up.")
-            : age > maxAge ? Warning("backup", $"{found} Read the log of the job that runs flotilla backup, and run it again.")
+        if (ageMs < -ClockComparison.LimitMs)
+        {
+            return Warning("backup", "The last backup is dated in the future. Set the clocks, and back up.");
+        }
+
+        return age > maxAge
+            ? Warning("backup", $"{found} Read the log of the job that runs flotilla backup, and run it again.")
             : Ok("backup", found);
     }
 

@@ -27,13 +27,21 @@ internal static class CommonChecks
     {
         var found = $"{Size(free)} are free {where}.";
         var remedy = $" Below {Size(reserve)} the node rejects writes: free up space, or give it a larger disk.";
-        return free < reserve ? Bad("disk", found + remedy)
-            : free < 4 * reserve ? Warning("disk", $"{found}{remedy} Keep {Size(4 * reserve)} free.")
-            : Ok("disk", found);
+        if (free < reserve)
+        {
+            return Bad("disk", found + remedy);
+        }
+
+        var recommended = 4 * reserve;
+        return free < recommended ? Warning("disk", $"{found}{remedy} Keep {Size(recommended)} free.") : Ok("disk", found);
     }
 
     public static string Size(long bytes) => bytes < 1 << 30 ? $"{bytes >> 20} MiB" : $"{bytes / (double)(1 << 30):0.0} GiB";
 
-    public static string Span(TimeSpan time) => time.TotalDays >= 2 ? $"{time.TotalDays:0} days"
-        : time.TotalHours >= 2 ? $"{time.TotalHours:0} hours" : $"{time.TotalMinutes:0} min";
+    public static string Span(TimeSpan time) => time switch
+    {
+        { TotalDays: >= 2 } => $"{time.TotalDays:0} days",
+        { TotalHours: >= 2 } => $"{time.TotalHours:0} hours",
+        _ => $"{time.TotalMinutes:0} min",
+    };
 }

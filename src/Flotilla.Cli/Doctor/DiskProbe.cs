@@ -13,7 +13,7 @@ internal static class DiskProbe
     private const int MaxSyncs = 50;
     private const int PageBytes = 4096;
 
-    private static readonly TimeSpan Enough = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan MaxSyncTime = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     public static async Task<DiskFacts> MeasureAsync(string dataDir, TimeProvider time, CancellationToken stop)
@@ -33,7 +33,7 @@ internal static class DiskProbe
         // Stores each result at once, so that a failure keeps the earlier ones.
         void Measure()
         {
-            var path = Existing(wanted);
+            var path = NearestExistingDirectory(wanted);
             var (disk, drive) = (new FileDisk(path), new DriveInfo(path));
             facts = new DiskFacts(path) { FileSystem = drive.DriveFormat, FreeBytes = drive.AvailableFreeSpace };
             if (path == wanted && IdentityFile.Exists(disk))
@@ -46,11 +46,25 @@ internal static class DiskProbe
         }
     }
 
-    private static string Existing(string path) => Directory.Exists(path) ? path
-        : File.Exists(path) ? throw new IOException($"{path} is not a directory")
-        : Existing(Path.GetDirectoryName(path)!);
+    private static string NearestExistingDirectory(string path)
+    {
+        if (Directory.Exists(path))
+        {
+            return path;
+        }
 
-    // The process ID may have been reused. Only the end of the path is compared, because of links and mounts.
+        if (File.Exists(path))
+        {
+            throw new IOException($"{path} is not a directory");
+        }
+
+        return NearestExistingDirectory(Path.GetDirectoryName(path)!);
+    }
+
+    /// <summary>
+    /// Finds the node that runs in a data directory. The ID in the pid file may have been reused, so the process must also have a lock file
+    /// open. Only that file's name is compared, because links and mounts can change the rest of its path.
+    /// </summary>
     private static RunningNode? ProcessIn(FileDisk disk)
     {
         var hint = disk.PathOf(DataDirectory.PidName);
@@ -77,7 +91,7 @@ internal static class DiskProbe
         {
             Sync();
         }
-        while (++count < MaxSyncs && time.GetElapsedTime(began) < Enough);
+        while (++count < MaxSyncs && time.GetElapsedTime(began) < MaxSyncTime);
         return time.GetElapsedTime(began) / count;
 
         void Sync()

@@ -35,9 +35,12 @@ internal static class MachineChecks
 
     private static IEnumerable<Diagnosis> Settings(NodeSettings settings) =>
     [
-        settings.Refusal is { } refusal ? Bad("settings", $"The node would not start: {refusal}")
-            : settings.Options is { } node ? Ok("settings", $"The settings of node {node.NodeId} are valid.")
-            : Unchecked("settings", "Give the flags of a node, or its --env-file or --config."),
+        settings switch
+        {
+            { Refusal: { } refusal } => Bad("settings", $"The node would not start: {refusal}"),
+            { Options: { } node } => Ok("settings", $"The settings of node {node.NodeId} are valid."),
+            _ => Unchecked("settings", "Give the flags of a node, or its --env-file or --config."),
+        },
         .. settings.Warnings.Select(static text => Warning("settings", text)),
     ];
 
@@ -84,22 +87,28 @@ internal static class MachineChecks
             : $"The node uses {node.OpenFiles} of {limit} files.";
 
         // A node gives clients at most three quarters of the limit.
-        return limit is null ? Unchecked("open-files", "/proc does not report the limit. See ulimit -n.")
-            : limit < EnoughFiles || node?.OpenFiles > limit / 2 ? Warning("open-files", found + Remedy)
-            : Ok("open-files", found);
+        return limit switch
+        {
+            null => Unchecked("open-files", "/proc does not report the limit. See ulimit -n."),
+            _ when limit < EnoughFiles || node?.OpenFiles > limit / 2 => Warning("open-files", found + Remedy),
+            _ => Ok("open-files", found),
+        };
     }
 
-    private static Diagnosis Memory(long? there, long? wanted)
+    private static Diagnosis Memory(long? available, long? wanted)
     {
-        if (there is not { } bytes)
+        if (available is not { } bytes)
         {
             return Unchecked("memory", "/proc does not report the memory size.");
         }
 
         var found = $"The machine and its control groups allow {Size(bytes)}.";
-        return bytes < LeastMemory ? Bad("memory", $"{found} The kernel may kill the node: give it {Size(LeastMemory)} or more.")
-            : wanted > bytes ? Warning("memory", $"{found} --memory is {Size(wanted.Value)}: lower it, or raise the limit.")
-            : Ok("memory", found);
+        return bytes switch
+        {
+            < LeastMemory => Bad("memory", $"{found} The kernel may kill the node: give it {Size(LeastMemory)} or more."),
+            _ when wanted > bytes => Warning("memory", $"{found} --memory is {Size(wanted.Value)}: lower it, or raise the limit."),
+            _ => Ok("memory", found),
+        };
     }
 
     private static Diagnosis Port(PortFacts port, MachineFacts facts)
@@ -107,12 +116,27 @@ internal static class MachineChecks
         var (flag, address, failure) = port;
         var isUsed = failure?.SocketErrorCode == SocketError.AddressAlreadyInUse;
         var twin = facts.Ports.TakeWhile(other => other != port).FirstOrDefault(other => Overlap(other.Address, address));
-        return twin is not null ? Bad("ports", $"{twin.Flag} and {flag} both have port {address.Port}. Give each a port of its own.")
-            : failure is null ? Ok("ports", $"{address} is free.")
-            : isUsed && facts.Disk?.Process?.Ports.Contains(address.Port) == true ? Ok("ports", $"The node listens on {address}.")
-            : isUsed && facts.Disk is { Process: null, Failure: not null }
-                ? Unchecked("ports", $"{address} is in use. Without a usable data directory, doctor can't tell if this node uses it.")
-            : Bad("ports", $"The node can't listen on {address}: {ListenFailures.Describe(address, flag, failure)}");
+        if (twin is not null)
+        {
+            return Bad("ports", $"{twin.Flag} and {flag} both have port {address.Port}. Give each a port of its own.");
+        }
+
+        if (failure is null)
+        {
+            return Ok("ports", $"{address} is free.");
+        }
+
+        if (isUsed && facts.Disk?.Process?.Ports.Contains(address.Port) == true)
+        {
+            return Ok("ports", $"The node listens on {address}.");
+        }
+
+        if (isUsed && facts.Disk is { Process: null, Failure: not null })
+        {
+            return Unchecked("ports", $"{address} is in use. Without a usable data directory, doctor can't tell if this node uses it.");
+        }
+
+        return Bad("ports", $"The node can't listen on {address}: {ListenFailures.Describe(address, flag, failure)}");
     }
 
     private static bool Overlap(HostPort a, HostPort b) =>

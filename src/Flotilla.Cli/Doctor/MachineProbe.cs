@@ -79,7 +79,12 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
     {
         try
         {
-            _ = IPAddress.TryParse(address.Host, out _) ? [] : await ResolveAsync(address.Host, stop);
+            if (!IPAddress.TryParse(address.Host, out _))
+            {
+                // Resolve the name first, so that a silent name server is reported as such.
+                _ = await ResolveAsync(address.Host, stop);
+            }
+
             using var socket = await Dial.ConnectAsync(address, Timeout, stop, time);
             return (address, null);
         }

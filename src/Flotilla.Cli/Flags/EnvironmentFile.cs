@@ -19,6 +19,7 @@ internal static class EnvironmentFile
                 continue;
             }
 
+            // A backslash at the end continues the setting on the next line.
             while (line.EndsWith('\\') && ++i < lines.Length)
             {
                 line = line[..^1] + lines[i];

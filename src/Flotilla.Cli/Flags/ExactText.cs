@@ -15,6 +15,8 @@ internal static class ExactText
     public const string Environment = "/proc/self/environ";
 
     /// <summary>Throws <see cref="UsageException"/> if the text differs from the original bytes.</summary>
+    /// <param name="text">An argument or a variable, as the framework has decoded it.</param>
+    /// <param name="given">The file with the original bytes: <see cref="Arguments"/> or <see cref="Environment"/>.</param>
     public static void Check(string text, string given)
     {
         if (text.Contains('\uFFFD', StringComparison.Ordinal) && File.Exists(given) && !Utf8.IsValid(File.ReadAllBytes(given)))

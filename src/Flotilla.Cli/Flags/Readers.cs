@@ -119,9 +119,11 @@ internal static class Readers
     {
         expected = $"a size such as 4KiB or 1000, or a range such as 100..4KB, from {min} to {max} bytes, is needed";
         value = default;
-        var one = Size(min, max);
+        var readSize = Size(min, max);
         var dots = text.IndexOf("..", StringComparison.Ordinal);
-        if (!one(dots < 0 ? text : text[..dots], out value.Min, out _) || !one(dots < 0 ? text : text[(dots + 2)..], out value.Max, out _))
+        var minText = dots < 0 ? text : text[..dots];
+        var maxText = dots < 0 ? text : text[(dots + "..".Length)..];
+        if (!readSize(minText, out value.Min, out _) || !readSize(maxText, out value.Max, out _))
         {
             return false;
         }
@@ -149,7 +151,7 @@ internal static class Readers
         foreach (var part in text.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries))
         {
             var isUrl = part.StartsWith("http://", StringComparison.OrdinalIgnoreCase);
-            var plain = isUrl ? part[7..].TrimEnd('/') : part;
+            var plain = isUrl ? part["http://".Length..].TrimEnd('/') : part;
             if (part.StartsWith("https://", StringComparison.OrdinalIgnoreCase))
             {
                 expected = "addresses without https:// are needed here";
@@ -225,7 +227,9 @@ internal static class Readers
             }
 
             var address = part[(equals + 1)..].Trim();
-            address = address.StartsWith("http://", StringComparison.OrdinalIgnoreCase) ? address[7..].TrimEnd('/') : address;
+            address = address.StartsWith("http://", StringComparison.OrdinalIgnoreCase)
+                ? address["http://".Length..].TrimEnd('/')
+                : address;
             if (!NodeName(part[..equals].Trim(), out var node, out expected))
             {
                 return false;

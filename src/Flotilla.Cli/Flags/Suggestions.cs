@@ -30,9 +30,13 @@ internal static class Suggestions
     /// <summary>"; did you mean …?"</summary>
     public static string Clause(string suggestion) => $"; did you mean '{suggestion}'?";
 
-    /// <summary>The number of insertions, deletions, replacements and swaps of neighbours between two words.</summary>
+    /// <summary>
+    /// The edit distance (Damerau-Levenshtein, in its restricted form): the number of insertions, deletions, replacements and swaps of
+    /// neighbouring letters that turn one word into the other.
+    /// </summary>
     public static int Distance(string a, string b)
     {
+        // table[i, j] is the distance between the first i letters of a and the first j letters of b.
         var table = new int[a.Length + 1, b.Length + 1];
         for (var i = 0; i <= a.Length; i++)
         {

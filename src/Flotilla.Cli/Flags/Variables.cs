@@ -34,10 +34,12 @@ internal sealed partial class Variables
                 ? Prefix + near : null));
 
     // Shells and systemd remove the quotes in an env file; `docker run --env-file` keeps them.
-    private static string Unquoted(string value) =>
-        value is ['"', .. var inner, '"'] && !inner.Contains('"') ? inner
-        : value is ['\'', .. var text, '\''] && !text.Contains('\'') ? text
-        : value;
+    private static string Unquoted(string value) => value switch
+    {
+        ['"', .. var inner, '"'] when !inner.Contains('"') => inner,
+        ['\'', .. var inner, '\''] when !inner.Contains('\'') => inner,
+        _ => value,
+    };
 
     [GeneratedRegex(
         "_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$|_PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$",

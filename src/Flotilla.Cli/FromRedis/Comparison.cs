@@ -19,8 +19,8 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="toleranceMs">By how much the expiry times may differ.</param>
 internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries, long toleranceMs)
 {
-    private const string Surplus = "only in Flotilla";
-    private const string Spared = "only in Flotilla, and not deleted since their database is empty in Redis";
+    private const string ExtraReason = "only in Flotilla";
+    private const string NotDeletedReason = "only in Flotilla, and not deleted since their database is empty in Redis";
 
     private long _listed;
     private long _compared;
@@ -43,6 +43,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     public async Task RunAsync(bool deletesExtra)
     {
         var keys = await source.CountAsync(NotCopied);
+
+        // Records of a database that is empty in Redis are never deleted, because the user has probably named the wrong Redis.
         var empty = await source.Databases.ToAsyncEnumerable()
             .Where(async (database, _) => deletesExtra ? await source.IsEmptyAsync(database) : !source.Has(database))
             .ToListAsync(retries.Stop);
@@ -51,6 +53,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
             throw new CopyException("this database of Redis is empty, so --delete-extra would delete every record. Nothing was deleted");
         }
 
+        // The number of matching keys is known only if the pattern matches all keys.
         var total = source.Match is [(byte)'*'] ? keys : 0;
         await retries.ShowAsync("comparing keys", total, () => Interlocked.Read(ref _listed), async () =>
         {
@@ -90,16 +93,23 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                 var expiries = owned.Key is null ? owned.Select(static _ => KeyReader.Absent)
                     : await KeyReader.ExpiriesAsync(owned.Key, owned.Select(record => record.Key[prefix.Length..]));
                 var extra = new List<(byte[] Key, RecordDocument Item)>();
-                foreach (var (record, there) in owned.Zip(expiries))
+                foreach (var (record, inRedis) in owned.Zip(expiries))
                 {
-                    var here = record.Item.ExpiresAtMs ?? 0;
-                    if (there == KeyReader.Absent && deletesExtra && !isEmpty)
+                    var inFlotilla = record.Item.ExpiresAtMs ?? 0;
+                    if (inRedis == KeyReader.Absent && deletesExtra && !isEmpty)
                     {
                         extra.Add(record);
                     }
-                    else if (there == KeyReader.Absent ? !EndsSoon(here) : !IsSameExpiry(here, there))
+                    else if (inRedis == KeyReader.Absent)
                     {
-                        Differences.Add(there != KeyReader.Absent ? "other expiry" : deletesExtra ? Spared : Surplus, record.Key);
+                        if (!ExpiresSoon(inFlotilla))
+                        {
+                            Differences.Add(deletesExtra ? NotDeletedReason : ExtraReason, record.Key);
+                        }
+                    }
+                    else if (!IsSameExpiry(inFlotilla, inRedis))
+                    {
+                        Differences.Add("other expiry", record.Key);
                     }
                 }
 
@@ -119,7 +129,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         foreach (var (record, result) in extra.Zip(results))
         {
             var stays = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
-            Differences.Add(Surplus, record.Key, stays ? 1 : 0);
+            Differences.Add(ExtraReason, record.Key, stays ? 1 : 0);
             Deleted += stays ? 0 : 1;
         }
     }
@@ -144,6 +154,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
     private async Task CompareAsync(RedisLink master, List<SourceKey> keys)
     {
+        // Collections and large hashes are compared afterwards, page by page. All other values are compared at once.
         var paged = new Dictionary<SourceKey, BatchResult>();
         foreach (var (key, record) in keys.Zip(await SendAsync(keys.ConvertAll(key => BatchCommand.Get(RecordKeyOf(master, key.Key))))))
         {
@@ -159,12 +170,15 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
         await SharedLink.ForEachAsync(master, paged.Keys, CompareElementsAsync, retries.Stop);
 
-        async ValueTask CompareElementsAsync(SourceKey key, CollectionSource there, CancellationToken stop)
+        async ValueTask CompareElementsAsync(SourceKey key, CollectionSource inRedis, CancellationToken stop)
         {
             var (record, name) = (paged[key], RecordKeyOf(master, key.Key));
-            var (digest, longestBytes) = await there.DigestAsync();
-            var here = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
-            if (TypeOf(record) == key.Type ? await HasSameElementsAsync(here, there, digest) : digest == 0)
+            var (digest, longestBytes) = await inRedis.DigestAsync();
+            var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
+
+            // A digest of 0 means that the key has no elements in Redis any more, so nothing is left to compare.
+            var isSame = TypeOf(record) == key.Type ? await HasSameElementsAsync(inFlotilla, inRedis, digest) : digest == 0;
+            if (isSame)
             {
                 return;
             }
@@ -182,31 +196,47 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         }
     }
 
-    private async Task<bool> HasSameElementsAsync(CollectionSource here, CollectionSource there, UInt128 digestThere)
+    private async Task<bool> HasSameElementsAsync(CollectionSource inFlotilla, CollectionSource inRedis, UInt128 digestInRedis)
     {
         try
         {
-            return (await here.DigestAsync()).Digest == digestThere;
+            return (await inFlotilla.DigestAsync()).Digest == digestInRedis;
         }
-        catch (CopyException refusal) when (here.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
+        catch (CopyException refusal) when (inFlotilla.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
         {
             // No command lists consumers page by page, so the reply may be too large. A refusal for any other reason will recur.
-            var ours = await (here with { CountsConsumers = true }).DigestAsync();
-            var theirs = await (there with { CountsConsumers = true }).DigestAsync();
-            retries.Say($"{Findings.Show(here.Key)} has too many consumers to list, so those without pending entries are only counted");
+            var ours = await (inFlotilla with { CountsConsumers = true }).DigestAsync();
+            var theirs = await (inRedis with { CountsConsumers = true }).DigestAsync();
+            retries.Say(
+                $"{Findings.Show(inFlotilla.Key)} has too many consumers to list, so those without pending entries are only counted");
             return ours.Digest == theirs.Digest;
         }
     }
 
-    private string? DifferenceOf(SourceKey key, BatchResult record, bool isSame) =>
-        record.Outcome == CallOutcome.NotFound ? (key.Refusal is null && !EndsSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null)
-        : key.Refusal is not null ? "stale in Flotilla, and can't be copied"
-        : key.Type != TypeOf(record) ? "other type"
-        : isSame ? null : "other value";
+    /// <summary>Says how Flotilla's record differs from the key in Redis. Null if there is nothing to report.</summary>
+    private string? DifferenceOf(SourceKey key, BatchResult record, bool isSame)
+    {
+        if (record.Outcome == CallOutcome.NotFound)
+        {
+            return key.Refusal is null && !ExpiresSoon(key.ExpiresAtMs) ? "missing in Flotilla" : null;
+        }
+
+        if (key.Refusal is not null)
+        {
+            return "stale in Flotilla, and can't be copied";
+        }
+
+        if (key.Type != TypeOf(record))
+        {
+            return "other type";
+        }
+
+        return isSame ? null : "other value";
+    }
 
     private byte[] RecordKeyOf(RedisLink master, byte[] key) => [.. source.PrefixOf(master.Database).Span, .. key];
 
-    private bool EndsSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
+    private bool ExpiresSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 
     private bool IsSameExpiry(long one, long other) => (one == 0) == (other == 0) && Math.Abs(one - other) <= toleranceMs;
 

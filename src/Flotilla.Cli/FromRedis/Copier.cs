@@ -40,7 +40,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         {
             foreach (var database in source.Databases.Where(source.Has))
             {
-                await RefuseRecordsAsync(source.PrefixOf(database));
+                await ThrowIfHasRecordsAsync(source.PrefixOf(database));
             }
         }
 
@@ -63,17 +63,20 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         await retries.ShowAsync("copying", source.Match is [(byte)'*'] ? total : 0, () => Interlocked.Read(ref _read), async () =>
         {
             await using var pages = source.ScanAsync(progress.Position).GetAsyncEnumerator(CancellationToken.None);
-            for (var position = progress.Position; position is not null; position = await RoundAsync(pages))
+            var position = progress.Position;
+            while (position is not null)
             {
                 (progress with { Position = position }).Write(path);
                 IsUnfinished = true;
+                position = await RoundAsync(pages);
             }
         });
         File.Delete(path);
         IsUnfinished = false;
     }
 
-    private async Task RefuseRecordsAsync(ReadOnlyMemory<byte> prefix)
+    /// <summary>Throws if Flotilla already has a record that the copy of one database might replace.</summary>
+    private async Task ThrowIfHasRecordsAsync(ReadOnlyMemory<byte> prefix)
     {
         var matching = RedisDatabase.KeyOf(prefix, Glob.PrefixOf(source.Match));
         string? cursor = null;
@@ -81,6 +84,8 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         {
             var page = await retries.ReadAsync(() => client.ListAsync(matching, cursor is null ? 1 : 1000, cursor, retries.Stop));
             var keys = page.Items.Select(RecordBytes.KeyOf);
+
+            // An empty prefix also lists the records of the other Redis databases, which do not count.
             if (keys.FirstOrDefault(key => !prefix.IsEmpty || RedisDatabase.PrefixLength(key) == 0) is { } first)
             {
                 throw new CopyException(
@@ -98,7 +103,8 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
         var budget = retries.NewBudget("stored");
-        var puts = new BulkPuts(new ClientTransport(client), Workers, budget, (record, error) => Ended(record.Key, error, budget), halt);
+        var puts = new BulkPuts(
+            new ClientTransport(client), Workers, budget, (record, error) => OnWriteEnded(record.Key, error, budget), halt);
         ScanPosition? position = null;
         puts.Start();
         try
@@ -114,7 +120,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
                         await puts.AddAsync(new OutgoingRecord([.. prefix.Span, .. key.Key], key.Value, key.ExpiresAtMs));
                     }
 
-                    await BuildAsync(master, group.Where(static key => key.IsCollection), budget, halt);
+                    await CopyCollectionsAsync(master, group.Where(static key => key.IsCollection), budget, halt);
                     Interlocked.Add(ref _read, group.Count);
                 }
             }
@@ -133,24 +139,27 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         return budget.Failure is { } failure ? throw new CopyException(failure.Message, failure.Kind) : position;
     }
 
-    private Task BuildAsync(RedisLink master, IEnumerable<SourceKey> keys, RetryBudget budget, CancellationTokenSource halt)
+    private Task CopyCollectionsAsync(RedisLink master, IEnumerable<SourceKey> keys, RetryBudget budget, CancellationTokenSource halt)
     {
-        return SharedLink.ForEachAsync(master, keys, BuildOneAsync, halt.Token);
+        return SharedLink.ForEachAsync(master, keys, CopyOneAsync, halt.Token);
 
-        async ValueTask BuildOneAsync(SourceKey key, CollectionSource collection, CancellationToken stop)
+        async ValueTask CopyOneAsync(SourceKey key, CollectionSource collection, CancellationToken stop)
         {
             byte[] target = [.. source.PrefixOf(master.Database).Span, .. key.Key];
             var cluster = new ClusterCollections(client.SendRedisAsync, budget) { MaxKeyBytes = reader.MaxKeyBytes };
             var error = await cluster.BuildAsync(collection, target, key.ExpiresAtMs, stop);
             Interlocked.Add(ref _copied, error is null ? 1 : 0);
-            if (!Ended(target, error, budget))
+            if (!OnWriteEnded(target, error, budget))
             {
                 await halt.CancelAsync();
             }
         }
     }
 
-    private bool Ended(byte[] key, CallError? error, RetryBudget budget)
+    /// <summary>
+    /// Handles the final result of a key's write. Returns false if the copy must stop. A key that is too large is skipped.
+    /// </summary>
+    private bool OnWriteEnded(byte[] key, CallError? error, RetryBudget budget)
     {
         if (error is null)
         {

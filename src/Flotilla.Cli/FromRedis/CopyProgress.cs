@@ -21,11 +21,18 @@ internal sealed record CopyProgress(int Format, string Copy, string Layout, [pro
     {
         try
         {
-            return !File.Exists(path) ? null
-                : JsonSerializer.Deserialize(File.ReadAllBytes(path), CopyProgressJson.Default.CopyProgress)
-                    is { Format: PresentFormat, Position.Master: >= 0 } progress
-                    && progress.Position.Cursor.All(char.IsAsciiDigit) ? progress
-                : throw new JsonException();
+            if (!File.Exists(path))
+            {
+                return null;
+            }
+
+            var progress = JsonSerializer.Deserialize(File.ReadAllBytes(path), CopyProgressJson.Default.CopyProgress);
+            if (progress is not { Format: PresentFormat, Position.Master: >= 0 } || !progress.Position.Cursor.All(char.IsAsciiDigit))
+            {
+                throw new JsonException();
+            }
+
+            return progress;
         }
         catch (JsonException)
         {

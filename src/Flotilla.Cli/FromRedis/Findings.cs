@@ -2,7 +2,7 @@ using Flotilla.Server;
 
 namespace Flotilla.Cli.FromRedis;
 
-/// <summary>Keys that have something in common.</summary>
+/// <summary>One line of the report of <c>flotilla copy-redis</c>: the keys that differ, or were not copied, for the same reason.</summary>
 /// <param name="Reason">What they have in common.</param>
 /// <param name="Keys">Their number.</param>
 /// <param name="Examples">The first few, shortened and safe for terminals.</param>
@@ -23,8 +23,14 @@ internal sealed class Findings
     public static string Show(byte[] key)
     {
         var text = Printable.Field(key);
-        return text.Length <= MaxExampleChars ? text
-            : $"{text[..(char.IsLowSurrogate(text[MaxExampleChars]) ? MaxExampleChars - 1 : MaxExampleChars)]}…";
+        if (text.Length <= MaxExampleChars)
+        {
+            return text;
+        }
+
+        // Do not cut between the two halves of a surrogate pair.
+        var length = char.IsLowSurrogate(text[MaxExampleChars]) ? MaxExampleChars - 1 : MaxExampleChars;
+        return $"{text[..length]}…";
     }
 
     /// <summary>Counts a key, or several with one example.</summary>

@@ -19,7 +19,11 @@ internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0,
     public bool IsCollection => Type != RecordType.String && Value.Length == 0;
 }
 
-/// <summary>Reads keys from Redis in groups of bounded size. It asks for sizes first, so a huge value is never fetched.</summary>
+/// <summary>
+/// Reads keys from Redis for <c>flotilla copy-redis</c>, in groups of bounded size. It asks for sizes first, so a huge value is never
+/// fetched. Strings and small hashes are fetched whole. Larger hashes and the other collections are only identified here, and the caller
+/// reads their elements page by page. A "refusal" is the reason why Flotilla can't store a key.
+/// </summary>
 /// <param name="source">The Redis.</param>
 /// <param name="maxKeyBytes">Flotilla's longest key.</param>
 /// <param name="maxValueBytes">Flotilla's longest value.</param>
@@ -46,6 +50,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         var now = link.Time.UtcMs();
         return Array.ConvertAll(left, ms => ms.Integer switch
         {
+            // PTTL returns -2 for a missing key, and -1 for a key without an expiry.
             -2 => Absent,
             -1 => 0,
             _ => now + Math.Min(ms.Integer, long.MaxValue - now),
@@ -94,7 +99,8 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     {
         // A value of unknown size is fetched alone.
         var measured = await MeasureAsync(link, keys);
-        foreach (var group in Groups(measured, static key => key.Key.Length + (key.IsWanted ? key.Bytes ?? GroupBytes : 0), GroupBytes))
+        var groups = Groups(measured, static key => key.Key.Length + (key.IsFetchedWhole ? key.Bytes ?? GroupBytes : 0), GroupBytes);
+        foreach (var group in groups)
         {
             yield return await FetchAsync(link, group);
         }
@@ -115,9 +121,15 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
             RecordType.Hash, key, async command => (await link.CallAsync([[.. command.Select(static word => word.ToArray())]]))[0]);
         await foreach (var names in hash.ElementsAsync().Select(static field => field[0]).Chunk(ElementPage.MaxCount))
         {
-            if (await WithExpiringFieldAsync(link, [(key, names)]) is not [] and var found)
+            var expiring = await WithExpiringFieldAsync(link, [(key, names)]);
+            if (expiring is null)
             {
-                return found is not null;
+                return false; // The server does not support the expiry of fields.
+            }
+
+            if (expiring.Count > 0)
+            {
+                return true;
             }
         }
 
@@ -154,26 +166,28 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     private async Task<List<Measured>> MeasureAsync(RedisLink link, byte[][] names)
     {
         var keys = names.Select(key => new Measured(key) { Refusal = KeyRefusal(link, key) }).ToList();
-        foreach (var (key, type) in await RequestAsync(link, keys.FindAll(static key => key.IsWanted), "TYPE"))
+        foreach (var (key, type) in await RequestAsync(link, keys.FindAll(static key => key.IsFetchedWhole), "TYPE"))
         {
             key.Type = TypeOf(type.Text);
-            key.IsPaged = key.Type > RecordType.Hash;
-            key.Refusal = key.Type != RecordType.String || type.Text is "string" or "none" ? null : $"type {type.Text}";
+            key.IsPaged = key.Type > RecordType.Hash; // Every type except strings and hashes.
+            var isKnownType = key.Type != RecordType.String || type.Text is "string" or "none";
+            key.Refusal = isKnownType ? null : $"type {type.Text}";
         }
 
-        foreach (var (key, length) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsWanted && !key.IsHash), "STRLEN"))
+        var strings = keys.FindAll(static key => key.IsFetchedWhole && !key.IsHash);
+        foreach (var (key, length) in await CallOptionalAsync(link, strings, "STRLEN"))
         {
             (key.Bytes, key.Refusal) = (length.Integer, ValueRefusal(length.Integer));
         }
 
         // A field takes at least 3 bytes: two lengths and a name. Counting the bytes of millions of fields would block Redis.
-        foreach (var (key, count) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
+        foreach (var (key, count) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsFetchedWhole && key.IsHash), "HLEN"))
         {
             (key.Fields, key.IsPaged) = (count.Integer, count.Integer * 3 > maxValueBytes);
         }
 
         // A hash's memory usage is not its encoded size, so it can't rule out a key. It only saves measuring each field of a small hash.
-        var hashes = keys.FindAll(static key => key.IsWanted && key.Fields > 0);
+        var hashes = keys.FindAll(static key => key.IsFetchedWhole && key.Fields > 0);
         foreach (var (key, memory) in await CallOptionalAsync(link, hashes, "MEMORY USAGE", AllFields))
         {
             key.Bytes = memory.Integer > 0 && memory.Integer <= maxValueBytes ? memory.Integer : null;
@@ -207,12 +221,12 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
     private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<Measured> group)
     {
-        foreach (var (key, reply) in await RequestAsync(link, group.FindAll(static key => key.IsWanted && !key.IsHash), "GET"))
+        foreach (var (key, reply) in await RequestAsync(link, group.FindAll(static key => key.IsFetchedWhole && !key.IsHash), "GET"))
         {
             key.Value = reply.Kind == RespReplyKind.BulkString ? reply.Bytes.ToArray() : null;
         }
 
-        var hashes = group.FindAll(static key => key.IsWanted && key.IsHash);
+        var hashes = group.FindAll(static key => key.IsFetchedWhole && key.IsHash);
         foreach (var (key, reply) in await CallOptionalAsync(link, hashes.FindAll(static key => key.Bytes is not null), "HGETALL"))
         {
             key.Value = reply.Items.Count > 0 ? HashValue.Encode(FieldsOf(reply)) : null;
@@ -229,9 +243,14 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         foreach (var (key, expiresAtMs) in found.Zip(await ExpiriesAsync(link, found.Select(static key => key.Key))))
         {
             key.IsPaged |= key.IsHash && key.Value?.Length > maxValueBytes;
-            var refusal = key.IsPaged || key.IsHash ? null
-                : RecordTypes.Of(key.Value) != RecordType.String ? "string that begins with Flotilla's mark of a hash"
-                : ValueRefusal(key.Value!.Length);
+            string? refusal = null;
+            if (!key.IsPaged && !key.IsHash)
+            {
+                refusal = RecordTypes.Of(key.Value) != RecordType.String
+                    ? "string that begins with Flotilla's mark of a hash"
+                    : ValueRefusal(key.Value!.Length);
+            }
+
             if (expiresAtMs != Absent)
             {
                 read.Add(new SourceKey(key.Key, refusal is null && !key.IsPaged ? key.Value! : [], expiresAtMs, refusal, key.Type));
@@ -265,8 +284,8 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
             cursor = next.Text;
         }
-        while (cursor is not "0" && key.IsWanted);
-        key.Value = key.IsWanted && fields.Count > 0 ? HashValue.Encode(fields) : null;
+        while (cursor is not "0" && key.IsFetchedWhole);
+        key.Value = key.IsFetchedWhole && fields.Count > 0 ? HashValue.Encode(fields) : null;
     }
 
     private static IEnumerable<HashField> FieldsOf(RespReply pairs) =>
@@ -291,6 +310,6 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
         public string? Refusal { get; set; }
 
-        public bool IsWanted => Refusal is null && !IsPaged;
+        public bool IsFetchedWhole => Refusal is null && !IsPaged;
     }
 }

@@ -26,7 +26,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 {
     private const int ChunkBytes = 64 << 10;
     private static readonly TimeSpan DialTimeout = TimeSpan.FromSeconds(10);
-    private readonly HashSet<string> _refused = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _refusedCommands = new(StringComparer.Ordinal);
     private Stream? _stream;
 
     /// <summary>The server's address.</summary>
@@ -66,7 +66,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// </summary>
     public async Task<RespReply[]?> CallOptionalAsync(string words, IEnumerable<byte[][]> arguments)
     {
-        if (_refused.Contains(words))
+        if (_refusedCommands.Contains(words))
         {
             return null;
         }
@@ -78,7 +78,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             return replies;
         }
 
-        _refused.Add(words);
+        _refusedCommands.Add(words);
         return null;
     }
 
@@ -94,7 +94,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
     private static bool IsRefusal(RespReply reply) => reply.Kind == RespReplyKind.Error && !CollectionSource.IsGone(reply);
 
-    private static bool IsFor(X509Certificate? certificate, string name) =>
+    private static bool IsCertificateFor(X509Certificate? certificate, string name) =>
         Uri.CheckHostName(name) != UriHostNameType.Unknown && certificate is X509Certificate2 known && known.MatchesHostname(name);
 
     private async Task<(RespReply[] Replies, CallOutcome Outcome, CallError? Error)> TryCallAsync(
@@ -131,8 +131,9 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             var reason = problem is OperationCanceledException ? $"no answer for {Readers.Show(silence)}" : problem.Message;
             if (RunId is "" && problem is not OperationCanceledException)
             {
-                // A wrong address should not take a minute to show.
-                var hint = problem is not IOException ? "" : tls is null ? " (does it need rediss://?)" : " (does it need --redis-cert?)";
+                // The server has never answered. Fail without retries, so that a wrong address is reported at once.
+                var tlsHint = tls is null ? " (does it need rediss://?)" : " (does it need --redis-cert?)";
+                var hint = problem is IOException ? tlsHint : "";
                 throw new CopyException($"Redis at {Address}: {reason}{hint}", FailureKind.Unavailable);
             }
 
@@ -155,11 +156,11 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         var isTrusted = options.RemoteCertificateValidationCallback!;
         options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) => isTrusted(
             sender, certificate, chain,
-            url.TlsNames.Any(any => IsFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
-        using var life = new TimeLimit(silence, Time, retries.Stop);
+            url.TlsNames.Any(any => IsCertificateFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
+        using var timeLimit = new TimeLimit(silence, Time, retries.Stop);
         try
         {
-            await secured.AuthenticateAsClientAsync(options, life.Token);
+            await secured.AuthenticateAsClientAsync(options, timeLimit.Token);
         }
         catch (AuthenticationException problem)
         {
@@ -185,11 +186,15 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
         // Without a run_id, assume that the server has restarted whenever the link reconnects.
         var reported = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
-        RunId = RunId is "" || RunId == reported ? reported ?? Guid.NewGuid().ToString()
-            : throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", FailureKind.Unavailable)
+        if (RunId is not "" && RunId != reported)
+        {
+            throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", FailureKind.Unavailable)
             {
                 IsRestart = true,
             };
+        }
+
+        RunId = reported ?? Guid.NewGuid().ToString();
     }
 
     // Redis keeps replies until they are read, so all commands can be sent first.
@@ -197,7 +202,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     {
         using var writer = new RespWriter();
         using var reader = new RespReplyReader();
-        using var life = new TimeLimit(Timeout.InfiniteTimeSpan, Time, retries.Stop);
+        using var timeLimit = new TimeLimit(Timeout.InfiniteTimeSpan, Time, retries.Stop);
         foreach (var command in commands)
         {
             writer.WriteArrayHeader(command.Length);
@@ -206,8 +211,8 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
         for (var unsent = writer.Unsent; !unsent.IsEmpty; unsent = unsent[Math.Min(unsent.Length, ChunkBytes)..])
         {
-            life.Restart(silence);
-            await _stream!.WriteAsync(unsent[..Math.Min(unsent.Length, ChunkBytes)], life.Token);
+            timeLimit.Restart(silence);
+            await _stream!.WriteAsync(unsent[..Math.Min(unsent.Length, ChunkBytes)], timeLimit.Token);
         }
 
         var replies = new RespReply[commands.Count];
@@ -216,19 +221,27 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             RespReply? reply;
             while (!reader.TryRead(out reply))
             {
-                life.Restart(silence);
-                var read = await _stream!.ReadAsync(reader.FreeSpace(ChunkBytes), life.Token);
+                timeLimit.Restart(silence);
+                var read = await _stream!.ReadAsync(reader.FreeSpace(ChunkBytes), timeLimit.Token);
                 reader.Took(read > 0 ? read : throw new IOException("it closed the connection"));
             }
 
-            replies[i] = IsRefusal(reply)
-                && Refusal(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text), isOptional) is { } problem
-                ? throw problem : reply;
+            if (IsRefusal(reply)
+                && Refusal(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text), isOptional) is { } problem)
+            {
+                throw problem;
+            }
+
+            replies[i] = reply;
         }
 
         return replies;
     }
 
+    /// <summary>
+    /// Turns an error reply into the exception to throw. An <see cref="IOException"/> marks a temporary error, which is handled like a
+    /// broken connection. Returns null if the server merely lacks or forbids an optional command.
+    /// </summary>
     private Exception? Refusal(string command, string error, bool isOptional) => (command, error.Split(' ')[0]) switch
     {
         _ when error.StartsWith("ERR max number of clients", StringComparison.Ordinal) => new IOException(error),

@@ -14,7 +14,10 @@ namespace Flotilla.Cli.FromRedis;
 /// <param name="Keys">The number of keys before the position.</param>
 internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Keys = 0);
 
-/// <summary>The keys of the databases of a Redis server, or of all masters of a Redis Cluster. One caller at a time.</summary>
+/// <summary>
+/// The Redis from which <c>flotilla copy-redis</c> reads: the databases of one server, or all masters of a Redis Cluster. It keeps one link
+/// for each database or master, and scans them one after another. One caller at a time.
+/// </summary>
 /// <param name="url">The Redis.</param>
 /// <param name="match">Only keys that match this pattern count.</param>
 /// <param name="into">Flotilla's database for that of the URL; null for the sharded one. The others keep their numbers.</param>
@@ -23,7 +26,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
 {
     private static readonly byte[][] PageSize = RedisLink.Command("COUNT 1000");
     private readonly List<RedisLink> _masters = [];
-    private readonly RedisLink[] _owners = new RedisLink[KeySlot.Count];
+    private readonly RedisLink[] _masterOfSlot = new RedisLink[KeySlot.Count];
     private bool _isCluster;
 
     /// <summary>Only keys that match this pattern count.</summary>
@@ -123,16 +126,26 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
 
     /// <summary>The server that has a key, if any does.</summary>
     public RedisLink OwnerOf(int database, byte[] key) =>
-        _isCluster ? _owners[KeySlot.Of(key)] : _masters.Find(master => master.Database == database)!;
+        _isCluster ? _masterOfSlot[KeySlot.Of(key)] : _masters.Find(master => master.Database == database)!;
 
     /// <summary>Closes the connections.</summary>
     public void Dispose() => _masters.ForEach(static master => master.Dispose());
 
     // Any of these commands may be disabled. A cluster that was mistaken for a single server would be copied only in part.
-    private static async Task<bool> IsClusterAsync(RedisLink server) =>
-        RedisLink.Field(await server.CallOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled ? enabled is "1"
-        : ValueOf("mode", await server.CallOneOptionalAsync("HELLO")) is { } mode ? mode is "cluster"
-        : await server.CallOneOptionalAsync("CLUSTER SLOTS") is not null;
+    private static async Task<bool> IsClusterAsync(RedisLink server)
+    {
+        if (RedisLink.Field(await server.CallOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled)
+        {
+            return enabled is "1";
+        }
+
+        if (ValueOf("mode", await server.CallOneOptionalAsync("HELLO")) is { } mode)
+        {
+            return mode is "cluster";
+        }
+
+        return await server.CallOneOptionalAsync("CLUSTER SLOTS") is not null;
+    }
 
     // The lines are like "db0:keys=3,expires=1". Garnet returns this section only if it is requested by name.
     private static async Task<Dictionary<int, long>> KeyspaceAsync(RedisLink server)
@@ -190,18 +203,23 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         foreach (var range in ranges.Select(static range => range.Items).OrderBy(static range => range[0].Integer))
         {
             // Redis reports "?" for a master that is configured to announce a host name, but has none.
-            var (host, more) = (range[2].Items[0].Text, range[2].Items.ElementAtOrDefault(3));
-            host = host is "?" ? ValueOf("ip", more) ?? "" : host;
-            var address = new HostPort(host is "" ? url.Address.Host : host, (int)range[2].Items[1].Integer);
+            var endpoint = range[2].Items;
+            var host = endpoint[0].Text;
+            var otherNames = endpoint.ElementAtOrDefault(3);
+            host = host is "?" ? ValueOf("ip", otherNames) ?? "" : host;
+            var address = new HostPort(host is "" ? url.Address.Host : host, (int)endpoint[1].Integer);
             if (_masters.Find(master => master.Address == address) is not { } owner)
             {
                 // Masters often announce IP addresses, but share a certificate that has only the cluster's name.
-                string[] names = [host, ValueOf("hostname", more) ?? "", .. url.TlsNames];
+                string[] names = [host, ValueOf("hostname", otherNames) ?? "", .. url.TlsNames];
                 names = Array.FindAll(names, static name => name is not "");
-                _masters.Add(owner = linkTo(url with { Address = address, TlsNames = names }));
+                owner = linkTo(url with { Address = address, TlsNames = names });
+                _masters.Add(owner);
             }
 
-            _owners.AsSpan((int)range[0].Integer..((int)range[1].Integer + 1)).Fill(owner);
+            var firstSlot = (int)range[0].Integer;
+            var lastSlot = (int)range[1].Integer;
+            _masterOfSlot.AsSpan(firstSlot..(lastSlot + 1)).Fill(owner);
         }
     }
 
@@ -214,6 +232,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
             layout.Add($"{master.RunId}/{master.Database}");
         }
 
+        // CLUSTER NODES shows a slot that is migrating in brackets.
         return layout.Exists(static word => word.StartsWith('[')) ? throw SlotsMove() : string.Join(' ', layout);
     }
 }

@@ -4,7 +4,10 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;
 
-/// <summary>Reads several collections over one link. Pending commands are pipelined, which saves round trips.</summary>
+/// <summary>
+/// Lets several tasks read collections from Redis concurrently, although a <see cref="RedisLink"/> allows only one caller at a time. The
+/// tasks queue their commands, and one sender pipelines all that are waiting, which saves round trips.
+/// </summary>
 internal static class SharedLink
 {
     /// <summary>Works on some keys at a time. Nobody else may use the link meanwhile.</summary>
@@ -12,7 +15,7 @@ internal static class SharedLink
         RedisLink link, IEnumerable<SourceKey> keys, Func<SourceKey, CollectionSource, CancellationToken, ValueTask> work,
         CancellationToken stop)
     {
-        var waiting = Channel.CreateUnbounded<Question>();
+        var waiting = Channel.CreateUnbounded<PendingCommand>();
         var sending = SendAsync(link, waiting.Reader);
         try
         {
@@ -28,12 +31,12 @@ internal static class SharedLink
         Task<RespReply> CallAsync(ReadOnlyMemory<byte>[] command)
         {
             var reply = new TaskCompletionSource<RespReply>(TaskCreationOptions.RunContinuationsAsynchronously);
-            _ = waiting.Writer.TryWrite(new Question(Array.ConvertAll(command, static word => word.ToArray()), reply));
+            _ = waiting.Writer.TryWrite(new PendingCommand(Array.ConvertAll(command, static word => word.ToArray()), reply));
             return reply.Task;
         }
     }
 
-    private static async Task SendAsync(RedisLink link, ChannelReader<Question> waiting)
+    private static async Task SendAsync(RedisLink link, ChannelReader<PendingCommand> waiting)
     {
         var replies = Task.FromResult<RespReply[]>([]);
         while (await waiting.WaitToReadAsync())
@@ -42,18 +45,22 @@ internal static class SharedLink
             try
             {
                 // After a failure the link may hold old replies, so all later commands fail too.
-                replies = replies.IsCompletedSuccessfully ? link.CallAsync(requested.ConvertAll(static one => one.Command)) : replies;
-                foreach (var (question, reply) in requested.Zip(await replies))
+                if (replies.IsCompletedSuccessfully)
                 {
-                    question.Reply.SetResult(reply);
+                    replies = link.CallAsync(requested.ConvertAll(static pending => pending.Command));
+                }
+
+                foreach (var (pending, reply) in requested.Zip(await replies))
+                {
+                    pending.Reply.SetResult(reply);
                 }
             }
             catch (Exception problem)
             {
-                requested.ForEach(question => question.Reply.SetException(problem));
+                requested.ForEach(pending => pending.Reply.SetException(problem));
             }
         }
     }
 
-    private sealed record Question(byte[][] Command, TaskCompletionSource<RespReply> Reply);
+    private sealed record PendingCommand(byte[][] Command, TaskCompletionSource<RespReply> Reply);
 }

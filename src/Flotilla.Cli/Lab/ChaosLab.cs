@@ -13,7 +13,10 @@ internal sealed record LabNode(
 /// <summary>The state of the lab: <c>Lab</c> in console/src/contract.ts.</summary>
 internal sealed record LabState(IReadOnlyList<LabNode> Nodes, LabCounts Clients);
 
-/// <summary>Injects faults into the nodes of a development cluster while clients increment counters. Thread-safe.</summary>
+/// <summary>
+/// The chaos lab of the web console: injects faults into the nodes of a development cluster while clients increment counters, so that a
+/// user can watch the cluster survive them. Thread-safe.
+/// </summary>
 /// <param name="cluster">The cluster.</param>
 /// <param name="clients">The clients that increment the counters.</param>
 internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
@@ -26,9 +29,9 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         new([.. cluster.Nodes.Select(node => new LabNode(node.Name, StateOf(node), node.Zone))], clients.Read());
 
     /// <summary>Applies or ends a fault at a node. Returns null, or why that is not possible.</summary>
-    /// <param name="deed"><c>kill</c>, <c>pause</c>, <c>resume</c>, <c>restart</c>, <c>cut</c> or <c>heal</c>.</param>
+    /// <param name="action"><c>kill</c>, <c>pause</c>, <c>resume</c>, <c>restart</c>, <c>cut</c> or <c>heal</c>.</param>
     /// <param name="name">The node's name.</param>
-    public string? Do(string deed, string name)
+    public string? Do(string action, string name)
     {
         var nodes = cluster.Nodes;
         if (nodes.FirstOrDefault(node => node.Name == name) is not { } node)
@@ -38,60 +41,63 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 
         clients.NoteAction();
         var running = cluster.Find(name);
-        var byHand = running is null ? node.Pid : null;
-        if (deed == "restart")
+        var externalPid = running is null ? node.Pid : null;
+        if (action == "restart")
         {
-            return running is null && byHand is null ? Restart(node) : $"{name} is already running.";
+            return running is null && externalPid is null ? Restart(node) : $"{name} is already running.";
         }
 
         if (running is null)
         {
-            return byHand is null ? $"{name} does not run. Restart it first." : DoByHand(deed, name, byHand.Value);
+            return externalPid is null ? $"{name} does not run. Restart it first." : ApplyBySignal(action, name, externalPid.Value);
         }
 
-        switch (deed)
+        switch (action)
         {
             case "kill":
                 cluster.Kill(running);
                 _ = _partitioned.TryRemove(name, out _);
                 return null;
             case "pause" or "resume":
-                running.Pause(deed == "pause");
+                running.Pause(action == "pause");
                 return null;
             case "cut" or "heal":
-                running.Tell(deed == "cut" ? LabLink.CutWord : LabLink.HealWord);
-                _partitioned[name] = deed == "cut";
+                running.Tell(action == "cut" ? LabLink.CutWord : LabLink.HealWord);
+                _partitioned[name] = action == "cut";
                 return null;
             default:
-                return $"There is no action '{deed}'. Use kill, pause, resume, restart, cut or heal.";
+                return $"There is no action '{action}'. Use kill, pause, resume, restart, cut or heal.";
         }
     }
 
     /// <summary>
     /// Applies or ends a fault at all nodes of a zone. Returns null if that worked for at least one node, or else the reason.
     /// </summary>
-    public string? DoInZone(string deed, string zone)
+    public string? DoInZone(string action, string zone)
     {
-        var problems = cluster.Nodes.Where(node => node.Zone == zone).Select(node => Do(deed, node.Name)).ToList();
-        return problems.Count == 0 ? $"No node is in zone '{zone}'. flotilla dev --zones 3 has the zones a, b and c."
-            : problems.Contains(null) ? null
-            : problems[0];
+        var problems = cluster.Nodes.Where(node => node.Zone == zone).Select(node => Do(action, node.Name)).ToList();
+        if (problems.Count == 0)
+        {
+            return $"No node is in zone '{zone}'. flotilla dev --zones 3 has the zones a, b and c.";
+        }
+
+        return problems.Contains(null) ? null : problems[0];
     }
 
     /// <summary>Applies or ends a fault at a node that was started in another terminal. We have no pipe to it, only signals.</summary>
-    private static string? DoByHand(string deed, string name, int pid)
+    private static string? ApplyBySignal(string action, string name, int pid)
     {
-        if (deed is not ("kill" or "pause" or "resume"))
+        if (action is not ("kill" or "pause" or "resume"))
         {
             return $"{name} was started in another terminal, so it can only be killed and paused here. Kill it and restart it here first.";
         }
 
-        if (deed is not "kill" && !OperatingSystem.IsLinux())
+        if (action is not "kill" && !OperatingSystem.IsLinux())
         {
             return $"{name} was started in another terminal, and pausing such a node works only on Linux.";
         }
 
-        Action<int> signal = deed switch { "kill" => Processes.Kill, "pause" => Processes.Pause, _ => Processes.Resume };
+        Action<int> signal = action switch { "kill" => Processes.Kill, "pause" => Processes.Pause, _ => Processes.Resume };
         signal(pid);
         return null;
     }
@@ -114,7 +120,8 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 
     private string StateOf(DevProcess node) => cluster.Find(node.Name) switch
     {
-        null => node.Pid is not { } pid ? "dead" : NodeDirectory.IsPaused(pid) ? "paused" : "running",
+        null when node.Pid is { } pid => NodeDirectory.IsPaused(pid) ? "paused" : "running", // Started in another terminal.
+        null => "dead",
         { IsPaused: true } => "paused",
         _ when _starting.ContainsKey(node.Name) => "starting",
         _ => _partitioned.GetValueOrDefault(node.Name) ? "cut-off" : "running",

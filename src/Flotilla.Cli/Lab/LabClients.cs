@@ -8,8 +8,9 @@ internal sealed record LabCounts(
     int Count, long Acknowledged, long Unclear, long? Counted, long LongestPause, long LastPause, string? Problem);
 
 /// <summary>
-/// Clients that increment a record each while nodes fail. Acknowledged increments and record values are read at one moment of
-/// each client. So they must never differ by more than the increments with an unknown outcome. Thread-safe.
+/// The clients of the chaos lab, which show that no write is lost while nodes fail. Each client increments its own counter record, and
+/// reads it between two increments. The counter must then have grown by the acknowledged increments, plus at most the increments whose
+/// outcome is unknown. A "pause" is the time for which a client had no successful increment. Thread-safe.
 /// </summary>
 /// <param name="options">How to reach the cluster.</param>
 internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposable
@@ -66,16 +67,16 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
         {
             foreach (var counter in _counters.Where(static counter => counter.IsWanted))
             {
-                counter.NotePause();
+                counter.UpdatePauses();
             }
 
             return new LabCounts(
                 _counters.Count(static counter => counter.IsWanted),
-                _counters.Sum(static counter => counter.Seen.Acknowledged),
-                _counters.Sum(static counter => counter.Seen.Unclear),
-                _counters.Count == 0 || _counters.Exists(static counter => !counter.HasSeen)
+                _counters.Sum(static counter => counter.Sample.Acknowledged),
+                _counters.Sum(static counter => counter.Sample.Unclear),
+                _counters.Count == 0 || _counters.Exists(static counter => !counter.HasSample)
                     ? null
-                    : _counters.Sum(static counter => counter.Seen.Counted),
+                    : _counters.Sum(static counter => counter.Sample.Counted),
                 (long)_counters.Select(static counter => counter.LongestPause).DefaultIfEmpty().Max().TotalMilliseconds,
                 (long)_counters.Select(static counter => counter.LastPause).DefaultIfEmpty().Max().TotalMilliseconds,
                 _counters.Select(static counter => counter.Problem).FirstOrDefault(static problem => problem is not null));
@@ -116,14 +117,14 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
             }
         }
 
-        counter.WentOn();
+        counter.StartPauseClock();
         var polledAt = Time.GetTimestamp();
         while (counter.IsWanted)
         {
             var result = await _client.IncrementAsync(counter.Key, cancel: _stop.Token);
             lock (_gate)
             {
-                counter.Note(result);
+                counter.RecordResult(result);
             }
 
             if (result.Outcome is not CallOutcome.Ok)
@@ -138,7 +139,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
                 {
                     lock (_gate)
                     {
-                        counter.See(value);
+                        counter.RecordValue(value);
                     }
                 }
             }
@@ -153,9 +154,12 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
             counter.Problem = $"The record {Encoding.ASCII.GetString(counter.Key)} holds no number: delete it.";
         }
 
-        return result.Outcome == CallOutcome.NotFound ? 0
-            : result.Outcome == CallOutcome.Ok && long.TryParse(Encoding.ASCII.GetString(result.Value.Span), out var value) ? value
-            : null;
+        return result.Outcome switch
+        {
+            CallOutcome.NotFound => 0,
+            CallOutcome.Ok when long.TryParse(Encoding.ASCII.GetString(result.Value.Span), out var value) => value,
+            _ => null,
+        };
     }
 
     private Task PauseAsync() => Task.Delay(RefusalPause, Time, _stop.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
@@ -163,10 +167,10 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
     /// <summary>One client and its record.</summary>
     private sealed class Counter(int number, TimeProvider time)
     {
-        private long _first;
+        private long _initialValue;
         private long _acknowledged;
-        private long _unclear;
-        private long _lastDone;
+        private long _unknownOutcomes;
+        private long _lastSuccessAt;
         private volatile bool _isWanted;
 
         public byte[] Key { get; } = Encoding.ASCII.GetBytes($"chaos-lab-{number + 1}");
@@ -181,10 +185,10 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
         public bool HasBegun { get; private set; }
 
-        public bool HasSeen { get; private set; }
+        public bool HasSample { get; private set; }
 
         /// <summary>Acknowledged and unknown increments and the value of the record, at one moment.</summary>
-        public (long Acknowledged, long Unclear, long Counted) Seen { get; private set; }
+        public (long Acknowledged, long Unclear, long Counted) Sample { get; private set; }
 
         public TimeSpan LongestPause { get; private set; }
 
@@ -192,36 +196,36 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
         public string? Problem { get; set; }
 
-        public void Begin(long first) => (_first, HasBegun) = (first, true);
+        public void Begin(long first) => (_initialValue, HasBegun) = (first, true);
 
-        public void WentOn() => _lastDone = time.GetTimestamp();
+        public void StartPauseClock() => _lastSuccessAt = time.GetTimestamp();
 
-        public void Note(in IncrementResult result)
+        public void RecordResult(in IncrementResult result)
         {
             Problem = result.Outcome == CallOutcome.Failed ? result.Error?.Message : null;
-            _unclear += result.Outcome == CallOutcome.Unknown ? 1 : 0;
+            _unknownOutcomes += result.Outcome == CallOutcome.Unknown ? 1 : 0;
             if (result.Outcome == CallOutcome.Ok)
             {
                 _acknowledged++;
-                NotePause();
-                _lastDone = time.GetTimestamp();
+                UpdatePauses();
+                _lastSuccessAt = time.GetTimestamp();
             }
         }
 
-        public void NotePause()
+        public void UpdatePauses()
         {
-            if (_lastDone != 0)
+            if (_lastSuccessAt != 0)
             {
-                var pause = time.GetElapsedTime(_lastDone);
+                var pause = time.GetElapsedTime(_lastSuccessAt);
                 LongestPause = pause > LongestPause ? pause : LongestPause;
                 LastPause = pause > LastPause ? pause : LastPause;
             }
         }
 
-        public void See(long value)
+        public void RecordValue(long value)
         {
-            Seen = (_acknowledged, _unclear, value - _first);
-            HasSeen = true;
+            Sample = (_acknowledged, _unknownOutcomes, value - _initialValue);
+            HasSample = true;
         }
     }
 }

@@ -22,7 +22,7 @@ namespace Flotilla.Cli.Lab;
 /// </summary>
 internal sealed class LabServer : IAsyncDisposable
 {
-    private static readonly TimeSpan TellPeriod = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan EventInterval = TimeSpan.FromMilliseconds(500);
 
     private readonly ChaosLab _lab;
     private readonly LabClients _clients;
@@ -109,11 +109,9 @@ internal sealed class LabServer : IAsyncDisposable
         {
             await StreamAsync(answer, context.RequestAborted);
         }
-        else if (request.Path.StartsWithSegments("/lab", StringComparison.Ordinal, out var deed) && HttpMethods.IsPost(request.Method))
+        else if (request.Path.StartsWithSegments("/lab", StringComparison.Ordinal, out var action) && HttpMethods.IsPost(request.Method))
         {
-            var problem = deed == "/clients" ? SetClients(request.Query["count"])
-                : request.Query.TryGetValue("zone", out var zone) ? _lab.DoInZone(deed.Value!.TrimStart('/'), zone.ToString())
-                : _lab.Do(deed.Value!.TrimStart('/'), request.Query["node"].ToString());
+            var problem = Apply(action, request.Query);
             await SayAsync(answer, problem is null ? 200 : 400, problem ?? "Done.");
         }
         else
@@ -123,6 +121,18 @@ internal sealed class LabServer : IAsyncDisposable
                 "The lab has GET /lab/events, POST /lab/clients?count=N, "
                 + "and POST /lab/kill, pause, resume, restart, cut and heal, each with ?node=NAME or ?zone=NAME.");
         }
+    }
+
+    /// <summary>Runs the action of a POST request. Returns null, or why that is not possible.</summary>
+    private string? Apply(PathString action, IQueryCollection query)
+    {
+        if (action == "/clients")
+        {
+            return SetClients(query["count"]);
+        }
+
+        var name = action.Value!.TrimStart('/');
+        return query.TryGetValue("zone", out var zone) ? _lab.DoInZone(name, zone.ToString()) : _lab.Do(name, query["node"].ToString());
     }
 
     private bool IsAuthenticated(string authorization) =>
@@ -143,7 +153,7 @@ internal sealed class LabServer : IAsyncDisposable
     {
         answer.ContentType = "text/event-stream";
         answer.Headers.CacheControl = "no-store";
-        using var timer = new PeriodicTimer(TellPeriod, _clients.Time);
+        using var timer = new PeriodicTimer(EventInterval, _clients.Time);
         try
         {
             do

@@ -7,8 +7,8 @@ namespace Flotilla.Cli.Load;
 internal readonly record struct LoadPosition(long Line, long Records, uint Digest);
 
 /// <summary>
-/// Tracks the position before which all records are acknowledged. Records are sent in order, but may be acknowledged in any order.
-/// Thread-safe.
+/// Tracks the position in the input before which all records are acknowledged, so that an interrupted <c>flotilla load</c> can resume
+/// there. Records are sent in order, but may be acknowledged in any order. Thread-safe.
 /// </summary>
 internal sealed class AckTracker
 {
@@ -57,16 +57,17 @@ internal sealed class AckTracker
 
         lock (_gate)
         {
-            slot.State = stored ? 2 : 1;
-            while (_underWay.TryPeek(out var first) && first.State != 0)
+            slot.IsDone = true;
+            slot.IsStored = stored;
+            while (_underWay.TryPeek(out var first) && first.IsDone)
             {
                 _ = _underWay.Dequeue();
-                _done = new LoadPosition(first.Line, _done.Records + (first.State == 2 ? 1 : 0), first.Digest);
+                _done = new LoadPosition(first.Line, _done.Records + (first.IsStored ? 1 : 0), first.Digest);
             }
         }
     }
 
-    /// <summary>One line that is not done yet.</summary>
+    /// <summary>An entry in the queue of lines that are in flight. It has nothing to do with the hash slots of keys.</summary>
     internal sealed class Slot(long line, uint digest)
     {
         /// <summary>The line's number.</summary>
@@ -75,7 +76,10 @@ internal sealed class AckTracker
         /// <summary>Checksum of all records up to this line.</summary>
         public uint Digest { get; } = digest;
 
-        /// <summary>0 under way, 1 skipped, 2 stored.</summary>
-        public int State { get; set; }
+        /// <summary>Whether the line has been stored or skipped.</summary>
+        public bool IsDone { get; set; }
+
+        /// <summary>Whether the cluster has stored the line's record.</summary>
+        public bool IsStored { get; set; }
     }
 }

@@ -5,7 +5,10 @@ using Flotilla.Cli.Output;
 
 namespace Flotilla.Cli.Load;
 
-/// <summary>The content of a progress file. Everything before this place is acknowledged.</summary>
+/// <summary>
+/// The content of the progress file from which an interrupted <c>flotilla load</c> resumes. The cluster has acknowledged all records up to
+/// the checkpoint.
+/// </summary>
 /// <param name="Line">The last line that is done.</param>
 /// <param name="Records">Records that are done.</param>
 /// <param name="Digest">Checksum of all records up to there, to notice a changed input.</param>

@@ -22,11 +22,11 @@ internal sealed class DocumentReader(InputText text) : RecordReader
     private bool _finished;
     private JsonReaderState _state = new(Options);
     private long _count;
-    private bool _isPart;
+    private bool _isPartialExport;
 
     private enum Found
     {
-        Nothing,
+        NeedsMoreInput,
         Record,
         End,
     }
@@ -39,7 +39,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
 
     /// <inheritdoc/>
     public override IEnumerable<string> Remarks =>
-        _isPart ? [.. base.Remarks, "etcd had more records than the file has (\"more\": true); its export was made with a limit"]
+        _isPartialExport ? [.. base.Remarks, "etcd had more records than the file has (\"more\": true); its export was made with a limit"]
         : base.Remarks;
 
     /// <summary>
@@ -115,7 +115,10 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         }
     }
 
-    /// <summary>True if the object whose first member the reader is at holds the records in a list, after its other members.</summary>
+    /// <summary>
+    /// Whether an object wraps the list of records in a member <c>kvs</c>, as an export of etcd does. An object with a member <c>key</c> is
+    /// itself a record. The reader must be at the object's first member.
+    /// </summary>
     private static bool IsWrapper(Utf8JsonReader reader)
     {
         do
@@ -134,6 +137,10 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         return false;
     }
 
+    /// <summary>
+    /// Parses the next record in the buffer. If the buffer ends inside a record, that record stays unconsumed, and is parsed again after
+    /// more input has been read.
+    /// </summary>
     private Found Read(out InputRecord record)
     {
         record = default;
@@ -145,23 +152,26 @@ internal sealed class DocumentReader(InputText text) : RecordReader
             {
                 switch (reader.TokenType)
                 {
+                    // Step over the brackets and braces that enclose the records.
                     case JsonTokenType.EndArray or JsonTokenType.EndObject:
                     case JsonTokenType.StartArray when reader.CurrentDepth < 2:
                     case JsonTokenType.StartObject when reader.CurrentDepth == 0 && reader is var inner && inner.Read() && IsWrapper(inner):
                         break;
+
+                    // A member of etcd's wrapper object. Enter "kvs", and skip the values of all other members.
                     case JsonTokenType.PropertyName:
                         var isMore = reader.ValueTextEquals("more"u8);
                         if (!reader.ValueTextEquals("kvs"u8) && !reader.TrySkip())
                         {
-                            return Stop(in before, Found.Nothing);
+                            return ConsumeUpTo(in before, Found.NeedsMoreInput);
                         }
 
-                        _isPart |= isMore && reader.TokenType == JsonTokenType.True;
+                        _isPartialExport |= isMore && reader.TokenType == JsonTokenType.True;
                         break;
                     default:
                         if (!JsonDocument.TryParseValue(ref reader, out var document))
                         {
-                            return Stop(in before, Found.Nothing);
+                            return ConsumeUpTo(in before, Found.NeedsMoreInput);
                         }
 
                         using (document)
@@ -173,7 +183,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
                                 : JsonRecord.Parse(document.RootElement, ++_count);
                         }
 
-                        return Stop(in reader, Found.Record);
+                        return ConsumeUpTo(in reader, Found.Record);
                 }
 
                 before = reader;
@@ -184,11 +194,11 @@ internal sealed class DocumentReader(InputText text) : RecordReader
             throw new IOException($"line {broken.LineNumber + 1}: expected JSON: {JsonRecord.Reason(broken)}", broken);
         }
 
-        return Stop(in before, _finished ? Found.End : Found.Nothing);
+        return ConsumeUpTo(in before, _finished ? Found.End : Found.NeedsMoreInput);
     }
 
-    /// <summary>Notes how far the text was read.</summary>
-    private Found Stop(in Utf8JsonReader reader, Found found)
+    /// <summary>Marks the buffer as consumed up to the reader's position, and returns <paramref name="found"/>.</summary>
+    private Found ConsumeUpTo(in Utf8JsonReader reader, Found found)
     {
         _start += (int)reader.BytesConsumed;
         _state = reader.CurrentState;

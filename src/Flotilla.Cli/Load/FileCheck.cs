@@ -22,15 +22,17 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
     public string? Remark { get; private set; }
 
     /// <summary>Reads the file, then goes back to its beginning.</summary>
-    /// <param name="said">The format, if the user gave one.</param>
+    /// <param name="givenFormat">The format, if the user gave one.</param>
     /// <param name="cancel">Stops reading.</param>
     /// <returns>The format to load the file in; null to detect it from the beginning of the file.</returns>
-    public async Task<RecordFormat?> RunAsync(RecordFormat? said, CancellationToken cancel)
+    public async Task<RecordFormat?> RunAsync(RecordFormat? givenFormat, CancellationToken cancel)
     {
-        var asLines = await ReadAsync(said, cancel);
+        var asLines = await ReadAsync(givenFormat, cancel);
+
+        // Quotes together with errors or empty rows suggest that the file is a table from a spreadsheet, rather than plain lines.
         if (!asLines.MayBeTable)
         {
-            return said;
+            return givenFormat;
         }
 
         // If the lines are valid as quoted cells, a spreadsheet has saved the file.
@@ -51,10 +53,12 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
             file.Position = 0;
         }
 
+        // Report the result of the first reading, as plain lines.
         (Bad, _records) = (bad, records);
-        return said;
+        return givenFormat;
     }
 
+    /// <summary>Reads the whole file in one format, sets <see cref="Bad"/> and <see cref="Records"/>, and rewinds the file.</summary>
     private async Task<(bool IsGood, bool MayBeTable)> ReadAsync(RecordFormat? format, CancellationToken cancel)
     {
         (Bad, _records) = (null, 0);

@@ -24,7 +24,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
     private const int HeadBytes = 64 << 10;
 
     // Replaces bytes that are invalid in the input's encoding. It is a noncharacter, which no text contains (Unicode, section 23.7).
-    private const string Unknown = "\uFDD0";
+    private const string InvalidBytesMarker = "\uFDD0";
 
     static InputText() => System.Text.Encoding.RegisterProvider(CodePagesEncodingProvider.Instance);
 
@@ -52,7 +52,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
     {
         var (head, all) = await PeekAsync(input, isText: false, cancel);
         var packed = "";
-        if (head is [0x1F, 0x8B, ..])
+        if (head is [0x1F, 0x8B, ..]) // The magic number of gzip.
         {
             packed = "gzip, ";
             try
@@ -71,10 +71,11 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
             return new InputText(all, head, packed + Bytes, IsBytes: true);
         }
 
-        var name = Marked(head) ?? encoding ?? "utf-8";
+        var name = DetectEncoding(head) ?? encoding ?? "utf-8";
         if (name != "utf-8")
         {
-            var from = System.Text.Encoding.GetEncoding(name, EncoderFallback.ReplacementFallback, new DecoderReplacementFallback(Unknown));
+            var from = System.Text.Encoding.GetEncoding(
+                name, EncoderFallback.ReplacementFallback, new DecoderReplacementFallback(InvalidBytesMarker));
             all = System.Text.Encoding.CreateTranscodingStream(all, from, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false));
         }
         else if (IsBinary(head))
@@ -109,8 +110,8 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         return $"it is not UTF-8. If '{shown}' is correct, use --encoding windows-1252; to store the bytes unchanged, use --encoding bytes";
     }
 
-    /// <summary>The encoding by the byte-order mark, or null.</summary>
-    private static string? Marked(ReadOnlySpan<byte> head)
+    /// <summary>Detects the encoding by the byte-order mark, or UTF-16 by its zero bytes. Null if neither is found.</summary>
+    private static string? DetectEncoding(ReadOnlySpan<byte> head)
     {
         switch (head)
         {
@@ -144,7 +145,10 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         };
     }
 
-    /// <summary>True for a file with zero bytes that is not UTF-8, such as an archive, a picture or a workbook.</summary>
+    /// <summary>
+    /// True for a file with zero bytes that is not UTF-8, such as an archive, a picture or a workbook. The check ends at the last ASCII
+    /// byte, because the head may end inside a character.
+    /// </summary>
     private static bool IsBinary(ReadOnlySpan<byte> head) =>
         head.Contains((byte)0) && !Utf8.IsValid(head[..(head.LastIndexOfAnyInRange((byte)0, (byte)0x7F) + 1)]);
 
@@ -158,9 +162,11 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         {
             var read = await reader.ReadAsync(cancel);
             var head = read.Buffer.ToArray();
-            if (read.IsCompleted || head.Length >= HeadBytes || (isText ? head.AsSpan().Contains((byte)'\n') : head.Length >= 4))
+            const int longestByteOrderMark = 4;
+            var hasEnough = isText ? head.AsSpan().Contains((byte)'\n') : head.Length >= longestByteOrderMark;
+            if (read.IsCompleted || head.Length >= HeadBytes || hasEnough)
             {
-                var mark = isText && head.AsSpan().StartsWith("\uFEFF"u8) ? 3 : 0;
+                var mark = isText && head.AsSpan().StartsWith("\uFEFF"u8) ? "\uFEFF"u8.Length : 0;
                 reader.AdvanceTo(read.Buffer.GetPosition(mark));
                 return (head[mark..], reader.AsStream());
             }

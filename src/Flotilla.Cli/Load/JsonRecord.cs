@@ -50,10 +50,7 @@ internal static class JsonRecord
                 throw new FormatException($"{Expected}, and it is {Shown(root)}");
             }
 
-            var record = IsOfEtcd(root) ? new InputRecord(
-                    line, Exported(root, "key"), Exported(root, "value"), Remark: HasLease(root) ? OfLease : OfEtcd)
-                : ConsulNames(root) is var (key, value) ? new InputRecord(line, BytesOf(root, key), Exported(root, value), Remark: OfConsul)
-                : PlainRecord(root, line);
+            var record = RecordOf(root, line);
             return record.Key.Length == 0 ? throw new FormatException("the key is empty") : record;
         }
         catch (FormatException wrong)
@@ -70,10 +67,27 @@ internal static class JsonRecord
     /// <summary>What is wrong with a JSON text, without the place.</summary>
     public static string Reason(JsonException broken) => broken.Message.Split(". LineNumber")[0].Split(" Path:")[0].TrimEnd('.');
 
+    private static InputRecord RecordOf(JsonElement root, long line)
+    {
+        if (IsOfEtcd(root))
+        {
+            return new InputRecord(line, Exported(root, "key"), Exported(root, "value"), Remark: HasLease(root) ? OfLease : OfEtcd);
+        }
+
+        if (ConsulNames(root) is var (keyMember, valueMember))
+        {
+            return new InputRecord(line, BytesOf(root, keyMember), Exported(root, valueMember), Remark: OfConsul);
+        }
+
+        return PlainRecord(root, line);
+    }
+
     private static InputRecord PlainRecord(JsonElement root, long line)
     {
-        var (key, value, (expiry, remark)) = (BytesOf(root, "key"), ValueOf(root), ExpiryOf(root));
-        if (TypeOf(root) is ShownValue.Hash or ShownValue.HashBase64 && RecordTypes.Of(value) == RecordType.String)
+        var key = BytesOf(root, "key");
+        var value = ValueOf(root);
+        var (expiry, remark) = ExpiryOf(root);
+        if ((TypeOf(root) is ShownValue.Hash or ShownValue.HashBase64) && RecordTypes.Of(value) == RecordType.String)
         {
             remark = NoHash;
         }
@@ -107,6 +121,7 @@ internal static class JsonRecord
             ? ("key", "value") : null;
     }
 
+    /// <summary>Decodes a base64 member of an export of Consul or etcd. A missing or null member is empty.</summary>
     private static byte[] Exported(JsonElement root, string name)
     {
         if (!root.TryGetProperty(name, out var text) || text.ValueKind == JsonValueKind.Null)

@@ -39,7 +39,7 @@ internal static class Lifetime
 
     /// <summary>True if a name denotes a lifetime. Case, spaces, <c>-</c> and <c>_</c> are ignored.</summary>
     public static bool IsNamed(string name) =>
-        Plain(name) is var plain && (plain is "pttl" || plain.StartsWith("ttl", StringComparison.Ordinal)
+        Normalized(name) is var plain && (plain is "pttl" || plain.StartsWith("ttl", StringComparison.Ordinal)
             || plain.StartsWith("expir", StringComparison.Ordinal));
 
     /// <summary>Reads a lifetime.</summary>
@@ -56,7 +56,7 @@ internal static class Lifetime
             return default;
         }
 
-        var (unitMs, unit) = Plain(name) switch
+        var (unitMs, unit) = Normalized(name) switch
         {
             "expiresatms" => (0, ""),
             "ttl" or "ttlseconds" or "ttls" => (1000, "seconds"),
@@ -64,9 +64,11 @@ internal static class Lifetime
             _ => throw new FormatException(
                 $"\"{name}\" is ambiguous: name it \"ttlSeconds\" (from now) or \"expiresAtMs\" (since 1970)"),
         };
+
+        // Only "expiresAtMs" has no unit here: it is a point in time, not a duration.
         if (unitMs == 0)
         {
-            return (new Expiry(Date(name, text), IsFromNow: false), null);
+            return (new Expiry(ParseUnixMs(name, text), IsFromNow: false), null);
         }
 
         if (number * unitMs is not (> 0 and <= RecordRules.MaxTtlMs))
@@ -83,23 +85,33 @@ internal static class Lifetime
                 + $"write {ThousandsPoint.Whole(doubtful)} or {ThousandsPoint.Fraction(doubtful)}");
         }
 
+        var looksLikeUnixTime = unitMs == 1000 && number >= SecondsOfDates;
+        var unixTimeRemark = looksLikeUnixTime
+            ? $"\"{name}\" was read as seconds from now, over 30 years. For a time since 1970, give \"expiresAtMs\" in milliseconds"
+            : null;
         var remark = doubtful is not null
             ? $"the point in \"{name}\" was read as in 1.5. If 3.600 means 3600, they expire too early: remove the points, and load again"
-            : unitMs == 1000 && number >= SecondsOfDates
-                ? $"\"{name}\" was read as seconds from now, over 30 years. For a time since 1970, give \"expiresAtMs\" in milliseconds"
-                : null;
+            : unixTimeRemark;
         return (new Expiry((long)Math.Ceiling(number * unitMs), IsFromNow: true), remark);
     }
 
-    private static long Date(string name, string text) =>
-        !long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var at) || at == 0
-            ? throw new FormatException($"\"{name}\" must be a time in milliseconds since 1970, in digits only, not '{Shown(text)}'")
-            : at is >= SecondsOfDates and < 100 * SecondsOfDates
-                ? throw new FormatException($"\"{name}\" must be in milliseconds since 1970, and {at} looks like seconds: write {at}000")
-                : at;
+    private static long ParseUnixMs(string name, string text)
+    {
+        if (!long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var at) || at == 0)
+        {
+            throw new FormatException($"\"{name}\" must be a time in milliseconds since 1970, in digits only, not '{Shown(text)}'");
+        }
+
+        if (at is >= SecondsOfDates and < 100 * SecondsOfDates)
+        {
+            throw new FormatException($"\"{name}\" must be in milliseconds since 1970, and {at} looks like seconds: write {at}000");
+        }
+
+        return at;
+    }
 
     private static string Shown(string text) => Printable.Field(text.Length <= 40 ? text : $"{text[..40]}…");
 
-    private static string Plain(string name) =>
+    private static string Normalized(string name) =>
         string.Concat(name.Where(static c => c is not (' ' or '-' or '_'))).ToLowerInvariant();
 }

@@ -16,10 +16,10 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     private bool _finished;
     private long _line;
     private long _records;
-    private long _tabbed;
-    private long _quoted;
-    private long _firstQuoted;
-    private long? _namesLine;
+    private long _valuesWithTabs;
+    private long _quotedRecords;
+    private long _firstQuotedLine;
+    private long? _headerLikeLine;
 
     /// <inheritdoc/>
     public override string Form => text.Encoding + (isJson ? ", JSON lines" : ", tab-separated");
@@ -43,19 +43,19 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
                 yield return remark;
             }
 
-            if (_namesLine is { } line)
+            if (_headerLikeLine is { } line)
             {
                 yield return $"line {line}, \"key\" and \"value\", is stored as a record, too; --format csv reads it as a header row";
             }
 
-            if (_quoted > 0)
+            if (_quotedRecords > 0)
             {
-                var count = _quoted.ToString("N0", CultureInfo.InvariantCulture);
-                yield return $"{count} records are stored with the quotes around key or value (line {_firstQuoted}); "
+                var count = _quotedRecords.ToString("N0", CultureInfo.InvariantCulture);
+                yield return $"{count} records are stored with the quotes around key or value (line {_firstQuotedLine}); "
                     + $"--format csv removes the quotes";
             }
 
-            if (_tabbed > 0 && _tabbed == _records)
+            if (_valuesWithTabs > 0 && _valuesWithTabs == _records)
             {
                 yield return "every value has tabs in it; --format csv picks the key and value columns from a wider table, "
                     + "if the first row names them";
@@ -68,6 +68,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     {
         while (true)
         {
+            // Read until the buffer has a line end. The bytes that were already searched are not searched again.
             var searched = 0;
             int length;
             while ((length = _buffer.AsSpan(_start + searched, _end - _start - searched).IndexOf(_lineEnd)) < 0 && !_finished)
@@ -81,14 +82,16 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
                 await FillAsync(cancel);
             }
 
-            var whole = length < 0 ? _end - _start : searched + length;
-            if (length < 0 && whole == 0)
+            // The last line of the input may lack its line end.
+            var hasLineEnd = length >= 0;
+            var lineLength = hasLineEnd ? searched + length : _end - _start;
+            if (!hasLineEnd && lineLength == 0)
             {
                 return null;
             }
 
-            var line = _buffer.AsMemory(_start, whole);
-            _start += whole + (length < 0 ? 0 : 1);
+            var line = _buffer.AsMemory(_start, lineLength);
+            _start += lineLength + (hasLineEnd ? 1 : 0);
             _line++;
             if (line.Length > 0 && line.Span[^1] == '\r')
             {
@@ -198,7 +201,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 
         var key = line[..tab];
         var value = line[(tab + 1)..];
-        if (!isSure && Refusal(key, value) is { } problem)
+        if (!isSure && CheckForSpreadsheetCells(key, value) is { } problem)
         {
             return Bad(problem);
         }
@@ -206,14 +209,16 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         return new InputRecord(_line, key.ToArray(), value.ToArray());
     }
 
-    /// <summary>Notes lines that could also be cells of a spreadsheet. Returns an error if they certainly are.</summary>
-    private string? Refusal(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    /// <summary>
+    /// Counts the signs that the line is a row of a spreadsheet, for <see cref="Remarks"/>. Returns an error if it certainly is one.
+    /// </summary>
+    private string? CheckForSpreadsheetCells(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         _records++;
-        _tabbed += value.Contains((byte)'\t') ? 1 : 0;
+        _valuesWithTabs += value.Contains((byte)'\t') ? 1 : 0;
         if (_records == 1 && Ascii.EqualsIgnoreCase(key, "key"u8) && Ascii.EqualsIgnoreCase(value, "value"u8))
         {
-            _namesLine = _line;
+            _headerLikeLine = _line;
         }
 
         if (key[0] != '"' && value is not [(byte)'"', ..])
@@ -222,16 +227,17 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         }
 
         HasQuotes = true;
-        var isQuoted = IsCell(key, out var isEscaped);
-        isQuoted |= IsCell(value, out var hasEscaped);
+        var isQuoted = IsQuotedCell(key, out var isEscaped);
+        isQuoted |= IsQuotedCell(value, out var hasEscaped);
         if (isEscaped || hasEscaped)
         {
             return "it has quotes as spreadsheets write them; --format csv reads them, --format tsv stores them unchanged";
         }
 
-        if (isQuoted && _quoted++ == 0)
+        if (isQuoted)
         {
-            _firstQuoted = _line;
+            _quotedRecords++;
+            _firstQuotedLine = _quotedRecords == 1 ? _line : _firstQuotedLine;
         }
 
         return null;
@@ -241,7 +247,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     /// True if the text is in quotes as a whole. <paramref name="isEscaped"/> is true if it contains doubled quotes, which only
     /// programs write.
     /// </summary>
-    private static bool IsCell(ReadOnlySpan<byte> text, out bool isEscaped)
+    private static bool IsQuotedCell(ReadOnlySpan<byte> text, out bool isEscaped)
     {
         isEscaped = false;
         if (text is not [(byte)'"', .. var inner, (byte)'"'] || inner.Count((byte)'"') != 2 * inner.Count("\"\""u8))

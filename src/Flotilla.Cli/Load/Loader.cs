@@ -51,7 +51,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     public async Task RunAsync(RecordReader reader, AckTracker acks, CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var puts = new BulkPuts(new ClientTransport(client), workers, _budget, (record, error) => Ended(record, error, acks), halt)
+        var puts = new BulkPuts(new ClientTransport(client), workers, _budget, (record, error) => OnPutEnded(record, error, acks), halt)
         {
             LeftOut = record => acks.Complete(SlotOf(record), stored: false),
         };
@@ -92,7 +92,8 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
 
     private static AckTracker.Slot SlotOf(in OutgoingRecord record) => (AckTracker.Slot)record.Tag!;
 
-    private bool Ended(in OutgoingRecord record, CallError? error, AckTracker acks)
+    /// <summary>Records the final result of a put. Returns false if the load must stop.</summary>
+    private bool OnPutEnded(in OutgoingRecord record, CallError? error, AckTracker acks)
     {
         if (error is not null && !Reject(SlotOf(record).Line, $"the cluster refused it: {error.Message} ({error.Code})"))
         {

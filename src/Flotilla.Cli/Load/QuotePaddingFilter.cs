@@ -12,7 +12,9 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
 {
     private const int MaxPadding = 4096;
 
-    private readonly StringBuilder _ready = new();
+    private readonly StringBuilder _output = new();
+
+    // Spaces and tabs at the edge of a cell. They are held back until the next character shows whether they surround a quoted cell.
     private readonly StringBuilder _padding = new();
     private Place _place = Place.RowStart;
     private bool _hasEnded;
@@ -32,7 +34,7 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
     /// <inheritdoc/>
     public override async Task<int> ReadAsync(char[] buffer, int index, int count)
     {
-        while (_ready.Length == 0 && !_hasEnded)
+        while (_output.Length == 0 && !_hasEnded)
         {
             var read = await table.ReadAsync(buffer.AsMemory(index, count));
             foreach (var character in buffer.AsSpan(index, read))
@@ -47,9 +49,9 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
             }
         }
 
-        var length = Math.Min(count, _ready.Length);
-        _ready.CopyTo(0, buffer, index, length);
-        _ready.Remove(0, length);
+        var length = Math.Min(count, _output.Length);
+        _output.CopyTo(0, buffer, index, length);
+        _output.Remove(0, length);
         return length;
     }
 
@@ -77,7 +79,7 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
             return;
         }
 
-        _ready.Append(character);
+        _output.Append(character);
     }
 
     private void TakeAtEdgeOfCell(char character)
@@ -92,10 +94,10 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
         EndPadding(isKept: !isQuote || _place == Place.AfterQuotes);
         if (isQuote && _place == Place.AfterSeparator)
         {
-            _ready.Append(separator.AsSpan(1)); // The space that is part of the separator, if it has one.
+            _output.Append(separator.AsSpan(1)); // The space that is part of the separator, if it has one.
         }
 
-        _ready.Append(character);
+        _output.Append(character);
         _place = isQuote ? Place.InQuotes : Place.InPlainCell;
     }
 
@@ -103,7 +105,7 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
     {
         if (isKept)
         {
-            _ready.Append(_padding);
+            _output.Append(_padding);
         }
 
         _padding.Clear();

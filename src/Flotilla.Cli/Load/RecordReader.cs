@@ -51,8 +51,8 @@ internal abstract class RecordReader : IDisposable
 
     private readonly Dictionary<string, long> _remarks = [];
     private long _records;
-    private long _empty;
-    private bool _beginsEmpty;
+    private long _emptyValues;
+    private bool _firstValueIsEmpty;
     private InputRecord _last;
     private string? _totalRemark;
 
@@ -73,7 +73,7 @@ internal abstract class RecordReader : IDisposable
     {
         get
         {
-            if (_beginsEmpty && _empty == 1 && _records > 1)
+            if (_firstValueIsEmpty && _emptyValues == 1 && _records > 1)
             {
                 yield return "the first line is stored as a record, too, but is the only one without a value: delete it if it is a title";
             }
@@ -96,42 +96,52 @@ internal abstract class RecordReader : IDisposable
     /// <summary>Opens an input, and detects the format and encoding that are not given.</summary>
     /// <param name="input">The input, at its beginning.</param>
     /// <param name="name">The input's name, which may show the format; <c>-</c> for none.</param>
-    /// <param name="said">The format, if the user gave one.</param>
+    /// <param name="givenFormat">The format, if the user gave one.</param>
     /// <param name="encoding">The encoding, if the user gave one.</param>
     /// <param name="cancel">Stops reading.</param>
     /// <exception cref="IOException">The format can't be detected.</exception>
     public static async Task<RecordReader> OpenAsync(
-        Stream input, string name, RecordFormat? said, string? encoding, CancellationToken cancel)
+        Stream input, string name, RecordFormat? givenFormat, string? encoding, CancellationToken cancel)
     {
         var text = await InputText.OpenAsync(input, encoding, cancel);
-        if (said is RecordFormat.Tsv)
+        if (givenFormat is RecordFormat.Tsv)
         {
             return new LineReader(text, isJson: false, isSure: true);
         }
 
-        var named = said ?? FormatOf(name);
+        var named = givenFormat ?? FormatOf(name);
         var (isJson, isLines) = DocumentReader.DetectFormat(text.Head);
-        if (named == RecordFormat.Json || (isJson && said is null && named is not RecordFormat.Tsv))
+        if (named == RecordFormat.Json || (isJson && givenFormat is null && named is not RecordFormat.Tsv))
         {
             return isLines || !isJson ? new LineReader(text, isJson: true, isSure: true) : new DocumentReader(text);
         }
 
         var first = FirstRow(text.Head);
         var header = TableHeader.Find(text.Head);
+
+        // An odd number of quotes means that a quoted key continues on the next line.
         var isKeyUnfinished = header is null && first.StartsWith('"') && int.IsOddInteger(first.AsSpan().Count('"'));
         if (first.Contains('\t') || isKeyUnfinished)
         {
             // Check this first: a file of keys, tabs and values may begin with a record whose key is "key".
-            return said == RecordFormat.Csv || (named == RecordFormat.Csv && header is not null)
+            return givenFormat == RecordFormat.Csv || (named == RecordFormat.Csv && header is not null)
                 ? new TableReader(text, header ?? TableHeader.Unnamed) { MayHaveTitle = header is null }
                 : new LineReader(text, isJson: false, isSure: false) { MayHaveTitle = true };
         }
 
-        return header is not null ? new TableReader(text, header)
-            : named != RecordFormat.Csv || string.IsNullOrWhiteSpace(first) ? new LineReader(text, isJson: false, isSure: false)
-            : throw new IOException(
-                $"the first row of a table must name its columns, key and value among them, and it is '{Printable.Field(first)}'. "
-                + "Add such a row.");
+        if (header is not null)
+        {
+            return new TableReader(text, header);
+        }
+
+        if (named != RecordFormat.Csv || string.IsNullOrWhiteSpace(first))
+        {
+            return new LineReader(text, isJson: false, isSure: false);
+        }
+
+        throw new IOException(
+            $"the first row of a table must name its columns, key and value among them, and it is '{Printable.Field(first)}'. "
+            + "Add such a row.");
     }
 
     /// <summary>The first line that has more than tabs; empty if there is none.</summary>
@@ -172,8 +182,13 @@ internal abstract class RecordReader : IDisposable
             {
                 _last = record;
                 Digest = Add(Digest, record);
-                _empty += MayHaveTitle && record.Value.AsSpan().Trim("\t "u8).IsEmpty ? 1 : 0;
-                _beginsEmpty |= _records++ == 0 && _empty == 1;
+                if (MayHaveTitle && record.Value.AsSpan().Trim("\t "u8).IsEmpty)
+                {
+                    _emptyValues++;
+                    _firstValueIsEmpty |= _records == 0;
+                }
+
+                _records++;
                 if (record.Remark is { } remark)
                 {
                     _remarks[remark] = _remarks.GetValueOrDefault(remark) + 1;

@@ -54,14 +54,20 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
                 };
             }
 
-            // Excel names the separator in a first line of its own.
-            title = string.IsNullOrWhiteSpace(line.Trim(',', ';', '|', '\t')) || line is ['s', 'e', 'p', '=', _] ? title : line;
+            // Neither an empty row is a title, nor the line "sep=;" in which Excel names the separator.
+            var isEmptyRow = string.IsNullOrWhiteSpace(line.Trim(',', ';', '|', '\t'));
+            if (!isEmptyRow && line is not ['s', 'e', 'p', '=', _])
+            {
+                title = line;
+            }
+
             at = next;
         }
 
         return null;
     }
 
+    /// <summary>Tries each separator on a line. Returns null if none yields the columns <c>key</c> and <c>value</c>.</summary>
     private static TableHeader? Read(string line, ReadOnlySpan<byte> rest)
     {
         foreach (var separator in Separators)
@@ -80,6 +86,7 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
                     return header;
                 }
 
+                // The header has a space after each separator. The first row of data shows whether the records have that space too.
                 var first = OutsideQuotes(FirstLine(rest)).Split(separator);
                 return rest.IsEmpty || IsPadded(first)
                     ? header with { Separator = $"{separator} " }
@@ -93,6 +100,7 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
     /// <summary>True if a space follows each separator.</summary>
     private static bool IsPadded(string[] cells) => cells.Length > 1 && cells[1..].All(static cell => cell.StartsWith(' '));
 
+    /// <summary>Removes the text between each pair of quotes, so that separators inside quoted cells do not count.</summary>
     private static string OutsideQuotes(string line) => string.Join('"', line.Split('"').Where(static (_, index) => index % 2 == 0));
 
     private static string FirstLine(ReadOnlySpan<byte> text)

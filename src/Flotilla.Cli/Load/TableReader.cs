@@ -7,21 +7,24 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Load;
 
-/// <summary>Reads records from the rows of a table. Skips empty rows.</summary>
+/// <summary>
+/// Reads the records for <c>flotilla load</c> from a CSV or similar table, whose layout the <see cref="TableHeader"/> describes. Skips
+/// empty rows.
+/// </summary>
 internal sealed class TableReader : RecordReader
 {
     private const int BufferBytes = 64 << 10;
     private readonly InputText _text;
     private readonly TableHeader _header;
     private readonly CsvParser _rows;
-    private bool _isBroken;
-    private bool _isBelowNames;
+    private bool _rowHasMisplacedQuote;
+    private bool _isPastHeader;
 
     public TableReader(InputText text, TableHeader header)
     {
         _text = text;
         _header = header;
-        _isBelowNames = !header.HasNames;
+        _isPastHeader = !header.HasNames;
         Form = $"{text.Encoding}, {Name(header.Separator)}-separated";
 
         // Skips the lines above the header. They are already in memory, as part of the head.
@@ -33,7 +36,7 @@ internal sealed class TableReader : RecordReader
         {
             Delimiter = header.Separator,
             TrimOptions = header.IsAligned ? TrimOptions.Trim : TrimOptions.None,
-            BadDataFound = _ => _isBroken = true,
+            BadDataFound = _ => _rowHasMisplacedQuote = true,
             MaxFieldSize = ReplicaOptions.LongestValueBytes, // An unclosed quote would otherwise take the rest of the file.
             BufferSize = BufferBytes,
         });
@@ -70,7 +73,7 @@ internal sealed class TableReader : RecordReader
 
     private long Line => _header.Above.Lines + _rows.RawRow;
 
-    private bool HasQuotes => _rows.RawRecord.Contains('"');
+    private bool RowHasQuotes => _rows.RawRecord.Contains('"');
 
     /// <inheritdoc/>
     protected override async ValueTask<InputRecord?> NextAsync(CancellationToken cancel)
@@ -78,14 +81,14 @@ internal sealed class TableReader : RecordReader
         cancel.ThrowIfCancellationRequested();
         while (await ReadRowAsync())
         {
-            _isBroken = false;
+            _rowHasMisplacedQuote = false;
             var cells = Cells();
-            if (_isBelowNames && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell)))
+            if (_isPastHeader && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell)))
             {
                 return Parse(cells);
             }
 
-            _isBelowNames = true;
+            _isPastHeader = true;
         }
 
         return null;
@@ -117,6 +120,7 @@ internal sealed class TableReader : RecordReader
 
     private static string TextOf(string cell) => Encoding.UTF8.GetString(Encoding.Latin1.GetBytes(cell));
 
+    /// <summary>Returns the cells of the current row, corrected for irregular spaces after the separators.</summary>
     private string[] Cells()
     {
         var cells = _rows.Record!;
@@ -127,7 +131,7 @@ internal sealed class TableReader : RecordReader
 
         // Where people type a space after each separator, some rows lack it.
         var lacksSpace = cells.Length == 1 || (cells.Length < _header.Names.Length && KeyHasSeparator(cells));
-        return lacksSpace && !HasQuotes ? [.. cells.SelectMany(cell => cell.Split(_header.Separator[0]))] : cells;
+        return lacksSpace && !RowHasQuotes ? [.. cells.SelectMany(cell => cell.Split(_header.Separator[0]))] : cells;
     }
 
     private bool KeyHasSeparator(string[] cells) => _header.Key < cells.Length && cells[_header.Key].Contains(_header.Separator[0]);
@@ -138,7 +142,7 @@ internal sealed class TableReader : RecordReader
 
     private InputRecord Parse(string[] cells)
     {
-        if (_isBroken)
+        if (_rowHasMisplacedQuote)
         {
             return Bad("there is a quote in the middle of a cell: put the whole cell in quotes, and double the quotes inside it");
         }
@@ -175,7 +179,7 @@ internal sealed class TableReader : RecordReader
                 remark ??= "the space after the separator is stored as part of the key or value; remove it if that is not intended";
             }
 
-            if (KeyHasSeparator(cells) && !HasQuotes)
+            if (KeyHasSeparator(cells) && !RowHasQuotes)
             {
                 remark ??= $"a {Name(_header.Separator)} without a space after it is stored as part of the key";
             }

@@ -69,37 +69,45 @@ internal sealed record BatchInput
     /// <summary>Reads a command.</summary>
     /// <exception cref="JsonException">A member has a value of the wrong type.</exception>
     /// <exception cref="FormatException">The version is null, or an expire has no time: these would remove something.</exception>
-    public static BatchInput Of(JsonElement command) =>
-        command.ValueKind == JsonValueKind.Object && command.TryGetProperty("ifVersion", out var version)
-            && version.ValueKind == JsonValueKind.Null
-            ? throw new FormatException(BatchBody.NullVersion.TrimEnd('.'))
-            : command.Deserialize(BatchInputJson.Default.BatchInput) switch
-            {
-                { Op: "expire" } when !command.TryGetProperty("ttlSeconds", out _) =>
-                    throw new FormatException(JsonBody.NoTtl.TrimEnd('.')),
-                var input => input ?? new BatchInput(),
-            };
+    public static BatchInput Of(JsonElement command)
+    {
+        if (command.ValueKind == JsonValueKind.Object && command.TryGetProperty("ifVersion", out var version)
+            && version.ValueKind == JsonValueKind.Null)
+        {
+            throw new FormatException(BatchBody.NullVersion.TrimEnd('.'));
+        }
+
+        var input = command.Deserialize(BatchInputJson.Default.BatchInput);
+        if (input is { Op: "expire" } && !command.TryGetProperty("ttlSeconds", out _))
+        {
+            throw new FormatException(JsonBody.NoTtl.TrimEnd('.'));
+        }
+
+        return input ?? new BatchInput();
+    }
 
     /// <summary>The command.</summary>
     /// <exception cref="FormatException">The command is invalid; the message says what is needed.</exception>
     public BatchCommand ToCommand()
     {
-        // Refuse members that the operation does not use: one could be a condition.
-        var others = new BatchInput { Op = Op, Key = Key, KeyBase64 = KeyBase64 };
-        TimeSpan? life = TtlSeconds is { } seconds ? TimeOf(seconds) : null;
+        // Refuse members that the operation does not use, because one could be a condition. To find them, each case compares this command
+        // with a bare copy plus the members that the operation allows.
+        var bare = new BatchInput { Op = Op, Key = Key, KeyBase64 = KeyBase64 };
+        TimeSpan? timeToLive = TtlSeconds is { } seconds ? TimeOf(seconds) : null;
+        var hasExactlyOneCondition = (IfVersion is not null) != (IfAbsent is true);
         switch (Op)
         {
             case not null when Unknown is not null:
                 throw new FormatException($"\"{Unknown.Keys.First()}\" is not known");
-            case "get" when this == others:
+            case "get" when this == bare:
                 return BatchCommand.Get(KeyBytes());
-            case "delete" when this == others with { IfVersion = IfVersion }:
+            case "delete" when this == bare with { IfVersion = IfVersion }:
                 return BatchCommand.Delete(KeyBytes(), IfVersion);
-            case "increment" when Increment is { } delta && this == others with { Increment = Increment, TtlSeconds = TtlSeconds }:
-                return BatchCommand.Increment(KeyBytes(), delta, life);
-            case "expire" when this == others with { TtlSeconds = TtlSeconds }:
-                return BatchCommand.Expire(KeyBytes(), life);
-            case "check" when IfVersion is null == IfAbsent is true && this == others with { IfVersion = IfVersion, IfAbsent = IfAbsent }:
+            case "increment" when Increment is { } delta && this == bare with { Increment = Increment, TtlSeconds = TtlSeconds }:
+                return BatchCommand.Increment(KeyBytes(), delta, timeToLive);
+            case "expire" when this == bare with { TtlSeconds = TtlSeconds }:
+                return BatchCommand.Expire(KeyBytes(), timeToLive);
+            case "check" when hasExactlyOneCondition && this == bare with { IfVersion = IfVersion, IfAbsent = IfAbsent }:
                 return BatchCommand.Check(KeyBytes(), IfVersion);
             case "put" when ShownValue.IsSummary(BytesOf(Value, ValueBase64)):
                 throw new FormatException($"the value {TypeNotice.OnlySummary}");
@@ -109,7 +117,7 @@ internal sealed record BatchInput
                 {
                     IfVersion = IfVersion,
                     IfAbsent = IfAbsent ?? false,
-                    TimeToLive = life,
+                    TimeToLive = timeToLive,
                     KeepExpiry = KeepExpiry ?? false,
                 };
                 return BatchCommand.Put(KeyBytes(), value, options);
@@ -126,8 +134,13 @@ internal sealed record BatchInput
 
     private byte[] KeyBytes() => BytesOf(Key, KeyBase64) ?? throw new FormatException("expected one of \"key\" and \"keyBase64\"");
 
-    private static byte[]? BytesOf(string? text, string? base64) =>
-        text is null == base64 is null ? null : text is null ? Convert.FromBase64String(base64!) : Encoding.UTF8.GetBytes(text);
+    /// <summary>Decodes a key or value that is given as text or as base64. Null unless exactly one of the forms is given.</summary>
+    private static byte[]? BytesOf(string? text, string? base64) => (text, base64) switch
+    {
+        (not null, null) => Encoding.UTF8.GetBytes(text),
+        (null, not null) => Convert.FromBase64String(base64),
+        _ => null,
+    };
 }
 
 /// <summary>Result of one command of a batch. The status is missing if there was no answer.</summary>
@@ -140,7 +153,12 @@ internal sealed record BatchOutput(
         var hasValue = result.Error is null && op is ("get" or "increment");
         var isText = Utf8.IsValid(result.Value.Span);
         return new BatchOutput(
-            result.Error is null ? 200 : result.Error.Status > 0 ? result.Error.Status : null,
+            result.Error switch
+            {
+                null => 200,
+                { Status: > 0 } error => error.Status,
+                _ => null,
+            },
             result.Version,
             hasValue && isText ? Encoding.UTF8.GetString(result.Value.Span) : null,
             !hasValue || isText ? null : Convert.ToBase64String(result.Value.Span),

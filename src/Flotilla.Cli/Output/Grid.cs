@@ -44,8 +44,9 @@ internal sealed class Grid(string title, params string[] columns)
         foreach (var spare in Spare)
         {
             // Each column takes a border and two spaces.
-            if (1 + shown.Sum(static column =>
-                3 + Math.Max(column.Name.Length, column.Cells.Select(static cell => cell.Length).DefaultIfEmpty().Max())) <= width)
+            var tableWidth = 1 + shown.Sum(static column =>
+                3 + Math.Max(column.Name.Length, column.Cells.Select(static cell => cell.Length).DefaultIfEmpty().Max()));
+            if (tableWidth <= width)
             {
                 break;
             }

@@ -18,10 +18,15 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
     public Task<int> RetryAsync() => RunAsync("retried", cursor => client.RetryJobsAsync(jobs, cursor, Shell.Stop));
 
     /// <summary>Deletes the selected jobs, after asking unless <paramref name="isConfirmed"/>.</summary>
-    public async Task<int> PurgeAsync(bool isConfirmed) =>
-        isConfirmed || await Consent.AskAsync(Shell, await PurgeWarningAsync(), "Nothing was deleted.")
-            ? await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop))
-            : ExitCode.Failed;
+    public async Task<int> PurgeAsync(bool isConfirmed)
+    {
+        if (!isConfirmed && !await Consent.AskAsync(Shell, await PurgeWarningAsync(), "Nothing was deleted."))
+        {
+            return ExitCode.Failed;
+        }
+
+        return await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop));
+    }
 
     private async Task<string> PurgeWarningAsync()
     {

@@ -103,12 +103,14 @@ internal sealed class QueueDirectory(Shell shell, FlotillaClient client)
         return null;
     }
 
+    /// <summary>Requests one page of queues, and repeats the request until the node has finished counting their jobs.</summary>
     private async Task<DocumentResult<QueuesDocument>> CountAsync(string prefix, string? name, string? cursor)
     {
         for (var requests = 1; ; requests++)
         {
             var result = await client.QueuesAsync(prefix, name, cursor, shell.Stop);
-            if (result.Document?.Queues.All(static queue => queue.Counted) != false || requests == MaxRequestsForCount)
+            var isStillCounting = result.Document is { } page && page.Queues.Any(static queue => !queue.Counted);
+            if (!isStillCounting || requests == MaxRequestsForCount)
             {
                 return result;
             }

@@ -2,7 +2,7 @@ using Flotilla.Contracts;
 
 namespace Flotilla.Cli.Scaling;
 
-/// <summary>The facts about a cluster that decide how many nodes it should have.</summary>
+/// <summary>The input of the autoscaler: the facts about a cluster that decide how many nodes it should have.</summary>
 /// <param name="TimeMs">When the facts were collected, in milliseconds since 1970, by the clock of the node that was asked.</param>
 /// <param name="Nodes">All nodes, by <see cref="NodeOrder"/>.</param>
 /// <param name="Shards">All shards by number, without removed ones.</param>
@@ -20,10 +20,12 @@ internal sealed record ClusterInfo(
     /// <summary>When members, shards or slots last changed, in milliseconds since 1970; 0 if not within the last hour.</summary>
     public long LastChangeMs { get; init; }
 
-    /// <summary>When a present node or shard was last added; otherwise as <see cref="LastChangeMs"/>.</summary>
+    /// <summary>
+    /// When the newest of the present nodes and shards was added, in milliseconds since 1970; 0 if not within the last hour.
+    /// </summary>
     public long LastCameMs { get; init; }
 
-    /// <summary>When a node or a shard was last removed; otherwise as <see cref="LastChangeMs"/>.</summary>
+    /// <summary>When a node or a shard was last removed, in milliseconds since 1970; 0 if not within the last hour.</summary>
     public long LastWentMs { get; init; }
 
     /// <summary>Replicas of a shard, taken from the shard with the most.</summary>
@@ -69,7 +71,7 @@ internal sealed record ShardInfo(int Number)
     /// <summary>True if it has a leader.</summary>
     public bool HasLeader { get; init; } = true;
 
-    /// <summary>True during a switch between the log and the modes quorum and async.</summary>
+    /// <summary>True while the shard switches between a mode that uses the Raft log and a leaderless mode (quorum or async).</summary>
     public bool IsSwitching { get; init; }
 
     /// <summary>True if the shard is joining or leaving the ring, or gets a replica.</summary>
@@ -100,10 +102,20 @@ internal sealed class NodeOrder : IComparer<string>
     public int Compare(string? x, string? y)
     {
         var (left, right) = (Split(x ?? ""), Split(y ?? ""));
-        var names = string.CompareOrdinal(left.Name, right.Name);
-        var lengths = left.Number.Length - right.Number.Length;
-        var numbers = lengths != 0 ? lengths : string.CompareOrdinal(left.Number, right.Number);
-        return names != 0 ? names : numbers != 0 ? numbers : string.CompareOrdinal(x, y);
+        var byName = string.CompareOrdinal(left.Name, right.Name);
+        if (byName != 0)
+        {
+            return byName;
+        }
+
+        // The numbers have no leading zeros, so the longer one is the greater one.
+        if (left.Number.Length != right.Number.Length)
+        {
+            return left.Number.Length - right.Number.Length;
+        }
+
+        var byNumber = string.CompareOrdinal(left.Number, right.Number);
+        return byNumber != 0 ? byNumber : string.CompareOrdinal(x, y);
     }
 
     private static (string Name, string Number) Split(string text)

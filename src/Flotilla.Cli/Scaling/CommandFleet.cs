@@ -16,8 +16,8 @@ namespace Flotilla.Cli.Scaling;
 /// <param name="time">The clock.</param>
 internal sealed class CommandFleet(string command, TextWriter say, TimeProvider time) : IFleet
 {
-    private static readonly TimeSpan Again = TimeSpan.FromMinutes(1);
-    private static readonly TimeSpan Longest = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan RepeatInterval = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan RunTimeout = TimeSpan.FromMinutes(10);
 
     /// <summary>How long to wait for the command before polling the cluster again.</summary>
     private static readonly TimeSpan Wait = TimeSpan.FromSeconds(10);
@@ -39,7 +39,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
     {
         // Back off after a failure even if the total has changed, because the cloud provider may be rate limiting the calls.
         if (_running is null && _last is { } last && (last.Total == total || last.Problem is not null)
-            && time.GetElapsedTime(last.EndedAt) < Again)
+            && time.GetElapsedTime(last.EndedAt) < RepeatInterval)
         {
             return last.Problem;
         }
@@ -53,7 +53,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
         }
 
         _running = (number, run);
-        return $"The command for {number} nodes is still running (timeout: {Longest.TotalMinutes} minutes): {command} {number}";
+        return $"The command for {number} nodes is still running (timeout: {RunTimeout.TotalMinutes} minutes): {command} {number}";
     }
 
     private async Task<string?> CallAsync(int total, string? removed, CancellationToken stop)
@@ -78,7 +78,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
         using var process = Process.Start(start)!;
         process.StandardInput.Close();
         var output = Task.WhenAll(PassOnAsync(process.StandardOutput), PassOnAsync(process.StandardError));
-        using var end = new TimeLimit(Longest, time, stop);
+        using var end = new TimeLimit(RunTimeout, time, stop);
         try
         {
             await process.WaitForExitAsync(end.Token);
@@ -87,7 +87,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
         {
             process.Kill(entireProcessTree: true);
             stop.ThrowIfCancellationRequested();
-            return $"The command for {number} nodes timed out, and was killed after {Longest.TotalMinutes} minutes: {command} {number}";
+            return $"The command for {number} nodes timed out, and was killed after {RunTimeout.TotalMinutes} minutes: {command} {number}";
         }
 
         // A background process of the command may keep its output open.

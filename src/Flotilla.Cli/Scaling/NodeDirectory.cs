@@ -37,7 +37,9 @@ internal static class NodeDirectory
     {
         try
         {
-            return File.ReadAllText($"/proc/{pid}/stat") is var stat && stat.AsSpan(stat.LastIndexOf(')') + 1).StartsWith(" T");
+            // The state follows the program's name, which is in parentheses. T means stopped.
+            var stat = File.ReadAllText($"/proc/{pid}/stat");
+            return stat.AsSpan(stat.LastIndexOf(')') + 1).StartsWith(" T");
         }
         catch (IOException)
         {

@@ -15,7 +15,7 @@ internal readonly record struct ScaleWish(int Nodes, int Shards);
 /// <list type="number">
 /// <item>Nothing begins while another change is unfinished or there is a problem.</item>
 /// <item>Nodes are added only if every evaluated period needs them. Nodes are removed only if no period needs them, even with the
-/// limits multiplied by <see cref="KeepShare"/>. This hysteresis keeps a steady load from adding and removing a node in turn.</item>
+/// limits multiplied by <see cref="ScaleDownFactor"/>. This hysteresis keeps a steady load from adding and removing a node in turn.</item>
 /// <item>If some nodes lack shards, the cluster is growing or shrinking, and the change is finished without a pause. A change of
 /// direction waits for a cool-down, because an operator may have made the last change.</item>
 /// <item>The number of copies never falls: there are never fewer nodes than a shard has replicas, and no node is removed while a
@@ -26,8 +26,8 @@ internal readonly record struct ScaleWish(int Nodes, int Shards);
 /// <param name="Why">The reason in one sentence. If nothing is done, the text stays the same as long as the reason does.</param>
 internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
 {
-    /// <summary>Nodes are removed only if the remaining ones would stay below this share of each limit.</summary>
-    private const double KeepShare = 0.6;
+    /// <summary>Nodes are removed only if the remaining ones would stay below this fraction of each limit.</summary>
+    private const double ScaleDownFactor = 0.6;
 
     // Leaders check for missing replicas once a second. Until then, a shard that has lost a member appears complete.
     private const int SettleMs = 5000;
@@ -38,7 +38,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
     /// <summary>Makes the decision.</summary>
     public static ScaleDecision Of(ClusterInfo info, ScaleRules rules)
     {
-        if (Refusal(info) is { } refusal)
+        if (ReasonToWait(info) is { } refusal)
         {
             return new(null, refusal);
         }
@@ -58,25 +58,32 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         }
 
         // Latency has no total to divide by a limit, so it asks for one node more than the nodes that have shards.
-        var stretches = info.Load.TakeLast(count).ToArray();
+        var periods = info.Load.TakeLast(count).ToArray();
         var now = (All: nodes, Serving: shards / perNode);
-        var least = stretches.Select(load => NeedOf(load, rules, now, 1)).MinBy(static need => need.Nodes)!;
-        var most = stretches.Select(load => NeedOf(load, rules, now, KeepShare)).MaxBy(static need => need.Nodes)!;
-        var (up, down) = (Clamp(least.Nodes), Clamp(most.Nodes));
+        var least = periods.Select(load => NeedOf(load, rules, now, 1)).MinBy(static need => need.Nodes)!;
+        var most = periods.Select(load => NeedOf(load, rules, now, ScaleDownFactor)).MaxBy(static need => need.Nodes)!;
+
+        // Grow only to what even the quietest period needs. Shrink only to what the busiest period needs with the lowered limits.
+        var growTo = Clamp(least.Nodes);
+        var shrinkTo = Clamp(most.Nodes);
 
         // Removed nodes get no replicas, so the others must be as many as a shard has replicas.
-        var hosts = info.Replicas + info.Nodes.SkipLast(1).Count(static node => node.IsDrained);
-        var wanted = up > nodes ? up : Math.Min(nodes, Math.Max(down, hosts));
-        var isWhole = shards >= nodes * perNode;
-        if (wanted == nodes && isWhole)
+        var nodesForReplicas = info.Replicas + info.Nodes.SkipLast(1).Count(static node => node.IsDrained);
+        var wanted = growTo > nodes ? growTo : Math.Min(nodes, Math.Max(shrinkTo, nodesForReplicas));
+        var hasAllShards = shards >= nodes * perNode;
+        if (wanted == nodes && hasAllShards)
         {
-            return new(null, least.Nodes > nodes
-                ? $"{nodes} nodes are as many as --max-nodes allows, but {least.Limit} would need more."
-                : down < nodes ? $"Fewer nodes would do, but each shard has {info.Replicas} replicas."
+            if (least.Nodes > nodes)
+            {
+                return new(null, $"{nodes} nodes are as many as --max-nodes allows, but {least.Limit} would need more.");
+            }
+
+            return new(null, shrinkTo < nodes
+                ? $"Fewer nodes would do, but each shard has {info.Replicas} replicas."
                 : $"The load suits {nodes} nodes.");
         }
 
-        if (wanted < nodes && ThinShard(info) is { } thin)
+        if (wanted < nodes && UnderReplicatedShard(info) is { } thin)
         {
             return new(null, $"Shard {thin.Number} has {thin.Voters.Count} replicas, and others have {info.Replicas}: "
                 + "no node is removed until that shard has as many. "
@@ -84,37 +91,45 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         }
 
         var coolDownMs = (long)rules.CoolDown.TotalMilliseconds;
-        var restedMs = coolDownMs + (isWhole ? info.LastChangeMs : wanted < nodes ? info.LastCameMs : info.LastWentMs);
-        if (info.TimeMs < restedMs)
+
+        // If nodes lack shards, a change is under way, and only a change in the opposite direction starts a cool-down (rule 3).
+        var lastOppositeChangeMs = wanted < nodes ? info.LastCameMs : info.LastWentMs;
+        var coolDownEndMs = coolDownMs + (hasAllShards ? info.LastChangeMs : lastOppositeChangeMs);
+        if (info.TimeMs < coolDownEndMs)
         {
-            var at = DateTimeOffset.FromUnixTimeMilliseconds(restedMs).ToString("HH:mm:ss", CultureInfo.InvariantCulture);
+            var at = DateTimeOffset.FromUnixTimeMilliseconds(coolDownEndMs).ToString("HH:mm:ss", CultureInfo.InvariantCulture);
             var what = wanted == nodes ? "Not every node has its shards" : $"{wanted} nodes would suit the load";
             return new(null, $"{what}, but the cluster has just changed: waiting until {at} UTC.");
         }
 
+        // During the cool-down the present nodes may still get their shards, but no further node is added.
         if (info.TimeMs < info.LastChangeMs + coolDownMs && wanted > nodes)
         {
             wanted = nodes;
         }
 
         var wish = new ScaleWish(wanted, Math.Max(wanted * perNode, nodes < rules.MinNodes ? shards : 0));
-        var why = wanted > nodes ? least.Nodes > nodes ? least.Why : $"--min-nodes is {rules.MinNodes}"
-            : wanted == nodes ? "not every node has its shards yet"
-            : most.Nodes > wanted ? $"--max-nodes is {rules.MaxNodes}"
-            : $"at most {Show(stretches.Max(static load => load.Requests))} requests a second for {Readers.Show(rules.For)}, "
-                + "and no limit is near";
+        var why = (wanted - nodes) switch
+        {
+            > 0 when least.Nodes > nodes => least.Why,
+            > 0 => $"--min-nodes is {rules.MinNodes}",
+            0 => "not every node has its shards yet",
+            _ when most.Nodes > wanted => $"--max-nodes is {rules.MaxNodes}",
+            _ => $"at most {Show(periods.Max(static load => load.Requests))} requests a second for {Readers.Show(rules.For)}, "
+                + "and no limit is near",
+        };
         return new(wish, $"{wish.Nodes} nodes and {wish.Shards} shards are wanted: {why}.");
 
         int Clamp(int needed) => Math.Clamp(needed, rules.MinNodes, rules.MaxNodes);
     }
 
     /// <summary>A shard that lacks a replica which some node could hold; null if there is none.</summary>
-    private static ShardInfo? ThinShard(ClusterInfo info) =>
+    private static ShardInfo? UnderReplicatedShard(ClusterInfo info) =>
         info.Shards.FirstOrDefault(shard =>
             shard.Voters.Count < Math.Min(info.Replicas, info.Nodes.Count(static node => !node.IsDrained)));
 
     /// <summary>Describes a problem or an unfinished change; null if there is none.</summary>
-    private static string? Refusal(ClusterInfo info)
+    private static string? ReasonToWait(ClusterInfo info)
     {
         if (info.Nodes.Count == 0 || info.Shards.Count == 0)
         {
@@ -147,26 +162,26 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             return "Shards or slots are still moving.";
         }
 
-        // Moving slots briefly close a register epoch, so check this after the moves.
+        // A move of slots briefly takes a shard out of its leaderless mode, which looks like a switch. So check this after the moves.
         var switching = info.Shards.FirstOrDefault(static shard => shard.IsSwitching);
         return switching is null ? null : $"Shard {switching.Number} is switching its mode.";
     }
 
-    /// <summary>The number of nodes for one period, with each limit multiplied by a share.</summary>
-    private static Need NeedOf(LoadInfo load, ScaleRules rules, (int All, int Serving) now, double share)
+    /// <summary>The number of nodes that one period's load needs, with each limit multiplied by <paramref name="limitFactor"/>.</summary>
+    private static Need NeedOf(LoadInfo load, ScaleRules rules, (int All, int Serving) now, double limitFactor)
     {
         var serving = now.Serving;
         var needs = new List<Need> { new(1, "", "") };
         if (rules.Requests is { } requests)
         {
-            var nodes = Count(load.Requests / (requests * share));
+            var nodes = Count(load.Requests / (requests * limitFactor));
             var seen = $"at least {Show(load.Requests)} requests a second for {Readers.Show(rules.For)}";
             needs.Add(new(nodes, "--requests-per-node", $"{seen}, and the limit is {requests} per node"));
         }
 
         if (rules.Keys is { } keys && load.Keys is { } held)
         {
-            var shards = Count(held / (keys * share));
+            var shards = Count(held / (keys * limitFactor));
             var nodes = (shards + rules.ShardsPerNode - 1) / rules.ShardsPerNode;
             needs.Add(new(nodes, "--keys-per-shard", $"{held} records, and the limit is {keys} per shard"));
         }
@@ -174,13 +189,13 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         if (rules.Memory is { } memory && load.MemoryBudget > 0)
         {
             var used = load.MemoryUsed / load.MemoryBudget;
-            var nodes = Count(serving * used / (memory * share));
+            var nodes = Count(serving * used / (memory * limitFactor));
             needs.Add(new(nodes, "--memory-share", $"the nodes use {Show(100 * used)} % of their working memory"));
         }
 
         if (rules.Disk is { } disk)
         {
-            var nodes = Count(serving * load.DiskShare / (disk * share));
+            var nodes = Count(serving * load.DiskShare / (disk * limitFactor));
             needs.Add(new(nodes, "--disk-share", $"records take {Show(100 * load.DiskShare)} % of the disk capacity"));
         }
 
@@ -188,7 +203,8 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         {
             // The latency with fewer nodes can't be computed. Remove one node, and the next one after a cool-down.
             var fewer = Math.Max(1, Math.Min(serving, now.All - 1));
-            var nodes = load.P99 > limit ? serving + 1 : load.P99 > limit * share ? serving : fewer;
+            var nodesWithinLimit = load.P99 > limit * limitFactor ? serving : fewer;
+            var nodes = load.P99 > limit ? serving + 1 : nodesWithinLimit;
             needs.Add(new(nodes, "--max-p99", $"the p99 latency was {Show(load.P99.TotalMilliseconds)} ms"));
         }
 

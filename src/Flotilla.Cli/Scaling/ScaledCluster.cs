@@ -9,7 +9,10 @@ using Flotilla.Server.Console;
 
 namespace Flotilla.Cli.Scaling;
 
-/// <summary>The cluster to scale. Any node will do: the given endpoints, or the nodes that the cluster had last.</summary>
+/// <summary>
+/// The autoscaler's client for the cluster: it reads the state, and adds or removes shards and nodes. To read the state it tries the given
+/// endpoints, and then the nodes that the last report listed.
+/// </summary>
 /// <remarks>All requests except notes throw <see cref="RefusedException"/> if no retry helps.</remarks>
 /// <param name="options">Endpoints and timeouts.</param>
 internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
@@ -21,7 +24,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
     private readonly FlotillaClient _client = new(options with { ReadAttemptTimeout = WaitTimeout });
-    private IReadOnlyList<HostPort> _known = [];
+    private IReadOnlyList<HostPort> _reportedNodes = [];
 
     /// <summary>The clock.</summary>
     public TimeProvider Time => options.TimeProvider;
@@ -41,7 +44,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
             {
                 var report = await answer.Content.ReadAsByteArrayAsync(stop);
                 var info = new ReportReader(JsonSerializer.Deserialize(report, ConsoleJson.Default.ReportSection)!).Describe();
-                _known = [.. info.Nodes.Select(AddressOf).OfType<HostPort>()];
+                _reportedNodes = [.. info.Nodes.Select(AddressOf).OfType<HostPort>()];
                 return (info, null);
             }
             catch (Exception e) when (e is JsonException or NullReferenceException or KeyNotFoundException)
@@ -106,9 +109,9 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         Func<HostPort, CancellationToken, Task<HttpResponseMessage>> send, CancellationToken stop)
     {
         var problem = "";
-        var addresses = options.Endpoints.Concat(_known).Distinct().ToList();
+        var addresses = options.Endpoints.Concat(_reportedNodes).Distinct().ToList();
         var errors = new List<CallError>();
-        var closed = 0;
+        var refusedConnections = 0;
         foreach (var at in addresses)
         {
             try
@@ -133,13 +136,13 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
                     errors.Add(error);
                 }
 
-                closed += e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? 1 : 0;
+                refusedConnections += e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? 1 : 0;
                 problem = e.InnerException is HandshakeException tls ? $"{tls.Message}." : $"{at} does not answer. {IsItRunning}";
             }
         }
 
         // An address at which nothing listens, such as one of the default endpoints, says nothing about the credentials.
-        RefusedException.Check(errors, addresses.Count - closed);
+        RefusedException.Check(errors, addresses.Count - refusedConnections);
         return (null, problem);
     }
 }

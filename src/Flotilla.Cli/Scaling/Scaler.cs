@@ -4,8 +4,8 @@ using Flotilla.Backup.Transport;
 namespace Flotilla.Cli.Scaling;
 
 /// <summary>
-/// Reads the state of a cluster, decides, and takes one step at a time. It keeps no state except its last message, so a controller that
-/// replaces it, or runs beside it, sees the same cluster.
+/// The control loop of the autoscaler. It reads the state of a cluster, decides on a size, and takes one step at a time. It remembers only
+/// what it has last logged, so a controller that replaces it, or runs beside it, makes the same decisions.
 /// </summary>
 /// <param name="cluster">The cluster.</param>
 /// <param name="rules">When the cluster gets more or fewer nodes.</param>
@@ -15,8 +15,8 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
 {
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(2);
 
-    private string? _said;
-    private ScaleWish? _wish;
+    private string? _lastMessage;
+    private ScaleWish? _lastLoggedWish;
 
     /// <summary>Whether a final refusal ends the run. A controller inside <c>dev</c> or <c>master</c> only logs it.</summary>
     public bool EndsWhenRefused { get; init; }
@@ -65,9 +65,9 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
         }
 
         // While the cluster changes, the reason may change although the wanted size does not.
-        if (_wish != wish)
+        if (_lastLoggedWish != wish)
         {
-            _wish = wish;
+            _lastLoggedWish = wish;
             await SayAsync(decision.Why, stop);
         }
 
@@ -112,12 +112,12 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
     /// <summary>Logs a message. False if it is the same as the last one.</summary>
     private async Task<bool> LogAsync(string text)
     {
-        if (_said == text)
+        if (_lastMessage == text)
         {
             return false;
         }
 
-        _said = text;
+        _lastMessage = text;
         var time = cluster.Time.GetUtcNow().ToString("yyyy-MM-ddTHH:mm:ssZ", CultureInfo.InvariantCulture);
         await log.WriteLineAsync($"{time} autoscale: {text}");
         return true;

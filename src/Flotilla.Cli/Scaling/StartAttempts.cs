@@ -3,15 +3,15 @@ namespace Flotilla.Cli.Scaling;
 /// <summary>Counts how often each node was started. A node that does not come up is started less and less often.</summary>
 internal sealed class StartAttempts
 {
-    private static readonly TimeSpan First = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan Longest = TimeSpan.FromMinutes(5);
+    private static readonly TimeSpan FirstBackoff = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan MaxBackoff = TimeSpan.FromMinutes(5);
 
-    private readonly Dictionary<string, (int Count, TimeSpan Last)> _made = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, (int Count, TimeSpan Last)> _attempts = new(StringComparer.Ordinal);
 
     /// <summary>Why a node is not running; null if it was not started yet.</summary>
     /// <param name="node">Its name.</param>
     /// <param name="lastLine">The last line of its output.</param>
-    public string? ProblemOf(string node, string? lastLine) => _made.ContainsKey(node)
+    public string? ProblemOf(string node, string? lastLine) => _attempts.ContainsKey(node)
         ? $"{node} exited after it was started. It will be restarted after a longer wait each time. Its last line: {lastLine}"
         : null;
 
@@ -20,14 +20,15 @@ internal sealed class StartAttempts
     /// <param name="now">The time since any fixed moment.</param>
     public bool Begin(string node, TimeSpan now)
     {
-        var (count, last) = _made.GetValueOrDefault(node);
-        var pause = Math.Min(Longest.Ticks, First.Ticks << Math.Clamp(count - 1, 0, 10));
+        var (count, last) = _attempts.GetValueOrDefault(node);
+        var doublings = Math.Clamp(count - 1, 0, 10);
+        var pause = Math.Min(MaxBackoff.Ticks, FirstBackoff.Ticks << doublings);
         if (count > 0 && (now - last).Ticks < pause)
         {
             return false;
         }
 
-        _made[node] = (count + 1, now);
+        _attempts[node] = (count + 1, now);
         return true;
     }
 
@@ -36,7 +37,7 @@ internal sealed class StartAttempts
     {
         foreach (var node in nodes)
         {
-            _ = _made.Remove(node.Name);
+            _ = _attempts.Remove(node.Name);
         }
     }
 }

@@ -52,18 +52,19 @@ internal sealed record ClusterOverview(
         }
 
         var quotas = cluster.Quotas is null ? null : client.QuotasAsync(cancel).AsTask();
-        var left = waitsForSlowNodes ? client.Options.Timeout - time.GetElapsedTime(began) : TimeSpan.Zero;
+        var timeLeft = waitsForSlowNodes ? client.Options.Timeout - time.GetElapsedTime(began) : TimeSpan.Zero;
         var answers = await Task.WhenAll(cluster.Nodes.Select(
-            node => NodeAnswer.QueryAsync(client, cluster.ClusterId, node, node.Alive ? left : left / 10, cancel)));
+            node => NodeAnswer.QueryAsync(client, cluster.ClusterId, node, node.Alive ? timeLeft : timeLeft / 10, cancel)));
         var replicas = answers.Where(a => a.Raft is not null)
             .SelectMany(a => a.Raft!.Shards.Select(replica => (a.Node.Id, Replica: replica))).ToLookup(r => r.Replica.Shard);
         var shards = cluster.Shards.Select(shard => ShardOverview.Of(shard, [.. replicas[shard.Id]])).ToList();
         var nodes = answers.Select(a => new NodeOverview(
-            a.Node.Id, a.Node.Http, a.Node.Rpc, a.Node.Alive, a.Raft is not null,
-            shards.Count(s => string.Equals(s.Leader, a.Node.Id, StringComparison.Ordinal)),
-            a.Raft?.Shards.Count(IsMember) ?? 0,
-            a.Raft?.Shards.Where(IsMember).Sum(ShardOverview.KeysOf) ?? 0,
-            a.Raft?.Shards.Any(static s => IsMember(s) && s.Epoch is { Keys: > 0 }) ?? false)
+            a.Node.Id, a.Node.Http, a.Node.Rpc, a.Node.Alive,
+            Answers: a.Raft is not null,
+            Leads: shards.Count(s => string.Equals(s.Leader, a.Node.Id, StringComparison.Ordinal)),
+            Replicas: a.Raft?.Shards.Count(IsMember) ?? 0,
+            Keys: a.Raft?.Shards.Where(IsMember).Sum(ShardOverview.KeysOf) ?? 0,
+            Approximate: a.Raft?.Shards.Any(static s => IsMember(s) && s.Epoch is { Keys: > 0 }) ?? false)
         { Memory = a.Raft?.Memory, Release = a.Node.Release, Zone = a.Node.Zone }).ToList();
         var warnings = answers.SelectMany(a => a.Raft?.Warnings ?? [])
             .Concat(cluster.Warnings ?? [])
@@ -86,9 +87,11 @@ internal sealed record ClusterOverview(
                         Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
                     },
                     answers.SelectMany(static a => a.Raft?.Shards ?? []),
+                    // The problems that the processes report themselves, and the nodes that did not answer this command.
                     answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings))
                         .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ClusterProblems.WarningsOf(cluster))
                         .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []),
+                    // Pairs of a node and a peer that it does not hear from. If a peer's certificate is refused, that is reported instead.
                     answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(silent => (a.Node.Id, silent)))
                         .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, a.Node.Id)))
                         .Where(pair => !answers.Any(a => a.Node.Id == pair.Item2 && a.IsRefused && waitsForSlowNodes))),

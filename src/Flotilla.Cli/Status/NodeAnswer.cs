@@ -12,7 +12,7 @@ namespace Flotilla.Cli.Status;
 internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, string? Refusal)
 {
     private static readonly TimeSpan MinTimeout = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
+    private static readonly TimeSpan DirectQueryDelay = TimeSpan.FromMilliseconds(300);
 
     /// <summary>Whether the node has answered, or at least shown a certificate.</summary>
     public bool Runs => Raft is not null || IsRefused;
@@ -49,13 +49,14 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         var timeout = allowed > MinTimeout ? allowed : MinTimeout;
         using var enough = new TimeLimit(timeout, time, cancel);
         List<Task<NodeAnswer>> requested = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token), isDirect: false)];
-        await ((Task)requested[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!(requested[0].IsCompleted && await requested[0] is { Raft: not null }) && HostPort.TryParse(node.Http, out var address, out _))
+        await ((Task)requested[0]).WaitAsync(DirectQueryDelay, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var hasEndpointAnswered = requested[0].IsCompleted && await requested[0] is { Raft: not null };
+        if (!hasEndpointAnswered && HostPort.TryParse(node.Http, out var address, out _))
         {
             // A node that the cluster does not hear from may have been bootstrapped again, with the same name and address.
-            var toVerify = node.Alive ? null : clusterId;
-            requested.Add(
-                AnswerAsync(node, () => QueryDirectlyAsync(address, toVerify, client.Options, timeout, enough.Token), isDirect: true));
+            var expectedClusterId = node.Alive ? null : clusterId;
+            requested.Add(AnswerAsync(
+                node, () => QueryDirectlyAsync(address, expectedClusterId, client.Options, timeout, enough.Token), isDirect: true));
         }
 
         var best = new NodeAnswer(node, Raft: null, Refusal: null);

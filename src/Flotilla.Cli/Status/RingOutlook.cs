@@ -6,7 +6,10 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Cli.Status;
 
-/// <summary>What an upgrade of the ring would move, and whether the nodes have enough free space for it.</summary>
+/// <summary>
+/// A preview for <c>flotilla ring</c>: which slots would move in an upgrade to the newest version of the hash ring (the assignment of slots
+/// to shards), and whether the nodes have enough free space for them.
+/// </summary>
 /// <param name="Shards">Changes by shard.</param>
 /// <param name="Nodes">Needed and free space by node.</param>
 internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyList<NodeOutlook> Nodes)
@@ -31,17 +34,17 @@ internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyLis
         var limits = new MoveLimits();
         var nodes = (overview?.Nodes ?? []).Select(node =>
         {
-            var here = status.Shards.Where(
-                shard =>
-                    shard.Voters.Concat(shard.Learners).Contains(
-                        node.Id, StringComparer.Ordinal)).Select(static shard => shard.Id).ToHashSet();
-            var grows = flows.Where(flow => here.Contains(flow.Shard.Value)).Sum(
-                static flow => flow.In.Bytes - flow.Out.Bytes);
-            var atOnce = flows.Where(flow => flow.In.Slots > 0 && here.Contains(flow.Shard.Value)).Sum(
+            var shardsOfNode = status.Shards
+                .Where(shard => shard.Voters.Concat(shard.Learners).Contains(node.Id, StringComparer.Ordinal))
+                .Select(static shard => shard.Id)
+                .ToHashSet();
+            var netGrowth = flows.Where(flow => shardsOfNode.Contains(flow.Shard.Value)).Sum(static flow => flow.In.Bytes - flow.Out.Bytes);
+            var bytesInFlight = flows.Where(flow => flow.In.Slots > 0 && shardsOfNode.Contains(flow.Shard.Value)).Sum(
                 flow => flow.In.Bytes * Math.Min(flow.In.Slots, limits.Moves * limits.SlotsPerMove) / flow.In.Slots);
             return new NodeOutlook(
-                node.Id, Math.Max(0, grows) + atOnce,
-                node.Memory is { } memory ? memory.Storage?.Room ?? Math.Max(0, memory.Budget - memory.Used) : null);
+                node.Id,
+                Needs: Math.Max(0, netGrowth) + bytesInFlight,
+                Free: node.Memory is { } memory ? memory.Storage?.Room ?? Math.Max(0, memory.Budget - memory.Used) : null);
         });
         return new RingOutlook(flows, [.. nodes]);
     }

@@ -2,7 +2,12 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Status;
 
-/// <summary>A shard as its leader reports it, or as the asked node does if the leader does not answer.</summary>
+/// <summary>
+/// A shard's row in <c>flotilla status</c>, as its leader reports it, or the queried node if the leader does not answer. The modes quorum
+/// and async are "register modes": leaderless replication that bypasses the Raft log. A "register epoch" is one period in such a mode. Its
+/// writes are kept apart from the log's state. To end the epoch, the shard stops those writes (sealing), and then moves them into the log's
+/// state (merging).
+/// </summary>
 /// <param name="Id">Its number.</param>
 /// <param name="State">joining, active or leaving.</param>
 /// <param name="Mode">Its mode, or the mode that it is switching to.</param>
@@ -54,26 +59,27 @@ internal sealed record ShardOverview(
             .FirstOrDefault();
         var leader = leading.Replica is not null && leading.Replica.Term >= shard.Term ? leading.Node : shard.Leader;
         var commit = replicas.Count == 0 ? 0 : replicas.Max(r => r.Replica.CommitIndex);
-        var best = replicas.Select(static r => r.Replica)
+        var mostCurrent = replicas.Select(static r => r.Replica)
             .OrderByDescending(static r => r.LastApplied)
             .ThenByDescending(KeysOf)
             .FirstOrDefault();
-        var epoch = (leading.Replica ?? best)?.Epoch;
+        var epoch = (leading.Replica ?? mostCurrent)?.Epoch;
         var counts = replicas.Select(static r => r.Replica.Transactions).OfType<TransactionsDocument>().ToList();
         return new ShardOverview(
             shard.Id, shard.State, shard.Mode, shard.Open,
-            epoch is { Phase: not "open" } ? epoch.Phase : null,
-            epoch is { Phase: "sealing" } ? epoch.Missing : null,
+            Switching: epoch is { Phase: not "open" } ? epoch.Phase : null,
+            WaitsFor: epoch is { Phase: "sealing" } ? epoch.Missing : null,
             leader, Math.Max(shard.Term, leading.Replica?.Term ?? 0), shard.Voters ?? [], shard.Learners ?? [],
             InSyncOf(shard.Mode, leader, shard.InSync ?? []),
-            shard.Slots, commit, best is null ? 0 : KeysOf(best),
-            best is null ? 0 : Math.Max(best.Bytes, best.Epoch?.Bytes ?? 0),
-            best?.Epoch is { Keys: > 0 },
+            shard.Slots, commit,
+            Keys: mostCurrent is null ? 0 : KeysOf(mostCurrent),
+            Bytes: mostCurrent is null ? 0 : Math.Max(mostCurrent.Bytes, mostCurrent.Epoch?.Bytes ?? 0),
+            Approximate: mostCurrent?.Epoch is { Keys: > 0 },
             [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))], shard.Moves ?? [])
         {
             Transfers = shard.Transfers,
-            Databases = best?.Databases,
-            Transactions = counts.Count == 0 ? null : ((leading.Replica ?? best)?.Transactions ?? new(0, 0, 0)) with
+            Databases = mostCurrent?.Databases,
+            Transactions = counts.Count == 0 ? null : ((leading.Replica ?? mostCurrent)?.Transactions ?? new(0, 0, 0)) with
             {
                 Committed = counts.Sum(static count => count.Committed),
                 Conflicts = counts.Sum(static count => count.Conflicts),
@@ -103,7 +109,12 @@ internal sealed record ShardOverview(
     }
 
     /// <summary>The mode, with the phase of a switch if there is one.</summary>
-    public string ModeText() => Switching is not null ? $"{Mode} ({Switching})" : Open == false ? $"{Mode} (as raft)" : Mode;
+    public string ModeText() => this switch
+    {
+        { Switching: not null } => $"{Mode} ({Switching})",
+        { Open: false } => $"{Mode} (as raft)",
+        _ => Mode,
+    };
 
     /// <summary>The voters, then the learners as <c>n4?</c>.</summary>
     public string MembersText() => string.Join(' ', Voters.Concat(Learners.Select(static l => l + "?")));

@@ -3,10 +3,13 @@ using System.Runtime.CompilerServices;
 
 namespace Flotilla.Machines;
 
-/// <summary>Runs work later: the thread pool, or one thread. A task that awaits the executor continues there. Thread-safe.</summary>
+/// <summary>
+/// A place to run work asynchronously: the thread pool, or a dedicated thread. The simulator substitutes its own. An executor is also
+/// an awaitable: after <c>await executor</c>, the method continues on that executor. Thread-safe.
+/// </summary>
 public abstract class Executor : PipeScheduler, INotifyCompletion, IDisposable
 {
-    /// <summary>For <c>await</c>, which always waits for its turn.</summary>
+    /// <summary>Part of the awaiter pattern. Always false, so that <c>await</c> always switches to the executor.</summary>
     public bool IsCompleted => false;
 
     /// <summary>Runs an action that must not throw.</summary>

@@ -98,7 +98,11 @@ public abstract class Machine : TimeProvider
     public abstract byte[] Secret(int bytes);
 
     /// <summary>A random number that practically never repeats, on any machine. Never 0.</summary>
-    public ulong UniqueNumber() => BitConverter.ToUInt64(Secret(sizeof(ulong))) is not 0 and var number ? number : UniqueNumber();
+    public ulong UniqueNumber()
+    {
+        var number = BitConverter.ToUInt64(Secret(sizeof(ulong)));
+        return number != 0 ? number : UniqueNumber();
+    }
 
     /// <summary>
     /// Starts a thread for blocking disk I/O. After the executor is disposed, the thread finishes its queued work and exits.
@@ -172,7 +176,8 @@ public abstract class Machine : TimeProvider
     /// <summary>Sets the current machine of this thread; null for the real one. Returns the previous machine.</summary>
     protected static Machine? Switch(Machine? machine)
     {
-        (var before, _current) = (_current, machine);
+        var before = _current;
+        _current = machine;
         return before;
     }
 }

@@ -33,8 +33,10 @@ public sealed record DataDirectoryOptions
 }
 
 /// <summary>
-/// A node's data directory, locked for this process: the node's identity, its log and its snapshots. Opening it durably
-/// increments the boot number.
+/// A node's data directory, locked for this process. It holds the node's identity, its write-ahead log, its records and its snapshots,
+/// and this class opens each of them.
+/// <para>The <i>incarnation</i> is a random id that tells this directory from any other directory of the same node. The <i>boot
+/// number</i> counts the starts: opening the directory durably increments it.</para>
 /// </summary>
 /// <remarks>Contents: <c>identity.json</c>, <c>topology</c>, <c>promises</c>, <c>lock</c>, <c>pid</c>, <c>wal/</c>,
 /// <c>records/</c>, <c>snapshots/</c>, <c>budgets</c>.</remarks>
@@ -102,7 +104,7 @@ public sealed class DataDirectory : IDisposable
     /// <summary>The memory that other nodes last reported.</summary>
     public HintFile MemberBudgets => new(_disk, "budgets");
 
-    /// <summary>The promises that reveal an older state of this node or of others.</summary>
+    /// <summary>The files that detect whether this node or a peer was restored from an old copy of its directory.</summary>
     public RollbackFiles Rollback => new(_disk, Incarnation);
 
     /// <summary>The folder to which this start has moved the data of a rolled-back directory; null if it was not rolled back.</summary>
@@ -180,7 +182,7 @@ public sealed class DataDirectory : IDisposable
         {
             if (!Identity.HasLog)
             {
-                Change(Identity with { HasLog = true });
+                SaveIdentity(Identity with { HasLog = true });
             }
         }
         catch (IOException)
@@ -198,7 +200,8 @@ public sealed class DataDirectory : IDisposable
     {
         var folder = _disk.Folder(RecordFolder);
         _disk.SyncDirectory();
-        var stores = new RecordStores(_records = folder.OpenRecords(), Incarnation);
+        _records = folder.OpenRecords();
+        var stores = new RecordStores(_records, Incarnation);
         foreach (var group in Identity.Doomed)
         {
             stores.Remove(group);
@@ -208,7 +211,7 @@ public sealed class DataDirectory : IDisposable
     }
 
     /// <summary>
-    /// Opens the snapshots. It deletes those that are replaced, and all data of deleted replicas, also in the log.
+    /// Opens the snapshot files. Deletes obsolete snapshots, and removes deleted replicas from the snapshots and from the log.
     /// </summary>
     /// <exception cref="SnapshotCorruptException">A snapshot is damaged.</exception>
     /// <exception cref="SnapshotFormatException">A snapshot has a format version that this program does not know.</exception>
@@ -227,7 +230,7 @@ public sealed class DataDirectory : IDisposable
             }
             else if (Identity.Level < FormatLevel.RecordsOnDisk && records.StateOf(group) is null)
             {
-                _ = snapshots.Recover(group, wal.Recovered(group)); // Names the missing file.
+                _ = snapshots.Recover(group, wal.Recovered(group)); // Throws if a snapshot that the log needs is missing.
             }
         }
 
@@ -236,7 +239,7 @@ public sealed class DataDirectory : IDisposable
             snapshots.Retire(group);
         }
 
-        // The imports of this start need the disk space of earlier ones.
+        // The remaining snapshots will be imported. First free the disk space that the imports of earlier starts still occupy.
         if (snapshots.Groups.Any(group => snapshots.Latest(group) is not null))
         {
             records.Reclaim();
@@ -266,25 +269,26 @@ public sealed class DataDirectory : IDisposable
     }
 
     /// <summary>
-    /// Durably stores that a node which waited for a cluster begins one instead. Only allowed while the cluster is not known.
+    /// Durably records that this node, which was waiting to join a cluster, starts a new cluster instead. Only allowed while the
+    /// directory belongs to no cluster.
     /// </summary>
     /// <param name="clusterId">The cluster id, computed from the flags.</param>
     /// <param name="genesis">The initial flags of the cluster.</param>
-    public void BeginCluster(ulong clusterId, GenesisFlags genesis) => Belong(clusterId, genesis, [], hasEntered: false);
+    public void BeginCluster(ulong clusterId, GenesisFlags genesis) => StoreCluster(clusterId, genesis, [], hasEntered: false);
 
     /// <summary>Durably stores the cluster that a new node enters. Only allowed while the cluster is not known.</summary>
     /// <param name="clusterId">The cluster id, computed from the flags.</param>
     /// <param name="genesis">The initial flags of the cluster.</param>
     /// <param name="known">The cluster's nodes with their present addresses, to find them again after a restart.</param>
     public void JoinCluster(ulong clusterId, GenesisFlags genesis, IReadOnlyList<ClusterMember> known) =>
-        Belong(clusterId, genesis, known, hasEntered: true);
+        StoreCluster(clusterId, genesis, known, hasEntered: true);
 
     /// <summary>Durably stores the bootstrap id of an upgraded cluster. For one thread at a time, like <see cref="Host"/>.</summary>
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
     public void AssignBootstrapId(ulong id) =>
-        Change(Identity with { AssignedBootstrapId = id, Level = Math.Max(Identity.Level, FormatLevel.BootstrapIds) });
+        SaveIdentity(Identity with { AssignedBootstrapId = id, Level = Math.Max(Identity.Level, FormatLevel.BootstrapIds) });
 
-    private void Belong(ulong clusterId, GenesisFlags genesis, IReadOnlyList<ClusterMember> known, bool hasEntered)
+    private void StoreCluster(ulong clusterId, GenesisFlags genesis, IReadOnlyList<ClusterMember> known, bool hasEntered)
     {
         ArgumentOutOfRangeException.ThrowIfZero(clusterId);
         ArgumentNullException.ThrowIfNull(genesis);
@@ -294,7 +298,7 @@ public sealed class DataDirectory : IDisposable
             throw new InvalidOperationException("The data directory belongs to a cluster already.");
         }
 
-        Change(Identity with
+        SaveIdentity(Identity with
         {
             ClusterId = clusterId,
             Genesis = genesis with { Members = [.. genesis.Members.OrderBy(static m => m.Node)] },
@@ -312,7 +316,7 @@ public sealed class DataDirectory : IDisposable
     public void Host(LateShard shard)
     {
         ArgumentNullException.ThrowIfNull(shard);
-        Change(Identity with { LateShards = [.. Identity.LateShards, shard] });
+        SaveIdentity(Identity with { LateShards = [.. Identity.LateShards, shard] });
     }
 
     /// <summary>
@@ -324,7 +328,7 @@ public sealed class DataDirectory : IDisposable
     public void Retire(RetiredShard shard)
     {
         ArgumentNullException.ThrowIfNull(shard);
-        Change(Identity with
+        SaveIdentity(Identity with
         {
             Retired = [.. Identity.Retired, shard],
             LateShards = [.. Identity.LateShards.Where(late => late.Group != shard.Group)],
@@ -340,7 +344,7 @@ public sealed class DataDirectory : IDisposable
     public void Delete(DeletedReplica replica)
     {
         ArgumentNullException.ThrowIfNull(replica);
-        Change(Identity with
+        SaveIdentity(Identity with
         {
             Deleted = [.. Identity.Deleted.Where(deleted => deleted.Group != replica.Group), replica],
             LateShards = [.. Identity.LateShards.Where(late => late.Group != replica.Group)],
@@ -353,7 +357,7 @@ public sealed class DataDirectory : IDisposable
     /// time, also with the methods above.
     /// </summary>
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
-    public void ReachLevel(int level) => Change(Identity with { Level = Math.Max(Identity.Level, level) });
+    public void ReachLevel(int level) => SaveIdentity(Identity with { Level = Math.Max(Identity.Level, level) });
 
     /// <summary>Closes the records, and unlocks the directory.</summary>
     public void Dispose()
@@ -448,7 +452,7 @@ public sealed class DataDirectory : IDisposable
         $"The data directory {path} can't be used: {e.Message} Give the node a directory that it may write to, "
             + "on a disk with free space.", e);
 
-    private void Change(NodeIdentity identity)
+    private void SaveIdentity(NodeIdentity identity)
     {
         IdentityFile.Write(_disk, identity);
         Identity = identity;

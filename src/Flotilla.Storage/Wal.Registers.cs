@@ -4,14 +4,14 @@ using Flotilla.Storage.Segments;
 namespace Flotilla.Storage;
 
 /// <content>
-/// Register records: the changes of a group's register epochs, in one order with its entries. The log does not interpret them,
+/// Register records hold a group's writes in the modes <c>quorum</c> and <c>async</c>, which bypass Raft. The log does not interpret them,
 /// and reads them only at a start. A segment with such records is recycled only after a checkpoint has released them
 /// (<see cref="Checkpoints.CheckpointStore"/>).
 /// </content>
 public sealed partial class Wal
 {
     /// <summary>
-    /// Appends the records of one register persist (at least 1 byte, copied) to the next batch. This batch must be synced before
+    /// Appends one register record (at least 1 byte, which is copied) to the next batch. This batch must be synced before
     /// any message that depends on it is sent. Only for the appending thread.
     /// </summary>
     /// <returns>

@@ -5,8 +5,8 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage;
 
 /// <content>
-/// Keeps the log short. Segments are recycled in order only. So an idle group with old entries keeps everything that other groups
-/// have written since. Its entries are released behind a snapshot. If there are few, or if no snapshot can hold them, they are
+/// Keeps the log short. Segments are recycled oldest first, so an idle group with old entries would keep every later segment alive.
+/// Usually a snapshot lets the group release (drop) those entries. If they are few, or if no snapshot can hold them, they are instead
 /// written again at the end of the log:
 /// <list type="number">
 /// <item><see cref="Keep"/> determines the entries, on the appending thread.</item>
@@ -61,9 +61,9 @@ public sealed partial class Wal
     public bool PrepareRecycling()
     {
         ThrowIfUnusable();
-        if (_batch.IsEmpty && (_index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence) > _oldest)
+        if (_batch.IsEmpty && (_index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence) > _oldestNeeded)
         {
-            _batch.AddOldest(_oldest); // An empty batch is not written. The sync adds the new value.
+            _batch.AddOldest(_oldestNeeded); // An empty batch is not written. The sync adds the new value.
         }
 
         return !_batch.IsEmpty;
@@ -114,14 +114,14 @@ public sealed partial class Wal
     {
         ArgumentNullException.ThrowIfNull(kept);
         ThrowIfUnusable();
-        var isSame = _index.Find(kept.Log.Id) == kept.Log && kept.Log.Pending.Changes == kept.Changes;
+        var isUnchanged = _index.Find(kept.Log.Id) == kept.Log && kept.Log.Pending.Changes == kept.Changes;
         if (kept.Copy is { } copy)
         {
             kept.Copy = null; // From here on the log or the pool owns the file.
-            return Adopt(copy, isSame && kept.Log.Pending.Released < kept.First);
+            return AppendAsSegment(copy, isUnchanged && kept.Log.Pending.Released < kept.First);
         }
 
-        if (kept.Entries is not { } entries || !isSame)
+        if (kept.Entries is not { } entries || !isUnchanged)
         {
             return false;
         }
@@ -172,7 +172,7 @@ public sealed partial class Wal
         }
     }
 
-    private bool Adopt(CopiedEntries copy, bool isWanted)
+    private bool AppendAsSegment(CopiedEntries copy, bool isWanted)
     {
         var head = new BatchWriter();
         _index.AddSmallStates(head);
@@ -198,7 +198,7 @@ public sealed partial class Wal
         WrittenBytes += copy.BatchBytes;
         copy.Log.Pending.Changes += copy.Changes.Count;
         _index.Publish(copy.Changes, [], _chain.End.Segment, copy.Begin);
-        _vouched = false;
+        _isLastBatchConfirmed = false;
         return true;
     }
 }

@@ -7,8 +7,8 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage;
 
 /// <summary>
-/// The write-ahead log of a node: the entries, hard states and identity states of all its groups, in segments. One thread at a time, the
-/// <i>appending thread</i>, calls <see cref="Append"/>, <see cref="Sync"/>, <see cref="Release"/> and <see cref="Dispose"/>.
+/// A node's write-ahead log: the entries and <i>small states</i> (term, vote, identity) of all its Raft groups. One thread at a time,
+/// the <i>appending thread</i>, calls <see cref="Append"/>, <see cref="Sync"/>, <see cref="Release"/> and <see cref="Dispose"/>.
 /// Other threads may use <see cref="TryRead"/>, <see cref="PrepareSpare"/> and the members that are marked as thread-safe.
 /// Overview: <c>docs/internals/storage.md</c>. Format: <see cref="RecordKind"/>. Recovery: <see cref="WalRecovery"/>.
 /// </summary>
@@ -19,16 +19,16 @@ public sealed partial class Wal : IDisposable
     private readonly GroupIndex _index;
     private readonly BatchWriter _batch = new();
     private readonly List<PendingChange> _changes = [];
-    private readonly List<GroupLog> _dirty = [];
-    private ulong _oldest;
-    private bool _vouched = true;
+    private readonly List<GroupLog> _dirty = []; // The groups with small states for the next batch.
+    private ulong _oldestNeeded; // The sequence number of the oldest needed segment, as the log has durably recorded it.
+    private bool _isLastBatchConfirmed = true; // False once this process has written data: Dispose then confirms it with one more batch.
     private Exception? _failure;
     private bool _disposed;
 
     private Wal(IDisk disk, WalOptions options, WalRecovery.Result recovered)
     {
         _index = new GroupIndex(disk, recovered.Groups);
-        _oldest = recovered.Oldest;
+        _oldestNeeded = recovered.Oldest;
         _pool = new SegmentPool(disk, options.SegmentBytes, recovered.Free, recovered.LastNumber);
         var seed = options.GenerationSeed ?? Machine.Current.UniqueNumber();
         var owner = recovered.End?.Segment.Header.Owner ?? options.Owner ?? new SplitMix64(~seed).Next();
@@ -250,7 +250,7 @@ public sealed partial class Wal : IDisposable
         }
 
         _disposed = true;
-        if (_failure is null && !_vouched && _chain.Fits(BatchHeader.Bytes))
+        if (_failure is null && !_isLastBatchConfirmed && _chain.Fits(BatchHeader.Bytes))
         {
             try
             {
@@ -341,25 +341,25 @@ public sealed partial class Wal : IDisposable
         const int oldestRecordBytes = 24;
         if (!_chain.Fits(_batch.Length + oldestRecordBytes) && BeginSegment(_batch.Length + oldestRecordBytes) is { } noSpace)
         {
-            _batch.End = appended;
+            _batch.End = appended; // Takes the small states out again, because the next attempt adds them.
             return noSpace;
         }
 
         var oldest = _index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence;
-        if (oldest > _oldest)
+        if (oldest > _oldestNeeded)
         {
             _batch.AddOldest(oldest);
         }
 
         var offset = _chain.Write(_batch, BatchKind.Data);
         WrittenBytes += _batch.Length;
-        _oldest = Math.Max(_oldest, oldest);
+        _oldestNeeded = Math.Max(_oldestNeeded, oldest);
         _index.Publish(_changes, _dirty, _chain.End.Segment, offset);
         Retire();
         _batch.Clear();
         _changes.Clear();
         _dirty.Clear();
-        _vouched = false;
+        _isLastBatchConfirmed = false;
         MustSync = false;
         return null;
     }
@@ -389,11 +389,11 @@ public sealed partial class Wal : IDisposable
     private void Begun(ulong oldest)
     {
         _index.Begun(_chain.End.Segment.Sequence);
-        _oldest = Math.Max(_oldest, oldest);
+        _oldestNeeded = Math.Max(_oldestNeeded, oldest);
         Retire();
     }
 
-    private void Retire() => _chain.Retire(_oldest);
+    private void Retire() => _chain.Retire(_oldestNeeded);
 
     private void MarkDirty(GroupLog log)
     {

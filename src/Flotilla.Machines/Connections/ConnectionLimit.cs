@@ -25,14 +25,14 @@ public sealed partial class ConnectionLimit
     private readonly Lock _gate = new();
     private readonly LinkedList<OpenConnection> _connections = new();
     private readonly ILogger _log;
-    private readonly int _most;
-    private readonly int _extra;
+    private readonly int _maxServed;
+    private readonly int _maxExtra;
     private readonly string _effect;
     private readonly string _remedy;
     private Failure? _failure;
     private long _refused;
     private long _replaced;
-    private long _saidAtMs = Machine.Current.NowMs - LogPeriodMs;
+    private long _loggedAtMs = Machine.Current.NowMs - LogPeriodMs;
 
     /// <summary>A limit for one listener.</summary>
     /// <param name="listener">The listener's name in metrics and the log: <c>http</c>, <c>rpc</c> or <c>redis</c>.</param>
@@ -48,8 +48,8 @@ public sealed partial class ConnectionLimit
         _log = log;
         var files = OpenFiles.ForClients(quarters, Machine.Current.MaxOpenFiles);
         var all = (int)Math.Min(files, atMost);
-        _extra = Math.Clamp(all / 8, 1, MaxExtra);
-        _most = keepsIdle ? (int)Math.Min(files - _extra, atMost) : all - _extra;
+        _maxExtra = Math.Clamp(all / 8, 1, MaxExtra);
+        _maxServed = keepsIdle ? (int)Math.Min(files - _maxExtra, atMost) : all - _maxExtra;
         _effect = keepsIdle ? "New ones are refused" : "Idle ones are closed for new ones; if all are busy, new ones are refused";
         _remedy = files < atMost
             ? $"This is its share of the {Machine.Current.MaxOpenFiles} files that the process may open: raise that limit "
@@ -61,7 +61,7 @@ public sealed partial class ConnectionLimit
     public string Listener { get; }
 
     /// <summary>The most connections that are served.</summary>
-    public int Most => _most;
+    public int Most => _maxServed;
 
     /// <summary>Connections that are open.</summary>
     public int Open
@@ -82,24 +82,25 @@ public sealed partial class ConnectionLimit
     public long Replaced => Interlocked.Read(ref _replaced);
 
     /// <summary>The listener has more connections than its limit.</summary>
-    internal bool IsFull => Open > _most;
+    internal bool IsFull => Open > _maxServed;
 
     /// <summary>Makes room for a new connection. False if there is none: the caller closes the connection.</summary>
     internal bool TryMakeRoom()
     {
         lock (_gate)
         {
-            if (_connections.Count < _most)
+            if (_connections.Count < _maxServed)
             {
                 return true;
             }
 
-            if (IsTimeToSay())
+            if (TryClaimLogTurn())
             {
-                IsAtLimit(Listener, _most, _effect, _remedy);
+                IsAtLimit(Listener, _maxServed, _effect, _remedy);
             }
 
-            if (CloseIdle(MaxVisits, 1) > 0 || _connections.Count < _most + _extra)
+            var closed = CloseIdle(MaxVisits, wanted: 1);
+            if (closed > 0 || _connections.Count < _maxServed + _maxExtra)
             {
                 return true;
             }
@@ -120,7 +121,7 @@ public sealed partial class ConnectionLimit
         LinkedListNode<OpenConnection> node;
         lock (_gate)
         {
-            node = _connections.AddLast(new OpenConnection(this, close, isExtra: _connections.Count >= _most));
+            node = _connections.AddLast(new OpenConnection(this, close, isExtra: _connections.Count >= _maxServed));
         }
 
         closed.UnsafeRegister(_ => Remove(node), null);
@@ -140,7 +141,7 @@ public sealed partial class ConnectionLimit
         Volatile.Write(ref _failure, new Failure(reason, Machine.Current.NowMs));
         lock (_gate)
         {
-            if (IsTimeToSay())
+            if (TryClaimLogTurn())
             {
                 NotTaken(Listener, reason, Raise);
             }
@@ -149,6 +150,7 @@ public sealed partial class ConnectionLimit
         }
     }
 
+    // Checks up to "visits" connections round-robin, and closes up to "wanted" idle connections. Returns how many it has closed.
     private int CloseIdle(int visits, int wanted)
     {
         var closed = 0;
@@ -182,12 +184,17 @@ public sealed partial class ConnectionLimit
         }
     }
 
-    private bool IsTimeToSay()
+    // Rate-limits the warnings: returns true at most once per period.
+    private bool TryClaimLogTurn()
     {
         var now = Machine.Current.NowMs;
-        var isTime = now - _saidAtMs >= LogPeriodMs;
-        _saidAtMs = isTime ? now : _saidAtMs;
-        return isTime;
+        if (now - _loggedAtMs < LogPeriodMs)
+        {
+            return false;
+        }
+
+        _loggedAtMs = now;
+        return true;
     }
 
     [LoggerMessage(EventId = 5010, Level = LogLevel.Warning, Message =

@@ -26,9 +26,18 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     }
 
     /// <summary>The other side has shown the certificate of this very process, or a newer one of the same name.</summary>
-    public bool IsOwn =>
-        credentials?.Recent is { Own: { } own } set && Identity is { } named && named == set.Identity
-        && made >= DateOfMaking.Of(own.TargetCertificate);
+    public bool IsOwn
+    {
+        get
+        {
+            if (credentials?.Recent is not { Own: { } own } set || Identity is not { } peer)
+            {
+                return false;
+            }
+
+            return peer == set.Identity && made >= DateOfMaking.Of(own.TargetCertificate);
+        }
+    }
 
     /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
     public string? Refusal
@@ -40,6 +49,9 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     /// <summary>What the application knows about the client, cached for the next request. Any thread may replace it.</summary>
     public object? Client { get; set; }
 
+    /// <summary>
+    /// Why the peer's certificate is revoked; null if it is not. Checked at each use, because a revocation may come at any time.
+    /// </summary>
     private string? Revoked => _named is { } named ? credentials?.Revocations?.Invoke(named, made) : null;
 
     internal static ConnectionSecurity Of(ServerHandshake handshake, Credentials credentials, IPAddress? from) =>

@@ -28,7 +28,21 @@ public sealed class OpenConnection
     /// The connection was accepted over the listener's limit, and the listener is still full. Clients then only get an answer
     /// that says so. Other nodes are served.
     /// </summary>
-    public bool IsExtra => _isExtra && (_isExtra = _limit.IsFull);
+    public bool IsExtra
+    {
+        get
+        {
+            if (!_isExtra)
+            {
+                return false;
+            }
+
+            // Once the listener has had free capacity, the connection stays a regular one.
+            var isStillFull = _limit.IsFull;
+            _isExtra = isStillFull;
+            return isStillFull;
+        }
+    }
 
     /// <summary>
     /// The client was refused: a new connection may replace this one at once, even if the client keeps sending requests.
@@ -50,9 +64,18 @@ public sealed class OpenConnection
     /// <summary>Closes the connection if it had no request during this time.</summary>
     internal bool CloseIfIdle(long idleMs)
     {
-        if (Volatile.Read(ref _requests) != 0
-            || (!_givesWay && Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) < idleMs)
-            || Interlocked.CompareExchange(ref _requests, Closed, 0) != 0)
+        if (Volatile.Read(ref _requests) != 0)
+        {
+            return false;
+        }
+
+        if (!_givesWay && Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) < idleMs)
+        {
+            return false;
+        }
+
+        // Mark the connection as closed, unless a request has begun meanwhile.
+        if (Interlocked.CompareExchange(ref _requests, Closed, 0) != 0)
         {
             return false;
         }

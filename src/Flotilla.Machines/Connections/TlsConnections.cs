@@ -26,7 +26,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     internal const byte FirstByte = 22;
 
     private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan Farewell = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan GracePeriod = TimeSpan.FromSeconds(1);
 
     /// <summary>Adds this to an address of a <see cref="LimitedTransport"/>.</summary>
     public void Use(ListenOptions listen)
@@ -92,7 +92,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
 
             // Let the request in flight finish, since the client may have new certificate files too. Then abort, as a watch would never
             // end.
-            _ = Task.Delay(Farewell, context.ConnectionClosed).ContinueWith(
+            _ = Task.Delay(GracePeriod, context.ConnectionClosed).ContinueWith(
                 _ => context.Abort(new ConnectionAbortedException("The client's certificate is no longer trusted.")),
                 TaskScheduler.Default);
         }

@@ -4,8 +4,8 @@ using Flotilla.Contracts.Security;
 namespace Flotilla.Machines.Connections;
 
 /// <summary>
-/// Ends a connection whose other side shows a certificate that is no longer trusted, after the files were replaced. Otherwise whoever has a
-/// stolen key could keep a connection open, and use it for ever.
+/// Closes a TLS connection when the peer's certificate is no longer trusted because this node's certificate files were replaced.
+/// Otherwise someone with a stolen key could keep a connection open, and use it forever.
 /// </summary>
 internal static class TrustMonitor
 {

@@ -33,9 +33,13 @@ public static partial class FileSync
         var isSynced = TrySync(file.SafeFileHandle, name);
 
         // .NET ignores the result of close. Closing a duplicate of the descriptor has the same effect on the file system.
-        if (!OperatingSystem.IsWindows() && (Duplicate(file.SafeFileHandle) is not (>= 0 and var duplicate) || Libc.Close(duplicate) != 0))
+        if (!OperatingSystem.IsWindows())
         {
-            throw NativeMethods.Failure("close", name);
+            var duplicate = Duplicate(file.SafeFileHandle);
+            if (duplicate < 0 || Libc.Close(duplicate) != 0)
+            {
+                throw NativeMethods.Failure("close", name);
+            }
         }
 
         return isSynced;

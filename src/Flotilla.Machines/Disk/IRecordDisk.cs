@@ -1,8 +1,9 @@
 namespace Flotilla.Machines.Disk;
 
 /// <summary>
-/// Values on a disk, ordered by the bytes of their keys. Every call may block. Any thread may read, and one at a time commits. Every
-/// failure is an <see cref="IOException"/>, so a value that can't be read is never missing.
+/// The sorted key-value store on disk that holds a node's records: RocksDB in production. Every call may block. Any thread may read,
+/// and one thread at a time commits. Every failure is an <see cref="IOException"/>, so an unreadable value is never reported as
+/// missing.
 /// </summary>
 public interface IRecordDisk : IDiskView
 {
@@ -30,7 +31,7 @@ public interface IRecordDisk : IDiskView
     /// </summary>
     void Commit(Action<IDiskBatch> write);
 
-    /// <summary>The present values, which later commits do not change. Their space stays in use until the view is disposed.</summary>
+    /// <summary>Takes a snapshot, which later commits do not change. Its values keep their disk space until the view is disposed.</summary>
     /// <remarks>A commit that another thread has under way may show up in it later.</remarks>
     IDiskView TakeView();
 
@@ -60,7 +61,10 @@ public interface IDiskView : IDisposable
     /// <summary>A copy of a value; null if there is none.</summary>
     byte[]? Find(ReadOnlySpan<byte> key);
 
-    /// <summary>Passes the values from a key up to another to a function, as of one moment and in order, until it returns false.</summary>
+    /// <summary>
+    /// Calls <paramref name="visit"/> with each key and value from <paramref name="from"/> up to, but excluding,
+    /// <paramref name="end"/>, until it returns false. The keys come in order, from one consistent state.
+    /// </summary>
     void Read(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit);
 }
 

@@ -1,6 +1,9 @@
 namespace Flotilla.Machines.Disk;
 
-/// <summary>Distinguishes a disk that stores nothing new at present, which can recover, from a broken one.</summary>
+/// <summary>
+/// Classifies I/O errors. A full disk, a quota, a limit of the process or a missing permission can go away, so the caller may retry.
+/// Any other error may mean a broken disk.
+/// </summary>
 public static class NoSpace
 {
     // Linux error numbers, which .NET passes on.

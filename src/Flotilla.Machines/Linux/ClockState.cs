@@ -12,7 +12,13 @@ public static partial class ClockState
     {
         // Larger than any struct timex. With zeros in it, the call changes nothing.
         var request = new long[64];
-        return OperatingSystem.IsLinux() && AdjustTime(ref request[0]) is >= 0 and var state ? state != TimeError : null;
+        var state = OperatingSystem.IsLinux() ? AdjustTime(ref request[0]) : -1;
+        if (state < 0)
+        {
+            return null;
+        }
+
+        return state != TimeError;
     }
 
     [LibraryImport("libc", EntryPoint = "adjtimex")]

@@ -16,7 +16,7 @@ internal sealed partial class Epoll : IPoller
     private const long Woken = 0;
 
     // Large enough that one wait also reports a stream to another node while this many clients are ready.
-    private const int MostEvents = 4096;
+    private const int MaxEvents = 4096;
 
     private const int CloseOnExec = 0x80000;
     private const int Add = 1;
@@ -24,16 +24,17 @@ internal sealed partial class Epoll : IPoller
     private const int Interrupted = 4;
     private const uint EdgeTriggered = 1u << 31;
 
-    // An event has 4 bytes of flags and 8 of a name. Only x64 has no gap between them.
+    // A struct epoll_event has 4 bytes of flags and 8 bytes of user data, which hold the socket's name (its number on the loop). Only
+    // on x64 is there no padding between the two fields.
     private static readonly int NameAt = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 4 : 8;
     private static readonly int EventBytes = NameAt + sizeof(long);
 
     private readonly SafeFileHandle _epoll = Opened(Create(CloseOnExec));
-    private readonly SafeFileHandle _bell = Opened(CreateEvent(0, CloseOnExec));
-    private readonly byte[] _events = new byte[MostEvents * EventBytes];
+    private readonly SafeFileHandle _wakeEvent = Opened(CreateEvent(0, CloseOnExec));
+    private readonly byte[] _events = new byte[MaxEvents * EventBytes];
 
     // Each write to the eventfd triggers a new edge, so it never needs to be read.
-    public Epoll() => Change(Add, _bell, SocketEvents.Readable, Woken);
+    public Epoll() => Change(Add, _wakeEvent, SocketEvents.Readable, Woken);
 
     /// <inheritdoc/>
     public void Watch(KernelSocket socket, long name) =>
@@ -47,7 +48,7 @@ internal sealed partial class Epoll : IPoller
     {
         try
         {
-            _ = Write(_bell, 1, sizeof(long));
+            _ = Write(_wakeEvent, 1, sizeof(long));
         }
         catch (ObjectDisposedException)
         {
@@ -58,8 +59,13 @@ internal sealed partial class Epoll : IPoller
     /// <inheritdoc/>
     public int Wait(int timeoutMs)
     {
-        var count = WaitFor(_epoll, _events, MostEvents, timeoutMs);
-        return count >= 0 ? count : Marshal.GetLastPInvokeError() == Interrupted ? 0 : throw new Win32Exception();
+        var count = WaitFor(_epoll, _events, MaxEvents, timeoutMs);
+        if (count >= 0)
+        {
+            return count;
+        }
+
+        return Marshal.GetLastPInvokeError() == Interrupted ? 0 : throw new Win32Exception();
     }
 
     /// <inheritdoc/>
@@ -69,7 +75,7 @@ internal sealed partial class Epoll : IPoller
     /// <inheritdoc/>
     public void Dispose()
     {
-        _bell.Dispose();
+        _wakeEvent.Dispose();
         _epoll.Dispose();
     }
 

@@ -3,7 +3,7 @@ using static Flotilla.Machines.Linux.CpuQuota;
 
 namespace Flotilla.Machines.Linux;
 
-/// <summary>What Linux tells about a process. Reading it does not disturb the process.</summary>
+/// <summary>Reads a process's limits, open files and listening ports from Linux's <c>/proc</c> and control groups.</summary>
 /// <param name="id">The process id.</param>
 /// <param name="root">The directory that contains <c>proc</c> and <c>sys</c>.</param>
 public sealed class ProcessView(int id, string root = "/")
@@ -16,18 +16,15 @@ public sealed class ProcessView(int id, string root = "/")
         (long?)Rows($"proc/{id}/limits").Min(static row => row is ["Max", "open", "files", var soft, ..] ? Positive(soft) : null);
 
     /// <summary>The memory of the machine, or the lowest limit of the process's control groups if that is less; null if unknown.</summary>
-    public long? MemoryBytes => (long?)Text(root, $"proc/{id}/cgroup").Split('\n')
-        .SelectMany(line => line.Split(':', 3) switch
+    public long? MemoryBytes
+    {
+        get
         {
-            [_, "", var group] => Upwards(root, "sys/fs/cgroup", group).Select(static folder => Text(folder, "memory.max")),
-            [_, "memory", var group] =>
-                Upwards(root, "sys/fs/cgroup/memory", group).Select(static folder => Text(folder, "memory.limit_in_bytes")),
-            _ => [],
-        })
-        .Select(Positive)
-        .Append(MemoryHighBytes)
-        .Concat(Rows("proc/meminfo").Select(static row => row is ["MemTotal:", var size, "kB"] ? Positive(size) * 1024 : null))
-        .Min();
+            var groupLimits = Text(root, $"proc/{id}/cgroup").Split('\n').SelectMany(MemoryLimitsOf).Select(Positive);
+            var machine = Rows("proc/meminfo").Select(static row => row is ["MemTotal:", var size, "kB"] ? Positive(size) * 1024 : null);
+            return (long?)groupLimits.Append(MemoryHighBytes).Concat(machine).Min();
+        }
+    }
 
     /// <summary>
     /// The lowest <c>memory.high</c> of the process's control groups, which systemd sets for <c>MemoryHigh=</c>; null if there is none. The
@@ -56,11 +53,21 @@ public sealed class ProcessView(int id, string root = "/")
     /// <summary>The TCP ports on which some of its <see cref="OpenFiles"/> listen.</summary>
     public IReadOnlyList<int> PortsOf(IReadOnlyList<string> files) =>
     [
+        // In these tables, state 0A means listening, and the second column ends with the port in four hexadecimal digits.
         .. Rows($"proc/{id}/net/tcp").Concat(Rows($"proc/{id}/net/tcp6"))
             .Where(row => row is [_, _, _, "0A", _, _, _, _, _, var inode, ..]
                 && files.Contains($"socket:[{inode}]", StringComparer.Ordinal))
             .Select(static row => int.Parse(row[1].AsSpan()[^4..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture)),
     ];
+
+    // The limits of the group in one line of /proc/PID/cgroup ("ID:CONTROLLERS:GROUP"), and of the groups above it.
+    private IEnumerable<string> MemoryLimitsOf(string line) => line.Split(':', 3) switch
+    {
+        [_, "", var group] => Upwards(root, "sys/fs/cgroup", group).Select(static folder => Text(folder, "memory.max")),
+        [_, "memory", var group] =>
+            Upwards(root, "sys/fs/cgroup/memory", group).Select(static folder => Text(folder, "memory.limit_in_bytes")),
+        _ => [],
+    };
 
     private IEnumerable<string[]> Rows(string file) =>
         Text(root, file).Split('\n').Select(static line => line.Split(' ', StringSplitOptions.RemoveEmptyEntries));

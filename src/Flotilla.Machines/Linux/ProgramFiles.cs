@@ -62,6 +62,7 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
         .Select(static line => line.Split(' '))
         .Sum(static row => row is ["read_bytes:" or "write_bytes:", var bytes] ? long.Parse(bytes, CultureInfo.InvariantCulture) : 0);
 
+    // The files that are mapped read-only. A line has the address, permissions, offset, device, inode and path.
     private IEnumerable<string> MappedFiles() => Text(root, "proc/self/maps").Split('\n')
         .Select(static line => line.Split(' ', FieldsOfMapping, StringSplitOptions.RemoveEmptyEntries))
         .Where(static row => row is [_, ['r', '-', ..], _, _, _, ['/', ..]])

@@ -1,6 +1,10 @@
 namespace Flotilla.Machines.Memory;
 
-/// <summary>How a node divides its memory (docs/internals/memory.md). All sizes are bytes.</summary>
+/// <summary>
+/// How a node divides its memory among four <i>accounts</i>: the program itself, RocksDB's block cache, the managed heap, and the cache
+/// of records. The first two have fixed sizes. The heap and the cache share the rest, and the cache shrinks when the heap grows
+/// (docs/internals/memory.md). All sizes are bytes.
+/// </summary>
 /// <param name="Total">The memory of the process.</param>
 public sealed record MemoryPlan(long Total)
 {
@@ -47,10 +51,10 @@ public sealed record MemoryPlan(long Total)
 
     private long HeapAndCache => Total - Program - RocksDb;
 
-    // The cache keeps the rest, whatever the others need.
-    private long Movable => HeapAndCache - (HeapAndCache / 32);
+    // The most that the heap and native memory may take of the shared part. The cache always keeps the remaining 1/32.
+    private long MaxTakenFromCache => HeapAndCache - (HeapAndCache / 32);
 
-    // A node that can't afford the usual heap caches a third of what it has beyond the smallest heap.
+    // The cache of a node that can't afford the usual heap: a third of what is left beside the smallest heap, but at least 1/16.
     private long SmallCache => Math.Max(HeapAndCache / 16, (HeapAndCache - LeastHeap) / 3);
 
     /// <summary>The plan in which the heap and the cache share the given number of bytes, and the heap may take all of them.</summary>
@@ -64,7 +68,7 @@ public sealed record MemoryPlan(long Total)
         var excess = ExcessOf(native);
 
         // The cache shrinks a little early, because the heap may grow before the accounts are recomputed.
-        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, Movable - excess);
+        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, MaxTakenFromCache - excess);
         var rest = HeapAndCache - excess - forHeap;
         var forCache = Math.Min(rest, MaxCache);
         return new MemoryAccounts(Program + excess, RocksDb, forHeap, forCache, Free: rest - forCache);
@@ -80,5 +84,5 @@ public sealed record MemoryPlan(long Total)
     internal bool SqueezesCache(long native) => ExcessOf(native) > (HeapAndCache - UsualHeap) / 8;
 
     // What the program and RocksDB take beyond their accounts, as far as the cache can give it up.
-    private long ExcessOf(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, Movable - UsualHeap);
+    private long ExcessOf(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, MaxTakenFromCache - UsualHeap);
 }

@@ -13,10 +13,20 @@ internal static partial class BootClock
     private const int ClockBoottime = 7;
 
     /// <summary>Nanoseconds since the machine started. Other systems than Linux use the framework's clock, and no leases.</summary>
-    public static long NowNs() =>
-        !OperatingSystem.IsLinux() ? Stopwatch.GetElapsedTime(0).Ticks * TimeSpan.NanosecondsPerTick
-        : GetTime(ClockBoottime, out var time) == 0 ? (time.Seconds * 1_000_000_000L) + time.Nanoseconds
-        : throw new PlatformNotSupportedException("This kernel has no CLOCK_BOOTTIME.");
+    public static long NowNs()
+    {
+        if (!OperatingSystem.IsLinux())
+        {
+            return Stopwatch.GetElapsedTime(0).Ticks * TimeSpan.NanosecondsPerTick;
+        }
+
+        if (GetTime(ClockBoottime, out var time) != 0)
+        {
+            throw new PlatformNotSupportedException("This kernel has no CLOCK_BOOTTIME.");
+        }
+
+        return (time.Seconds * 1_000_000_000L) + time.Nanoseconds;
+    }
 
     /// <summary>The CPU time of the calling thread; the elapsed time if the system does not report CPU time.</summary>
     public static TimeSpan OfThread() => OperatingSystem.IsLinux() && GetTime(ClockThreadCputime, out var time) == 0

@@ -8,7 +8,7 @@ namespace Flotilla.Machines.Real;
 /// </remarks>
 internal static class HeapHeadroom
 {
-    private const long MaxBytes = 48 << 20;
+    private const long MaxHeadroomBytes = 48 << 20;
     private const long LeastHoleBytes = 128 << 20;
     private const long MostHoleBytes = 256 << 20;
     private const int HolesPerUsedByte = 3;
@@ -27,9 +27,11 @@ internal static class HeapHeadroom
 
     private static void Watch()
     {
-        for (var before = 0L; ;)
+        var allocatedBefore = 0L;
+        while (true)
         {
-            var (space, allocated) = (0L, GC.GetTotalAllocatedBytes());
+            var allocated = GC.GetTotalAllocatedBytes();
+            var space = 0L;
             try
             {
                 CompactIfSparse();
@@ -40,17 +42,20 @@ internal static class HeapHeadroom
                 // The code that needs the memory will report the shortage.
             }
 
-            Thread.Sleep(allocated - before > BusyBytes && space < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);
-            before = allocated;
+            var isAllocating = allocated - allocatedBefore > BusyBytes;
+            var isNearLimit = space < 2 * MaxHeadroomBytes;
+            Thread.Sleep(isAllocating && isNearLimit ? BusyPauseMs : IdlePauseMs);
+            allocatedBefore = allocated;
         }
     }
 
-    // Background collections leave holes, which would take ever more from the cache. Closing them is quick while little is alive.
+    // Background collections do not compact, so they leave holes (fragmentation), which would take more and more memory from the cache.
+    // A compaction closes the holes, and is quick while few objects are alive.
     private static void CompactIfSparse()
     {
         var holeBytes = HoleBytes() - _lastingHoleBytes;
 
-        // The cache could not use that memory anyway. But the more holes there are, the longer it takes to close them.
+        // Some holes are harmless, because the cache leaves the usual heap size alone anyway. The cap keeps the compaction short.
         var harmlessBytes = Math.Clamp(HeapLimit.Plan.UsualHeap / 2, LeastHoleBytes, MostHoleBytes);
         if (holeBytes > harmlessBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
         {
@@ -67,9 +72,12 @@ internal static class HeapHeadroom
         var (heap, limit) = (GC.GetGCMemoryInfo(), LimitBytes);
 
         // Large arrays can fill the heap without any collection in between.
-        var since = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
-        var space = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
-        if (space < 0 && heap.TotalCommittedBytes + since - MemoryMeter.LastFull().PromotedBytes > limit / 4)
+        var grownBytes = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
+        var headroom = Math.Min(limit / 4, MaxHeadroomBytes);
+        var space = limit - heap.TotalCommittedBytes - Math.Max(grownBytes, headroom);
+
+        // Compact only if that may free more than a quarter of the limit, judging by what survived the last full collection.
+        if (space < 0 && heap.TotalCommittedBytes + grownBytes - MemoryMeter.LastFull().PromotedBytes > limit / 4)
         {
             // Only this mode returns the freed regions.
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);

@@ -81,16 +81,25 @@ public static partial class HeapLimit
     /// </summary>
     /// <param name="available">The heap's limit.</param>
     /// <param name="mark">The runtime counts memory use above this as high.</param>
-    internal static long? MemoryThere(long available, long mark) =>
-        // Without a limit all memory counts as available, also above the mark.
-        available >= mark ? available
-        // In a container the runtime uses 75 % of the memory for the heap.
-        : IsMarkOf(available / 0.75, mark) ? available / 3 * 4
-        : null;
+    internal static long? MemoryThere(long available, long mark)
+    {
+        // Without a heap limit, all memory counts as available, also above the mark.
+        if (available >= mark)
+        {
+            return available;
+        }
+
+        // In a container, the runtime limits the heap to 75 % of the memory. The mark shows whether this is that limit.
+        return IsMarkOf(available / 0.75, mark) ? available / 3 * 4 : null;
+    }
 
     // The runtime puts the mark at 90 % of the memory. From 80 GiB on it is at up to 97 %, depending on the number of cores.
-    private static bool IsMarkOf(double memory, long mark) =>
-        Enumerable.Range(90, memory < 80L << 30 ? 1 : 8).Any(percent => Math.Abs(memory - (100.0 * mark / percent)) < 1 << 20);
+    private static bool IsMarkOf(double memory, long mark)
+    {
+        const int toleranceBytes = 1 << 20;
+        var percents = Enumerable.Range(start: 90, count: memory < 80L << 30 ? 1 : 8);
+        return percents.Any(percent => Math.Abs(memory - (100.0 * mark / percent)) < toleranceBytes);
+    }
 
     private static MemoryPlan PlanFor(long? memory)
     {

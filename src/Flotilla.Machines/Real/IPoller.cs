@@ -3,9 +3,9 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// Lets one thread wait for many sockets. A socket whose state stays the same is not reported repeatedly, so unread bytes cost nothing.
-/// After a read, new bytes are reported; after a send into a full buffer, new buffer space is. Any thread may add sockets, remove them, and
-/// wake the poller.
+/// Lets one thread wait for many sockets, like <c>epoll</c> in edge-triggered mode: only changes are reported, so unread bytes cost
+/// nothing. After a read, new bytes are reported; after a send into a full buffer, new buffer space is. A socket's <i>name</i> is the
+/// number under which its events are reported. Any thread may add sockets, remove them, and wake the poller.
 /// </summary>
 internal interface IPoller : IDisposable
 {

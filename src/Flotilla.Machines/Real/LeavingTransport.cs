@@ -22,7 +22,7 @@ internal sealed class LeavingTransport(IConnectionListenerFactory inner, Cancell
         private readonly TaskCompletionSource _allAreGone = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
         // Connections that were accepted while leaving and are still open, plus one for the listener itself while it may accept more.
-        private int _late = 1;
+        private int _openCount = 1;
         private int _closed;
 
         public EndPoint EndPoint => inner.EndPoint;
@@ -34,19 +34,19 @@ internal sealed class LeavingTransport(IConnectionListenerFactory inner, Cancell
                 var connection = await inner.AcceptAsync(cancellationToken);
                 if (connection is null)
                 {
-                    Close();
+                    StopCountingListener();
                 }
                 else if (leaving.IsCancellationRequested)
                 {
-                    Interlocked.Increment(ref _late);
-                    connection.ConnectionClosed.UnsafeRegister(static listener => ((Listener)listener!).Gone(), this);
+                    Interlocked.Increment(ref _openCount);
+                    connection.ConnectionClosed.UnsafeRegister(static listener => ((Listener)listener!).CountDown(), this);
                 }
 
                 return connection;
             }
             catch
             {
-                Close();
+                StopCountingListener();
                 throw;
             }
         }
@@ -60,17 +60,17 @@ internal sealed class LeavingTransport(IConnectionListenerFactory inner, Cancell
         public ValueTask DisposeAsync() => inner.DisposeAsync();
 
         // Called once: the listener itself accepts no more connections.
-        private void Close()
+        private void StopCountingListener()
         {
             if (Interlocked.Exchange(ref _closed, 1) == 0)
             {
-                Gone();
+                CountDown();
             }
         }
 
-        private void Gone()
+        private void CountDown()
         {
-            if (Interlocked.Decrement(ref _late) == 0)
+            if (Interlocked.Decrement(ref _openCount) == 0)
             {
                 _allAreGone.TrySetResult();
             }

@@ -88,9 +88,11 @@ internal sealed class LoopConnection : ConnectionContext
         var (to, cause) = (_received.Writer, default(Exception));
         try
         {
-            for (var wanted = ShortBytes; ;)
+            var wanted = ShortBytes;
+            while (true)
             {
-                // A connection that waits holds no buffer. A new buffer has the next power of two, and is used until it is half full.
+                // The empty read waits for bytes, so that an idle connection holds no buffer. The pipe rounds a request up to a power
+                // of two, so asking for just over half gives a buffer of the wanted size, which is reused until it is half full.
                 _ = await stream.ReadAsync(Memory<byte>.Empty, CancellationToken.None);
                 var count = await stream.ReadAsync(to.GetMemory((wanted / 2) + 1), CancellationToken.None);
                 to.Advance(count);

@@ -14,10 +14,10 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
     private const double LongestPauseMs = 10_000;
     private const long TrimPauseMs = 10_000;
 
-    private long _collection = -1;
-    private long _alive;
-    private long _recordsThen;
-    private long _aliveThen = long.MaxValue;
+    private long _lastCollectionIndex = -1;
+    private long _aliveAtCollection;
+    private long _recordsAtCollection;
+    private long _aliveAtLastRequest = long.MaxValue;
     private long _requestedAtMs;
     private long _trimmedAtMs;
     private double _pauseMs = FirstPauseMs;
@@ -27,14 +27,21 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
     /// <summary>Bytes in use. Before the first full collection they include garbage.</summary>
     public long Read()
     {
-        var grown = records();
+        var recordBytes = records();
         var last = LastFull();
-        if (last.Index != _collection)
+        if (last.Index != _lastCollectionIndex)
         {
-            (_collection, _alive, _recordsThen) = (last.Index, last.PromotedBytes, grown);
+            _lastCollectionIndex = last.Index;
+            _aliveAtCollection = last.PromotedBytes;
+            _recordsAtCollection = recordBytes;
         }
 
-        return last.Index == 0 ? GC.GetTotalMemory(forceFullCollection: false) : Math.Max(0, _alive + grown - _recordsThen);
+        if (last.Index == 0)
+        {
+            return GC.GetTotalMemory(forceFullCollection: false);
+        }
+
+        return Math.Max(0, _aliveAtCollection + recordBytes - _recordsAtCollection);
     }
 
     /// <summary>
@@ -52,11 +59,12 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
         }
 
         var alive = Read();
-        _pauseMs = alive < _aliveThen - (alive / 64) ? FirstPauseMs : Math.Min(_pauseMs * 2, LongestPauseMs);
-        (_requestedAtMs, _aliveThen) = (nowMs, alive);
+        var hasFreedMemory = alive < _aliveAtLastRequest - (alive / 64);
+        _pauseMs = hasFreedMemory ? FirstPauseMs : Math.Min(_pauseMs * 2, LongestPauseMs);
+        (_requestedAtMs, _aliveAtLastRequest) = (nowMs, alive);
 
         // The first collection blocks, because until then garbage counts as memory in use.
-        GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: _collection <= 0);
+        GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: _lastCollectionIndex <= 0);
     }
 
     public MemoryAccounts Divide(long slabBytes)

@@ -6,8 +6,8 @@ using Flotilla.Machines.Linux;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// Slabs outside the managed heap. Their addresses are never unmapped, so not even a defect can make a cache touch other memory. On Linux
-/// a released slab gives its RAM back. Thread-safe.
+/// Allocates the <i>slabs</i> of the record cache: blocks of 1 MiB outside the managed heap. Their addresses are never unmapped, so not
+/// even a bug can make a cache touch other memory. On Linux a released slab gives its RAM back. Thread-safe.
 /// </summary>
 internal sealed unsafe class NativeSlabs : SlabPool
 {

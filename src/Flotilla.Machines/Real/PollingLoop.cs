@@ -16,9 +16,10 @@ namespace Flotilla.Machines.Real;
 /// </summary>
 internal sealed class PollingLoop : EventLoop
 {
+    // The values of _state, which lets other threads skip the system call for a wake-up unless the loop sleeps.
     private const int Working = 0;
     private const int Sleeping = 1;
-    private const int Wanted = 2;
+    private const int WakeRequested = 2;
 
     private readonly IPoller _poller;
     private readonly ConcurrentDictionary<long, LoopSocket> _sockets = new();
@@ -94,7 +95,7 @@ internal sealed class PollingLoop : EventLoop
 
     protected override void Interrupt()
     {
-        if (Interlocked.Exchange(ref _state, Wanted) == Sleeping)
+        if (Interlocked.Exchange(ref _state, WakeRequested) == Sleeping)
         {
             _poller.Wake();
         }
@@ -149,7 +150,8 @@ internal sealed class PollingLoop : EventLoop
     /// <summary>Returns false if another thread runs the loop by now.</summary>
     private bool WaitForDisk(Action work)
     {
-        var wait = ++_waits;
+        _waits++;
+        var wait = _waits;
         _ = Interlocked.Exchange(ref _wait, wait);
         _watchdog.Watch();
         work();

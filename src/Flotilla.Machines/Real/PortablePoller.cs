@@ -21,7 +21,7 @@ internal sealed class PortablePoller : IPoller
     private const int LongestWaitMs = int.MaxValue / 1000;
 
     private readonly object _gate = new();
-    private readonly Socket _bell = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
+    private readonly Socket _wakeSocket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
     private readonly Dictionary<Socket, Watched> _watched = [];
     private readonly HashSet<Socket> _readers = [];
     private readonly HashSet<Socket> _writers = [];
@@ -34,14 +34,14 @@ internal sealed class PortablePoller : IPoller
 
     private long _endedWaits;
     private bool _isWaiting;
-    private bool _hasRung;
+    private bool _isWakePending;
 
     public PortablePoller()
     {
         // A socket that is connected to itself receives from nobody else.
-        _bell.Bind(new IPEndPoint(IPAddress.Loopback, 0));
-        _bell.Connect(_bell.LocalEndPoint!);
-        _readers.Add(_bell);
+        _wakeSocket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+        _wakeSocket.Connect(_wakeSocket.LocalEndPoint!);
+        _readers.Add(_wakeSocket);
     }
 
     /// <inheritdoc/>
@@ -112,9 +112,9 @@ internal sealed class PortablePoller : IPoller
     {
         lock (_gate)
         {
-            if (!_hasRung && !_bell.SafeHandle.IsClosed)
+            if (!_isWakePending && !_wakeSocket.SafeHandle.IsClosed)
             {
-                _hasRung = _bell.Send([1], SocketFlags.None, out _) > 0;
+                _isWakePending = _wakeSocket.Send([1], SocketFlags.None, out _) > 0;
             }
         }
     }
@@ -161,7 +161,7 @@ internal sealed class PortablePoller : IPoller
     {
         lock (_gate)
         {
-            _bell.Dispose();
+            _wakeSocket.Dispose();
         }
     }
 
@@ -194,10 +194,10 @@ internal sealed class PortablePoller : IPoller
         {
             foreach (var socket in _readable)
             {
-                if (socket == _bell)
+                if (socket == _wakeSocket)
                 {
-                    _ = _bell.Receive(_oneByte, SocketFlags.None, out _);
-                    _hasRung = false;
+                    _ = _wakeSocket.Receive(_oneByte, SocketFlags.None, out _);
+                    _isWakePending = false;
                 }
                 else if (_readers.Remove(socket))
                 {

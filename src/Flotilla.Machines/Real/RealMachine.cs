@@ -42,8 +42,14 @@ internal sealed class RealMachine : Machine
 
     public override int ProcessorCount => Environment.ProcessorCount;
 
-    public override (TimeSpan User, TimeSpan System) CpuTime =>
-        Environment.CpuUsage is var usage ? (usage.UserTime, usage.PrivilegedTime) : default;
+    public override (TimeSpan User, TimeSpan System) CpuTime
+    {
+        get
+        {
+            var usage = Environment.CpuUsage;
+            return (usage.UserTime, usage.PrivilegedTime);
+        }
+    }
 
     public override (long Busy, long All) CpuTicks => CpuUse.Read("/");
 

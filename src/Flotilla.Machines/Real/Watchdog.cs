@@ -43,12 +43,13 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
 
     private void Run()
     {
-        var seen = new long[loops.Count];
+        var lastWaitNumbers = new long[loops.Count];
         while (SleepUntilNeeded())
         {
-            if (!Check(seen))
+            if (!Check(lastWaitNumbers))
             {
-                // A loop that begins to wait after this line wakes the thread again, and one that began before is found by the next.
+                // Go to sleep. A loop that begins to wait after the flag is cleared wakes this thread again. A loop that began to
+                // wait before that is found by the check below.
                 _ = Interlocked.Exchange(ref _isWatching, 0);
                 if (loops.Any(static loop => loop.Wait != 0))
                 {
@@ -78,19 +79,19 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     /// <summary>
     /// Rescues the loops that are still in the same wait as at the last check. Returns whether any loop has waited since then.
     /// </summary>
-    private bool Check(long[] seen)
+    private bool Check(long[] lastWaitNumbers)
     {
         var isNeeded = false;
-        for (var i = 0; i < seen.Length; i++)
+        for (var i = 0; i < lastWaitNumbers.Length; i++)
         {
             var (wait, waits) = (loops[i].Wait, loops[i].Waits);
-            if (wait != 0 && wait == seen[i])
+            if (wait != 0 && wait == lastWaitNumbers[i])
             {
                 Rescue(loops[i], wait);
             }
 
-            isNeeded |= wait != 0 || waits != seen[i];
-            seen[i] = waits;
+            isNeeded |= wait != 0 || waits != lastWaitNumbers[i];
+            lastWaitNumbers[i] = waits;
         }
 
         return isNeeded;

@@ -17,23 +17,23 @@ internal sealed class CompactionGuard(FileDisk files)
 
     private readonly object _gate = new();
     private readonly ConcurrentDictionary<string, (long Bytes, long UntilMs)> _inputs = new(StringComparer.Ordinal);
-    private bool _isClosed;
-    private int _requests;
+    private bool _isHoldingBack;
+    private int _manualCompactions;
 
     /// <summary>The size of the input files of admitted compactions, until these files are deleted.</summary>
     public long InputBytes =>
         _inputs.Values.Where(static input => input.UntilMs > Environment.TickCount64).Sum(static input => input.Bytes);
 
     /// <summary>Starts holding compactions back, because one has failed for lack of disk space.</summary>
-    public void Close() => Change(() => _isClosed = true);
+    public void Close() => ChangeAndNotify(() => _isHoldingBack = true);
 
     /// <summary>Stops holding compactions back, because one has succeeded.</summary>
-    public void Open() => Change(() => _isClosed = false);
+    public void Open() => ChangeAndNotify(() => _isHoldingBack = false);
 
     /// <summary>Admits all compactions until <see cref="EndRequest"/>, because a manual one may have to wait for the others.</summary>
-    public void BeginRequest() => Change(() => _requests++);
+    public void BeginRequest() => ChangeAndNotify(() => _manualCompactions++);
 
-    public void EndRequest() => Change(() => _requests--);
+    public void EndRequest() => ChangeAndNotify(() => _manualCompactions--);
 
     /// <summary>Blocks the thread of a compaction until the compaction may begin.</summary>
     /// <param name="inputs">The paths of the compaction's input files.</param>
@@ -72,14 +72,14 @@ internal sealed class CompactionGuard(FileDisk files)
     {
         lock (_gate)
         {
-            while (_isClosed && _requests == 0 && files.FreeBytes < bytes)
+            while (_isHoldingBack && _manualCompactions == 0 && files.FreeBytes < bytes)
             {
                 _ = Monitor.Wait(_gate, PollIntervalMs);
             }
         }
     }
 
-    private void Change(Action change)
+    private void ChangeAndNotify(Action change)
     {
         lock (_gate)
         {

@@ -4,11 +4,16 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.RocksDb;
 
-/// <summary>Finds the damage that RocksDB does not survive when it opens a folder.</summary>
+/// <summary>
+/// Checks a RocksDB folder before it is opened, for the kinds of damage that RocksDB handles badly: without the file <c>CURRENT</c> it
+/// would delete all data, and a bad record type in the <c>MANIFEST</c> can make it hang.
+/// </summary>
 internal static class ManifestCheck
 {
-    // A record of a block: checksum:u32  length:u16  type:u8  content.
+    // The MANIFEST consists of blocks of records. A record is: checksum:u32  length:u16  type:u8  content.
     private const int BlockBytes = 32 << 10;
+    private const int LengthOffset = 4;
+    private const int TypeOffset = 6;
     private const int HeadBytes = 7;
     private const int LastType = 4;
 
@@ -29,10 +34,13 @@ internal static class ManifestCheck
         using var manifest = files.Open(name);
         for (var offset = 0L; manifest.Read(offset, block) is > 0 and var length; offset += length)
         {
-            for (var at = 0; at + HeadBytes <= length; at += HeadBytes + BinaryPrimitives.ReadUInt16LittleEndian(block.AsSpan(at + 4)))
+            var at = 0;
+            while (at + HeadBytes <= length)
             {
-                // With some of these types, RocksDB's open never returns.
-                Require(block[at + HeadBytes - 1] <= LastType, $"{name} has a record of an unknown type at offset {offset + at}");
+                // With some unknown types, RocksDB's open never returns.
+                Require(block[at + TypeOffset] <= LastType, $"{name} has a record of an unknown type at offset {offset + at}");
+                var contentBytes = BinaryPrimitives.ReadUInt16LittleEndian(block.AsSpan(at + LengthOffset));
+                at += HeadBytes + contentBytes;
             }
         }
 

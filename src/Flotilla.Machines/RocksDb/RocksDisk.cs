@@ -3,7 +3,10 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.RocksDb;
 
-/// <summary>RocksDB without its log and memtable: a commit is one sorted file, which it ingests (docs/internals/storage.md).</summary>
+/// <summary>
+/// Stores a node's records in RocksDB. It bypasses RocksDB's own write-ahead log and memtable, because the node has a log and a cache
+/// of its own. Instead, each commit writes one sorted (SST) file, which RocksDB ingests (docs/internals/storage.md).
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Only a folder without sorted files gets a new database.</item>
@@ -58,7 +61,9 @@ public sealed partial class RocksDisk : IRecordDisk
         ManifestCheck.Run(folder, _files);
         nint error = 0;
         // Leave the other file descriptors for connections.
-        var files = Machine.Current.MaxOpenFiles is < PlentyOfFiles and var few ? few / 16 : -1;
+        const int unlimited = -1;
+        var descriptors = Machine.Current.MaxOpenFiles;
+        var files = descriptors < PlentyOfFiles ? descriptors / 16 : unlimited;
 
         // New files overlap all of the first level, so each of their compactions rewrites it. A small node writes small files.
         var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
@@ -91,11 +96,23 @@ public sealed partial class RocksDisk : IRecordDisk
     public long CompactingBytes => _compactions.InputBytes;
 
     /// <inheritdoc/>
-    public CompactionBacklog Backlog =>
-        _background.IsStopped ? CompactionBacklog.Usual // Let the next commit run and report the error.
-        : Property("rocksdb.is-write-stopped") != 0 ? CompactionBacklog.Full
-        : Property("rocksdb.actual-delayed-write-rate") != 0 ? CompactionBacklog.High
-        : CompactionBacklog.Usual;
+    public CompactionBacklog Backlog
+    {
+        get
+        {
+            if (_background.IsStopped)
+            {
+                return CompactionBacklog.Usual; // Let the next commit run and report the error.
+            }
+
+            if (Property("rocksdb.is-write-stopped") != 0)
+            {
+                return CompactionBacklog.Full;
+            }
+
+            return Property("rocksdb.actual-delayed-write-rate") != 0 ? CompactionBacklog.High : CompactionBacklog.Usual;
+        }
+    }
 
     /// <inheritdoc/>
     public IOException? CompactionFailure => _background.OfCompaction;
@@ -137,7 +154,9 @@ public sealed partial class RocksDisk : IRecordDisk
         }
         catch (IOException e) when (!NoSpace.IsCauseOf(e) || RocksErrors.IsOfManifest(e) || _background.IsStopped)
         {
-            throw _failure = NoSpace.IsCauseOf(e) ? new IOException(e.Message) : e;
+            // This failure is final. A new exception drops the error number, so that the caller does not retry as for a full disk.
+            _failure = NoSpace.IsCauseOf(e) ? new IOException(e.Message) : e;
+            throw _failure;
         }
         finally
         {

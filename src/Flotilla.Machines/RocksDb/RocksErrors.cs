@@ -31,9 +31,10 @@ internal static class RocksErrors
         var text = Marshal.PtrToStringUTF8(error)!;
         Rocks.Free(error);
 
-        // The kernel's reason counts first, since RocksDB also calls it corruption if it may not open a file at a start.
+        // A system error takes precedence, because on startup RocksDB also reports "Corruption" for a file that it may not open.
         var errno = OperatingSystem.IsWindows() ? WindowsErrorIn(text) : SystemErrorIn(text);
-        return (errno == 0 && text.StartsWith("Corruption", StringComparison.Ordinal)) || errno == NoSuchFile
+        var isCorruption = errno == 0 && text.StartsWith("Corruption", StringComparison.Ordinal);
+        return isCorruption || errno == NoSuchFile
             ? Damaged(folder, text)
             : new IOException($"The records in {folder} can't be used: {text}.", errno);
     }

@@ -3,8 +3,9 @@ using System.Runtime.InteropServices;
 namespace Flotilla.Machines.RocksDb;
 
 /// <summary>
-/// An object of RocksDB. It is freed after the last call that uses it, and before the object that it belongs to. So a late reader gets
-/// <see cref="ObjectDisposedException"/>, and never freed memory.
+/// A reference-counted handle of a native RocksDB object. The object is freed only after the last call that uses it, and keeps its
+/// owner (such as the database of an iterator) alive until then. So a late reader gets <see cref="ObjectDisposedException"/>, and never
+/// touches freed memory.
 /// </summary>
 internal sealed class RocksHandle : SafeHandle
 {
@@ -23,7 +24,11 @@ internal sealed class RocksHandle : SafeHandle
         }
         finally
         {
-            (IsInvalid ? owner : null)?.DangerousRelease();
+            // ReleaseHandle never runs for an invalid handle, so the owner must be released here.
+            if (IsInvalid)
+            {
+                owner?.DangerousRelease();
+            }
         }
     }
 

@@ -24,14 +24,14 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         nint error = 0;
-        Rocks.Put(WriterAt(key), key, key.Length, value, value.Length, ref error);
+        Rocks.Put(AdvanceToKey(key), key, key.Length, value, value.Length, ref error);
         RocksErrors.Check(error, _folder);
     }
 
     public void Delete(ReadOnlySpan<byte> key)
     {
         nint error = 0;
-        Rocks.Delete(WriterAt(key), key, key.Length, ref error);
+        Rocks.Delete(AdvanceToKey(key), key, key.Length, ref error);
         RocksErrors.Check(error, _folder);
     }
 
@@ -40,7 +40,7 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
         if (from.SequenceCompareTo(end) < 0)
         {
             nint error = 0;
-            Rocks.DeleteRange(Writer(), from, from.Length, end, end.Length, ref error);
+            Rocks.DeleteRange(OpenedWriter(), from, from.Length, end, end.Length, ref error);
             RocksErrors.Check(error, _folder);
         }
     }
@@ -55,7 +55,8 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
 
     public void Dispose() => _writer.Dispose();
 
-    private RocksHandle WriterAt(ReadOnlySpan<byte> key)
+    // Checks that the key is above the previous key, as an SST file requires, and returns the writer.
+    private RocksHandle AdvanceToKey(ReadOnlySpan<byte> key)
     {
         if (key.SequenceCompareTo(_lastKey.WrittenSpan) <= 0)
         {
@@ -64,10 +65,10 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
 
         _lastKey.ResetWrittenCount();
         _lastKey.Write(key);
-        return Writer();
+        return OpenedWriter();
     }
 
-    private RocksHandle Writer()
+    private RocksHandle OpenedWriter()
     {
         if (IsEmpty)
         {

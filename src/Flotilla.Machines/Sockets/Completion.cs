@@ -10,6 +10,7 @@ public class Completion<T> : IValueTaskSource<T>
 {
     private static readonly Action<object?> IsSet = static _ => { };
 
+    // Null at first. Then the continuation of the waiting task, or the marker IsSet once there is a result.
     private Action<object?>? _waiter;
     private object? _state;
     private EventLoop? _loop;

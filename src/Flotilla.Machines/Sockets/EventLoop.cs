@@ -1,9 +1,10 @@
 namespace Flotilla.Machines.Sockets;
 
 /// <summary>
-/// One thread that waits for many sockets, runs the tasks that await them, and steps its <see cref="ILoopWork"/>. All that arrives during
-/// one pass is handled together in the next: one step, one frame for each node, one sync. Code that runs here must not block
-/// (docs/internals/loop.md). Thread-safe.
+/// An event loop: one thread that waits for many sockets, runs the tasks that await them, and steps its <see cref="ILoopWork"/>. One
+/// iteration is a <i>pass</i>, and a <i>turn</i> is one queued continuation of a task.
+/// <para>All that arrives during one pass is handled together in the next: one step, one frame for each node, one sync. Code that runs
+/// here must not block (docs/internals/loop.md). Thread-safe.</para>
 /// </summary>
 /// <remarks>
 /// A task stays on the loop while it awaits a <see cref="LoopSocket"/> or a <see cref="Completion{T}"/>. Anything else continues it on the
@@ -21,7 +22,7 @@ public abstract class EventLoop : IDisposable
     private readonly Lock _gate = new();
     private readonly Machine _machine = Machine.Current;
 
-    // Only the loop uses these four. Other threads add to the fifth, under the lock.
+    // Only the loop's thread uses the three queues and _sends. Other threads add to _posted, under the lock.
     private readonly Queue<Turn> _urgent = new();
     private readonly Queue<Turn> _light = new();
     private readonly Queue<Turn> _clients = new();
@@ -139,7 +140,7 @@ public abstract class EventLoop : IDisposable
         {
             loop.Enqueue(turn);
         }
-        else if (loop?.TryPost(turn) != true)
+        else if (loop is null || !loop.TryPost(turn))
         {
             Machine.Current.Pool.Schedule(turn.Run, turn.State);
         }
@@ -255,10 +256,14 @@ public abstract class EventLoop : IDisposable
     /// <summary>Runs the currently queued turns until a deadline. At least one is run.</summary>
     private void Run(Queue<Turn> turns, long until)
     {
-        for (var left = turns.Count; left > 0; left = _machine.GetTimestamp() < until ? left - 1 : 0)
+        for (var left = turns.Count; left > 0; left--)
         {
             var turn = turns.Dequeue();
             turn.Run(turn.State);
+            if (_machine.GetTimestamp() >= until)
+            {
+                break;
+            }
         }
     }
 

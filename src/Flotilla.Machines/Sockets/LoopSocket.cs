@@ -46,10 +46,12 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>The last read has filled its buffer, so more bytes may have arrived. Only for the reader.</summary>
     public bool MayHaveMore { get; private set; }
 
-    private TurnPriority Priority =>
-        _isUrgent ? TurnPriority.Urgent
-        : _isLight ? TurnPriority.Light
-        : TurnPriority.Normal;
+    private TurnPriority Priority => (_isUrgent, _isLight) switch
+    {
+        (true, _) => TurnPriority.Urgent,
+        (_, true) => TurnPriority.Light,
+        _ => TurnPriority.Normal,
+    };
 
     /// <summary>Waits for the next byte, and leaves it to be read. Null if the connection has ended.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -60,10 +62,17 @@ public sealed class LoopSocket : ConnectionStream
     }
 
     /// <inheritdoc/>
-    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default) =>
-        buffer.IsEmpty ? (_mayRead > 0 ? default : new ValueTask<int>(_readable, 0))
-        : TryReceive(buffer.Span, peeks: false) is { } count ? new ValueTask<int>(count)
-        : ReceiveAsync(buffer, peeks: false);
+    public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
+    {
+        if (buffer.IsEmpty)
+        {
+            // Only wait until it is this reader's turn.
+            return _mayRead > 0 ? default : new ValueTask<int>(_readable, 0);
+        }
+
+        var received = TryReceive(buffer.Span, peeks: false);
+        return received is { } count ? new ValueTask<int>(count) : ReceiveAsync(buffer, peeks: false);
+    }
 
     /// <summary>
     /// If <see cref="MayHaveMore"/> is true, lets the reader read the given number of bytes in this pass. No read may be in progress.
@@ -78,8 +87,11 @@ public sealed class LoopSocket : ConnectionStream
     }
 
     /// <inheritdoc/>
-    public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
-        Send(buffer.Span) is var sent && sent == buffer.Length ? default : WriteRestAsync(buffer[sent..]);
+    public override ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
+    {
+        var sent = Send(buffer.Span);
+        return sent == buffer.Length ? default : WriteRestAsync(buffer[sent..]);
+    }
 
     /// <summary>Sends as many bytes as the system takes at once, and returns their number. That may be 0.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -203,7 +215,12 @@ public sealed class LoopSocket : ConnectionStream
             _readable.Set();
         }
 
-        return !WouldBlock(error) ? count : hasEnded ? 0 : null;
+        if (!WouldBlock(error))
+        {
+            return count;
+        }
+
+        return hasEnded ? 0 : null;
     }
 
     private bool WouldBlock(SocketError error) => (_isAborted ? SocketError.ConnectionAborted : error) switch
@@ -223,9 +240,17 @@ public sealed class LoopSocket : ConnectionStream
 
         public void Set()
         {
-            while (Volatile.Read(ref _waiter) is var waiter && !ReferenceEquals(waiter, IsSet))
+            while (true)
             {
-                if (ReferenceEquals(Interlocked.CompareExchange(ref _waiter, waiter is null ? IsSet : null, waiter), waiter))
+                var waiter = Volatile.Read(ref _waiter);
+                if (ReferenceEquals(waiter, IsSet))
+                {
+                    return;
+                }
+
+                // Without a waiter, remember the signal. Otherwise take the waiter out, and resume it.
+                var next = waiter is null ? IsSet : null;
+                if (ReferenceEquals(Interlocked.CompareExchange(ref _waiter, next, waiter), waiter))
                 {
                     if (waiter is not null)
                     {
@@ -256,6 +281,7 @@ public sealed class LoopSocket : ConnectionStream
             _state = null;
             if (this == socket._readable)
             {
+                // The reader's turn begins. An allowance of one byte permits exactly one read, of any size.
                 socket._mayRead = socket._isUrgent ? UrgentBytes : 1;
             }
 

@@ -3,7 +3,9 @@ using System.Net.Sockets;
 
 namespace Flotilla.Machines.Sockets;
 
-/// <summary>One end of a connection, as the system has it. No call waits: an <see cref="EventLoop"/> says when to try again.</summary>
+/// <summary>
+/// A non-blocking TCP socket, of the kernel or of the simulator. An <see cref="EventLoop"/> says when to try a call again.
+/// </summary>
 public abstract class TcpSocket : IDisposable
 {
     /// <summary>The address of this end.</summary>
@@ -12,7 +14,10 @@ public abstract class TcpSocket : IDisposable
     /// <summary>The address of the other end.</summary>
     public abstract IPEndPoint Remote { get; }
 
-    /// <summary>Takes bytes that have arrived, or only copies them. Returns 0 without an error at the end.</summary>
+    /// <summary>
+    /// Reads bytes that have arrived. With <paramref name="peeks"/>, they stay to be read again. Returns 0 without an error at the end
+    /// of the stream.
+    /// </summary>
     public abstract int Receive(Span<byte> buffer, bool peeks, out SocketError failure);
 
     /// <summary>Sends as many bytes as the system takes at once.</summary>

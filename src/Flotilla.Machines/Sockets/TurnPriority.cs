@@ -1,6 +1,6 @@
 namespace Flotilla.Machines.Sockets;
 
-/// <summary>When a task continues in a pass of an <see cref="EventLoop"/>.</summary>
+/// <summary>The order in which an <see cref="EventLoop"/> resumes waiting tasks within one pass (one iteration of the loop).</summary>
 internal enum TurnPriority
 {
     /// <summary>In the order of arrival, while the pass has time for clients.</summary>

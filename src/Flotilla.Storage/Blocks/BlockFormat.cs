@@ -6,9 +6,9 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage.Blocks;
 
 /// <summary>
-/// The content of a snapshot or checkpoint after its header: blocks and a footer. Each checksum continues the previous one, and
-/// the first one continues that of the header, which covers a random id. So a checksum covers every byte, and a block is valid
-/// only in its own place.
+/// The format of a snapshot or checkpoint file after its header: a series of blocks, and a footer. The checksums are chained: each is
+/// seeded with the previous checksum, and the first with the checksum of the header, which covers a random file id. So every byte is
+/// covered, and a block is valid only at its own position in its own file.
 /// </summary>
 /// <remarks><code>
 /// block    length:4 (1 byte to 4 MiB; best about 256 KiB)   checksum:4 over length and payload   payload

@@ -50,7 +50,7 @@ internal static class CheckpointFormat
         checksum = 0;
         if (from.Length < HeaderBytes
             || !from[..8].SequenceEqual(Magic)
-            || !BlockFormat.Verify(from = from[..HeaderBytes], 0, out checksum))
+            || !BlockFormat.Verify(from[..HeaderBytes], 0, out checksum))
         {
             return false;
         }

@@ -3,7 +3,10 @@ using Flotilla.Raft;
 
 namespace Flotilla.Storage.Checkpoints;
 
-/// <summary>Describes a complete checkpoint.</summary>
+/// <summary>
+/// Describes a complete register checkpoint file. Such a file holds the writes that a Raft group took in the modes <c>quorum</c> and
+/// <c>async</c>, so that the write-ahead log can drop its records of these writes (the <i>register records</i>).
+/// </summary>
 /// <param name="Group">The group whose registers it holds.</param>
 /// <param name="Through">
 /// The number of the last register record (<see cref="Wal.AppendRegisters"/>) that it includes; at least 1.

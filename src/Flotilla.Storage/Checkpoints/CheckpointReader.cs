@@ -19,8 +19,8 @@ public sealed class CheckpointReader : IDisposable
     }
 
     /// <summary>
-    /// Reads the next block, which is valid until the next call. Returns false at the end. Only then is the whole checkpoint
-    /// verified, so the caller must not use its content finally before.
+    /// Reads the next block, which is valid until the next call. Returns false at the end. Only then is the whole checkpoint verified,
+    /// so the caller must treat what it has read as provisional until then.
     /// </summary>
     /// <exception cref="CheckpointCorruptException">The file is damaged.</exception>
     public bool TryRead(out ReadOnlySpan<byte> block) => _blocks.TryRead(out block);

@@ -6,9 +6,11 @@ using Flotilla.Storage.Blocks;
 namespace Flotilla.Storage.Checkpoints;
 
 /// <summary>
-/// The register checkpoints of a node, at most one file per group, in the same folder as the snapshots. A checkpoint replaces the
-/// group's register records in the log up to a number, so that the log can drop them. This class does not interpret the content.
-/// Thread-safe. Format: <see cref="CheckpointFormat"/>.
+/// The register checkpoint files of a node, at most one per Raft group, in the same folder as the snapshots.
+/// <para>In the replication modes <c>quorum</c> and <c>async</c>, writes bypass Raft, and the write-ahead log stores them as numbered
+/// <i>register records</i>. A register checkpoint holds the state that a group's records produce up to one number, so that the log can
+/// <i>release</i> (drop) those records.</para>
+/// <para>This class does not interpret the content. Thread-safe. Format: <see cref="CheckpointFormat"/>.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants. Callers ensure the first and the third:</para>
@@ -76,12 +78,12 @@ public sealed class CheckpointStore
         var found = new List<GroupId>();
         foreach (var name in disk.List())
         {
-            var isOne = CheckpointInfo.TryParse(name, out var group);
-            if (CheckpointInfo.IsUnfinished(name) || (isOne && retired?.Contains(group) == true))
+            var isCheckpoint = CheckpointInfo.TryParse(name, out var group);
+            if (CheckpointInfo.IsUnfinished(name) || (isCheckpoint && retired?.Contains(group) == true))
             {
                 disk.Delete(name);
             }
-            else if (isOne)
+            else if (isCheckpoint)
             {
                 found.Add(group);
             }
@@ -128,12 +130,16 @@ public sealed class CheckpointStore
                 + $"Put the file back if it was moved. Otherwise: {Rebuilding.Advice}");
         }
 
-        return found is null || found.Through <= log.Last ? found
-            : throw Corrupt(
+        if (found is not null && found.Through > log.Last)
+        {
+            throw Corrupt(
                 group,
                 0,
                 $"it goes up to register record {found.Through}, but the log has had {log.Last} only: "
                 + "it is of another log, or of a group that was forgotten");
+        }
+
+        return found;
     }
 
     /// <summary>

@@ -5,7 +5,10 @@ using Flotilla.Shards.Hosting.Epochs;
 
 namespace Flotilla.Storage.Checkpoints;
 
-/// <summary>Combines the register state of a group on the disk: the checkpoint, and the log's records after it.</summary>
+/// <summary>
+/// Saves and recovers the <i>register state</i> of a Raft group: the writes of the modes <c>quorum</c> and <c>async</c>, which bypass
+/// the Raft log. On disk, that state is a checkpoint file plus the later register records in the write-ahead log.
+/// </summary>
 public static class RegisterDisk
 {
     /// <summary>

@@ -12,8 +12,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Storage.Identity;
 
 /// <summary>
-/// The file <c>identity.json</c>: one JSON document whose last property is the CRC32C of all bytes before it. It is replaced as a
-/// whole: a new file is written, synced and renamed, and the directory is synced. So a crash leaves the old file or the new one.
+/// Reads and writes a node's <see cref="NodeIdentity"/>.
+/// <para>The file <c>identity.json</c>: one JSON document whose last property is the CRC32C of all bytes before it. It is replaced as a
+/// whole: a new file is written, synced and renamed, and the directory is synced. So a crash leaves the old file or the new one.</para>
 /// </summary>
 public static class IdentityFile
 {
@@ -30,6 +31,7 @@ public static class IdentityFile
     // This format has no nonce, and does not say whether the node joined an existing cluster.
     private const int FirstFormat = 1;
     private const int MaxBytes = 1 << 20;
+    private const int ChecksumDigits = 8;
 
     // The file ends with this text, eight hexadecimal digits, and the end of the document.
     private static readonly byte[] ChecksumStart = ",\"crc32c\":\""u8.ToArray();
@@ -54,12 +56,7 @@ public static class IdentityFile
         }
 
         var path = disk.PathOf(Name);
-        var tail = ChecksumStart.Length + 8 + ChecksumEnd.Length;
-        if (bytes.Length < tail
-            || !bytes.AsSpan()[^tail..].StartsWith(ChecksumStart)
-            || !bytes.AsSpan().EndsWith(ChecksumEnd)
-            || !bytes.AsSpan(bytes.Length - ChecksumEnd.Length - 8, 8)
-                .SequenceEqual(Encoding.ASCII.GetBytes(Checksum(bytes.AsSpan()[..^tail]))))
+        if (!HasValidChecksum(bytes))
         {
             throw Damaged(path, "its checksum does not match");
         }
@@ -107,6 +104,22 @@ public static class IdentityFile
 
         disk.Rename(TemporaryName, Name);
         disk.SyncDirectory();
+    }
+
+    private static bool HasValidChecksum(ReadOnlySpan<byte> file)
+    {
+        var trailerBytes = ChecksumStart.Length + ChecksumDigits + ChecksumEnd.Length;
+        if (file.Length < trailerBytes)
+        {
+            return false;
+        }
+
+        var body = file[..^trailerBytes];
+        var trailer = file[^trailerBytes..];
+        var digits = trailer.Slice(ChecksumStart.Length, ChecksumDigits);
+        return trailer.StartsWith(ChecksumStart)
+            && trailer.EndsWith(ChecksumEnd)
+            && digits.SequenceEqual(Encoding.ASCII.GetBytes(Checksum(body)));
     }
 
     private static byte[] Encode(NodeIdentity identity)
@@ -235,10 +248,10 @@ public static class IdentityFile
     }
 
     private static Bootstrap ReadBootstrap(JsonElement bootstrap) =>
-        new(Number(bootstrap, "id"), [.. bootstrap.GetProperty("firstNodes").EnumerateArray().Select(ReadFirstNode)]);
+        new(ReadHex(bootstrap, "id"), [.. bootstrap.GetProperty("firstNodes").EnumerateArray().Select(ReadFirstNode)]);
 
     private static FirstNode ReadFirstNode(JsonElement node) =>
-        new(new NodeId(Text(node, "node")), new Incarnation(Number(node, "incarnation")), node.GetProperty("zone").GetString());
+        new(new NodeId(Text(node, "node")), new Incarnation(ReadHex(node, "incarnation")), node.GetProperty("zone").GetString());
 
     private static void WriteDeleted(Utf8JsonWriter json, IReadOnlyList<DeletedReplica> replicas)
     {
@@ -266,7 +279,7 @@ public static class IdentityFile
 
     private static DeletedReplica ReadDeleted(JsonElement replica) => new(
         new ShardId(replica.GetProperty("shard").GetInt32()),
-        new GroupId(Number(replica, "group")),
+        new GroupId(ReadHex(replica, "group")),
         new Tombstone(
             new Term(replica.GetProperty("term").GetUInt64()),
             replica.GetProperty("vote").GetString() is { } vote ? new NodeId(vote) : default,
@@ -284,20 +297,20 @@ public static class IdentityFile
         var known = root.TryGetProperty("knownNodes", out var nodes) ? ReadNodes(nodes) : [];
         return new NodeIdentity(
             new NodeId(Text(root, "node")),
-            new Incarnation(Number(root, "incarnation")),
-            Number(root, "clusterId"),
+            new Incarnation(ReadHex(root, "incarnation")),
+            ReadHex(root, "clusterId"),
             root.GetProperty("bootNumber").GetUInt64(),
             root.GetProperty("hasLog").GetBoolean(),
             new GenesisFlags(members, genesis.GetProperty("shards").GetInt32(), genesis.GetProperty("replicas").GetInt32())
             {
-                Nonce = format == FirstFormat ? 0 : Number(genesis, "nonce"),
+                Nonce = format == FirstFormat ? 0 : ReadHex(genesis, "nonce"),
                 Mode = ModeOf(genesis),
                 Ring = genesis.TryGetProperty("ring", out var ring) ? ring.GetInt32() : Ring.First,
                 Level = genesis.TryGetProperty("level", out var level) ? level.GetInt32() : FormatLevel.First,
                 Bootstrap = genesis.TryGetProperty("bootstrap", out var bootstrap) ? ReadBootstrap(bootstrap) : null,
             })
         {
-            AssignedBootstrapId = root.TryGetProperty("assignedBootstrapId", out _) ? Number(root, "assignedBootstrapId") : 0,
+            AssignedBootstrapId = root.TryGetProperty("assignedBootstrapId", out _) ? ReadHex(root, "assignedBootstrapId") : 0,
             Known = known,
             Level = format < FormatWithLevel ? FormatLevel.First : root.GetProperty("formatLevel").GetInt32(),
 
@@ -308,7 +321,7 @@ public static class IdentityFile
                 ? [
                     .. late.EnumerateArray().Select(static e => new LateShard(
                         new ShardId(e.GetProperty("shard").GetInt32()),
-                        new GroupId(Number(e, "group")),
+                        new GroupId(ReadHex(e, "group")),
                         e.GetProperty("bornHere").GetBoolean()))
                 ]
                 : [],
@@ -317,7 +330,7 @@ public static class IdentityFile
                 ? [
                     .. retired.EnumerateArray().Select(static e => new RetiredShard(
                         new ShardId(e.GetProperty("shard").GetInt32()),
-                        new GroupId(Number(e, "group"))))
+                        new GroupId(ReadHex(e, "group"))))
                 ]
                 : [],
 
@@ -326,15 +339,20 @@ public static class IdentityFile
     }
 
     // Clusters that started in mode raft, including all early ones, name no mode.
-    private static ShardMode ModeOf(JsonElement genesis) =>
-        !genesis.TryGetProperty("mode", out _) ? ShardMode.Raft
-        : ShardModes.TryParse(Text(genesis, "mode"), out var mode) ? mode
-        : throw new FormatException("there is no such mode");
+    private static ShardMode ModeOf(JsonElement genesis)
+    {
+        if (!genesis.TryGetProperty("mode", out _))
+        {
+            return ShardMode.Raft;
+        }
+
+        return ShardModes.TryParse(Text(genesis, "mode"), out var mode) ? mode : throw new FormatException("there is no such mode");
+    }
 
     private static string Text(JsonElement element, string name) =>
         element.GetProperty(name).GetString() ?? throw new FormatException($"{name} is null");
 
-    private static ulong Number(JsonElement element, string name) =>
+    private static ulong ReadHex(JsonElement element, string name) =>
         ulong.Parse(Text(element, name), NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture);
 
     private static string Hex(ulong value) => value.ToString("x16", CultureInfo.InvariantCulture);

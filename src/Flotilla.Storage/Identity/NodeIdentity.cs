@@ -6,7 +6,10 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Storage.Identity;
 
-/// <summary>The start flags that define a cluster. Only those of a node's first start count, and they are stored.</summary>
+/// <summary>
+/// The command-line flags that determine a cluster's initial configuration (its <i>genesis</i>). A node stores the flags of its first
+/// start, and ignores different values at later starts.
+/// </summary>
 /// <param name="Members">The initial nodes (<c>--initial-cluster</c>), ordered by node id; empty if there are none.</param>
 /// <param name="Shards">The number of shards (<c>--shards</c>).</param>
 /// <param name="Replicas">The number of replicas per shard (<c>--replicas</c>).</param>
@@ -45,13 +48,18 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
     public ulong ComputeId() => Genesis.ComputeId(Members, Shards, Replicas, Nonce, Mode, Ring, Level, Bootstrap);
 
     /// <summary>
-    /// The flags of a first start. A single initial node draws a random nonce. Several ones use that of their
-    /// <paramref name="token"/>, if they have one.
+    /// Returns these flags with the <see cref="Nonce"/> for a first start. A single initial node draws a random nonce. Several initial
+    /// nodes must agree on the nonce, so they derive it from <paramref name="token"/>, if there is one.
     /// </summary>
-    public GenesisFlags Begin(string? token = null) =>
-        Members.Count == 1 ? this with { Nonce = Machine.Current.UniqueNumber() }
-        : token is not null ? this with { Nonce = Genesis.NonceOf(token) }
-        : this;
+    public GenesisFlags Begin(string? token = null)
+    {
+        if (Members.Count == 1)
+        {
+            return this with { Nonce = Machine.Current.UniqueNumber() };
+        }
+
+        return token is null ? this : this with { Nonce = Genesis.NonceOf(token) };
+    }
 
     /// <summary>The flags as on a command line, one per line. For a token, its hash.</summary>
     public string ToLines()
@@ -140,7 +148,9 @@ public sealed record NodeIdentity(
     /// <summary>The removed replicas that this directory has deleted, the last one of each shard. It may host these shards again.</summary>
     public IReadOnlyList<DeletedReplica> Deleted { get; init; } = [];
 
-    /// <summary>The groups of which a start must delete whatever is left.</summary>
+    /// <summary>
+    /// The groups whose remaining data must be deleted on startup: retired shards, and replicas whose deletion is unfinished.
+    /// </summary>
     public HashSet<GroupId> Doomed =>
         [.. Retired.Select(static shard => shard.Group), .. Deleted.Where(static one => !one.IsErased).Select(static one => one.Group)];
 

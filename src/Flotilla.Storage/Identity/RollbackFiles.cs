@@ -10,14 +10,18 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage.Identity;
 
 /// <summary>
-/// The files that help to detect restored old copies of data directories (<c>Raft.Promises.cs</c>). The file <c>promises</c>
-/// holds what other nodes have reported to this one. The file <c>rolled-back</c> exists if this directory turned out to be an old
-/// copy, or another cluster's. Releases that do not know these files ignore them. Not thread-safe.
+/// The files that detect a <i>rollback</i>: a data directory that was restored from an old copy. Such a node has forgotten votes and
+/// entries that it acknowledged, which breaks Raft's guarantees (<c>Raft.Promises.cs</c>).
+/// <para>The file <c>promises</c> holds what other nodes have reported to this one as durable. The file <c>rolled-back</c> (the
+/// <i>mark</i>) exists if this directory turned out to be an old copy, or another cluster's. Releases that do not know these files
+/// ignore them. Not thread-safe.</para>
 /// </summary>
 public sealed class RollbackFiles
 {
     private const byte Version = 2;
     private const byte VersionWithoutRegisters = 1;
+    private const int VersionBytes = 1;
+    private const int ChecksumBytes = sizeof(uint);
     private const string MarkName = "rolled-back";
     private const string AsideName = "replaced";
     private const string PromisesName = "promises";
@@ -71,16 +75,13 @@ public sealed class RollbackFiles
     {
         var found = new Dictionary<GroupId, IReadOnlyList<KnownPromise>>();
         var bytes = _promises.Read();
-        if (bytes.Length < 5
-            || bytes[0] is not (Version or VersionWithoutRegisters)
-            || Crc32C.Compute(0, bytes.AsSpan(0, bytes.Length - 4))
-                != BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(bytes.Length - 4)))
+        if (!IsValidPromisesFile(bytes))
         {
             return found;
         }
 
         var hasRegisters = bytes[0] == Version;
-        using var reader = new BinaryReader(new MemoryStream(bytes, 1, bytes.Length - 5));
+        using var reader = new BinaryReader(new MemoryStream(bytes, VersionBytes, bytes.Length - VersionBytes - ChecksumBytes));
         for (var groups = reader.ReadInt32(); groups > 0; groups--)
         {
             var group = new GroupId(reader.ReadUInt64());
@@ -178,8 +179,17 @@ public sealed class RollbackFiles
         return disk.PathOf(aside);
     }
 
+    // The file has a version, the promises, and a checksum of both.
+    private static bool IsValidPromisesFile(ReadOnlySpan<byte> file) =>
+        file.Length >= VersionBytes + ChecksumBytes
+        && file[0] is Version or VersionWithoutRegisters
+        && Crc32C.Compute(0, file[..^ChecksumBytes]) == BinaryPrimitives.ReadUInt32LittleEndian(file[^ChecksumBytes..]);
+
+    // False if the mark names another incarnation, as after a crash between writing the new identity and deleting the mark.
     private bool IsOwnMark => Mark.Incarnation == Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture);
 
+    // Reads the mark from the disk. Its first line is "left" or "found" and the incarnation, and its second line is the reason. Without
+    // a valid mark, Reason is null.
     private (bool HasLeft, string Incarnation, string? Reason) Mark
     {
         get

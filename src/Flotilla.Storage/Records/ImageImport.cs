@@ -6,8 +6,10 @@ using Flotilla.Shards.State;
 namespace Flotilla.Storage.Records;
 
 /// <summary>
-/// Builds a new store from the blocks of an image, a part at a time, so that it need not fit into memory. The caller commits the parts,
-/// and abandons the store unless it gets a head. One thread at a time.
+/// Imports a snapshot's content (a <i>state image</i>) into a new store, which is one replica's key range in RocksDB. The image need
+/// not fit into memory: the caller adds some blocks, commits their records (<see cref="TakePart"/>), and repeats.
+/// <para>The store becomes the replica's state only when a checkpoint writes its <i>head</i>, which is all state other than the
+/// records. If that does not happen, the caller must abandon the store. One thread at a time.</para>
 /// </summary>
 public sealed class ImageImport
 {
@@ -30,7 +32,7 @@ public sealed class ImageImport
         Store = stores.Create();
         _image = new ImageReader(Store.Records);
 
-        // A cache that knows no range keeps no inserted record, and so takes no slabs.
+        // Bypass the cache. Once everything is evicted, the cache keeps no inserted record, so the import takes no cache memory.
         Store.MaxBytes = 0;
         Store.EvictAll();
     }
@@ -38,7 +40,7 @@ public sealed class ImageImport
     /// <summary>The new store.</summary>
     public CachedStore Store { get; }
 
-    /// <summary>The last block was added, and the counts are those that the first one has announced.</summary>
+    /// <summary>Whether the last block was added, and the image's counts match what its first block announced.</summary>
     public bool IsComplete => _image.IsComplete;
 
     /// <summary>Adds the next block, without using the disk.</summary>
@@ -60,7 +62,7 @@ public sealed class ImageImport
         }
     }
 
-    /// <summary>The records that the disk lacks. Commit them, and then report <see cref="StoreCheckpoint.Committed"/>.</summary>
+    /// <summary>Takes the records that are not on disk yet. Commit them, and then call <see cref="StoreCheckpoint.Committed"/>.</summary>
     public ReplicaCheckpoint TakePart() => new(_group, _snapshot.Index, _snapshot.Term, Store.TakeCheckpoint(), Head: null);
 
     /// <summary>The state of the whole image.</summary>

@@ -7,10 +7,10 @@ using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>A replica's state, whose records are in a store on disk.</summary>
+/// <summary>A replica's state machine after it was loaded from a checkpoint or a snapshot. The records themselves stay on disk.</summary>
 /// <param name="Meta">The snapshot or checkpoint that it came from.</param>
-/// <param name="Machine">The state machine. It belongs to the receiver.</param>
-/// <param name="Store">Its store.</param>
+/// <param name="Machine">The state machine. The caller that loaded the state owns it.</param>
+/// <param name="Store">The replica's records on disk, with their cache.</param>
 /// <param name="Configuration">The group's configuration at that index.</param>
 public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, CachedStore Store, Configuration Configuration)
 {
@@ -36,7 +36,8 @@ public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, Cached
             return null;
         }
 
-        var (store, name) = (new CachedStore(state.Store, stores.Slabs, state.Sizes), $"The checkpoint of group {group}");
+        var store = new CachedStore(state.Store, stores.Slabs, state.Sizes);
+        var name = $"The checkpoint of group {group}";
         try
         {
             var meta = new SnapshotMeta(state.Index, state.Term, Id: 0, Bytes: 0) { IsCheckpoint = true };
@@ -48,11 +49,18 @@ public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, Cached
         }
     }
 
-    internal static LoadedState Of(SnapshotMeta meta, ImageReader image, CachedStore store, string name) =>
-        !image.IsComplete || image.Machine.LastApplied != meta.Index
-            ? throw Unreadable(name, "the image in it is cut short or is of another index")
-            : new(meta, image.Machine, store, ConfigurationCodec.Decode(image.Configuration.Span)
-                ?? throw Unreadable(name, "the configuration in it can't be read"));
+    /// <summary>Checks that an image was read completely and has the expected index, and returns its state.</summary>
+    internal static LoadedState Of(SnapshotMeta meta, ImageReader image, CachedStore store, string name)
+    {
+        if (!image.IsComplete || image.Machine.LastApplied != meta.Index)
+        {
+            throw Unreadable(name, "the image in it is cut short or is of another index");
+        }
+
+        var configuration = ConfigurationCodec.Decode(image.Configuration.Span)
+            ?? throw Unreadable(name, "the configuration in it can't be read");
+        return new(meta, image.Machine, store, configuration);
+    }
 
     internal static SnapshotFormatException Unreadable(string name, string what) => new(
         $"{name} can't be used: {what}. It was written by a newer or a broken program. Run the release that wrote it. "

@@ -9,7 +9,12 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>The keys and values of a node's <see cref="IRecordDisk"/>. Numbers in keys are big-endian.</summary>
+/// <summary>
+/// Encodes the keys and values of a node's RocksDB (<see cref="IRecordDisk"/>). Numbers in keys are big-endian, so that they sort.
+/// <para>Each replica has a <i>store</i>: all keys that begin with the store's number. Number 0 is the <i>catalog</i>, which maps each
+/// Raft group to its store. A store's <i>head</i> is the replica's state other than its records, split into values called <i>parts</i>.
+/// A <i>section</i> is a piece of the head that is rewritten only when it changes.</para>
+/// </summary>
 /// <remarks><code>
 /// key                                   value
 /// 0:u32      group:u64                  format:u8 (1)  owner  store  index  term  (space  count  bytes) …   (varints)
@@ -21,26 +26,28 @@ namespace Flotilla.Storage.Records;
 /// </code></remarks>
 internal static class RecordFormat
 {
-    /// <summary>The number of the keys that say which store each group has.</summary>
+    /// <summary>The store number that is reserved for the catalog.</summary>
     public const uint Catalog = 0;
 
     public const int PrefixBytes = sizeof(uint) + 1;
 
     private const byte Format = 1;
+    private const byte SectionTag = 0xFE;
+    private const byte SectionListTag = 0xFF;
 
     /// <summary>The lowest key of a store.</summary>
     public static byte[] Key(uint store) => [(byte)(store >> 24), (byte)(store >> 16), (byte)(store >> 8), (byte)store];
 
     public static byte[] Key(uint store, KeySpace space, ReadOnlySpan<byte> rest = default) => [.. Key(store), (byte)space, .. rest];
 
-    public static byte[] Key(GroupId group) => [.. Key(Catalog), .. Key((uint)(group.Value >> 32)), .. Key((uint)group.Value)];
+    /// <summary>The key of a group's entry in the catalog.</summary>
+    public static byte[] Key(GroupId group) => [.. Key(Catalog), .. BigEndian(group.Value)];
 
     public static byte[] HeadKey(uint store, int part) => Key(store, KeySpace.Head, Key((uint)part));
 
-    public static byte[] SectionKey(uint store, ulong part) =>
-        Key(store, KeySpace.Head, [0xFE, .. Key((uint)(part >> 32)), .. Key((uint)part)]);
+    public static byte[] SectionKey(uint store, ulong part) => Key(store, KeySpace.Head, [SectionTag, .. BigEndian(part)]);
 
-    public static byte[] SectionListKey(uint store) => Key(store, KeySpace.Head, [0xFF]);
+    public static byte[] SectionListKey(uint store) => Key(store, KeySpace.Head, [SectionListTag]);
 
     public static uint StoreOf(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadUInt32BigEndian(key);
 
@@ -51,7 +58,7 @@ internal static class RecordFormat
         to.Write(record.Value.Span);
     }
 
-    /// <summary>Reads what stands before a record's value, and leaves the value.</summary>
+    /// <summary>Reads a record's version and expiry time, and advances <paramref name="bytes"/> to the record's value.</summary>
     public static (Version Version, long ExpiresAtMs) ReadStamp(ref ReadOnlySpan<byte> bytes) =>
         (new Version((uint)Next(ref bytes), (uint)Next(ref bytes), Next(ref bytes), Next(ref bytes)), (long)Next(ref bytes));
 
@@ -85,14 +92,29 @@ internal static class RecordFormat
         return numbers;
     }
 
-    public static StoredState ReadState(ReadOnlySpan<byte> key, ReadOnlySpan<byte> bytes) => Next(ref bytes) is not Format and var format
-        ? throw new IOException($"The records have format {format}, and this program knows {Format}. Run the release that wrote them.")
-        : new StoredState(
-            new GroupId(BinaryPrimitives.ReadUInt64BigEndian(key[sizeof(uint)..])), new Incarnation(Next(ref bytes)),
-                (uint)Next(ref bytes),
-                new LogIndex(Next(ref bytes)),
-                new Term(Next(ref bytes)),
-                ReadSizes(bytes));
+    /// <summary>Decodes an entry of the catalog.</summary>
+    public static StoredState ReadState(ReadOnlySpan<byte> key, ReadOnlySpan<byte> bytes)
+    {
+        var format = Next(ref bytes);
+        if (format != Format)
+        {
+            throw new IOException($"The records have format {format}, and this program knows {Format}. Run the release that wrote them.");
+        }
+
+        var group = new GroupId(BinaryPrimitives.ReadUInt64BigEndian(key[sizeof(uint)..]));
+        var owner = new Incarnation(Next(ref bytes));
+        var store = (uint)Next(ref bytes);
+        var index = new LogIndex(Next(ref bytes));
+        var term = new Term(Next(ref bytes));
+        return new StoredState(group, owner, store, index, term, ReadSizes(bytes));
+    }
+
+    private static byte[] BigEndian(ulong number)
+    {
+        var bytes = new byte[sizeof(ulong)];
+        BinaryPrimitives.WriteUInt64BigEndian(bytes, number);
+        return bytes;
+    }
 
     private static List<SpaceSize> ReadSizes(ReadOnlySpan<byte> bytes)
     {
@@ -117,6 +139,7 @@ internal static class RecordFormat
         to.Advance(length);
     }
 
+    // Reads a varint, and advances the span past it.
     private static ulong Next(ref ReadOnlySpan<byte> bytes)
     {
         var number = 0UL;

@@ -9,11 +9,16 @@ using Flotilla.Raft;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>The states of all replicas of a node on one <see cref="IRecordDisk"/>. Thread-safe. Reads and commits block.</summary>
+/// <summary>
+/// Keeps the durable state of all replicas of a node in one RocksDB (<see cref="IRecordDisk"/>), and commits their checkpoints.
+/// <para>A <i>store</i> is the key range of one replica, identified by a number. Its <i>head</i> is the replica's state other than its
+/// records. The <i>catalog</i> maps each Raft group to its current store. To <i>drop</i> a store is to delete its key range.
+/// Thread-safe. Reads and commits block.</para>
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A replica's changes, its head and the index of its last entry are one commit (hazard 14).</item>
-/// <item>A state from elsewhere is written into a new store. One commit gives it a head and drops the old store. The first commit
+/// <item>An imported snapshot is written into a new store. One commit gives it a head and drops the old store. The first commit
 /// after a start drops stores without a head.</item>
 /// <item>A state never goes back to an earlier entry or a dropped store. A start refuses one that is older than the beginning of its
 /// log (hazard 27).</item>
@@ -93,7 +98,9 @@ public sealed class RecordStores
                 $"The log of group {group} begins after entry {logBase}, but its records end at entry {index}. "
                 + "The folder 'records' was replaced, or its file MANIFEST was truncated, or a snapshot is missing.");
 
-    /// <summary>Reads the head of a state, before its next checkpoint.</summary>
+    /// <summary>
+    /// Reads the head of a state, one value at a time. Call it before the group's next checkpoint, which overwrites the head.
+    /// </summary>
     public IEnumerable<byte[]> HeadOf(StoredState state)
     {
         var bytes = 0L;
@@ -112,7 +119,9 @@ public sealed class RecordStores
         _stores[state.Store] = (state.Sizes, bytes);
     }
 
-    /// <summary>The records behind a cache. Once a commit begins to drop its store, reads fail where they would find nothing.</summary>
+    /// <summary>
+    /// The records on disk behind a cache. Once a commit begins to drop the store, reads throw instead of reporting missing keys.
+    /// </summary>
     /// <param name="cache">The cache.</param>
     /// <param name="view">A view that was taken before this call, and keeps the records; null for the present ones.</param>
     public StoredRecords RecordsOf(RecordCache cache, IDiskView? view = null)

@@ -4,7 +4,10 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>The records of one store. Every call may block or throw <see cref="IOException"/>. Thread-safe.</summary>
+/// <summary>
+/// Reads the records of one store (one replica's key range in RocksDB) when the cache does not have them. Every call may block or throw
+/// <see cref="IOException"/>. Thread-safe.
+/// </summary>
 public sealed class StoredRecords : IStoredRecords
 {
     private readonly IDiskView _disk;
@@ -20,7 +23,7 @@ public sealed class StoredRecords : IStoredRecords
     {
         if (_disk.Find(RecordFormat.Key(_store, _space, key)) is not { } bytes)
         {
-            RequireStore();
+            ThrowIfDropped();
             record = default;
             return false;
         }
@@ -35,6 +38,7 @@ public sealed class StoredRecords : IStoredRecords
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, byte[]? end, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor
     {
+        // A lambda cannot capture a ref parameter, so the visitor is copied here, and copied back at the end.
         var copy = visitor;
         _disk.Read(
             RecordFormat.Key(_store, _space, from),
@@ -44,12 +48,13 @@ public sealed class StoredRecords : IStoredRecords
                 var (version, expiresAtMs) = RecordFormat.ReadStamp(ref value);
                 return copy.Visit(key[RecordFormat.PrefixBytes..], value, version, expiresAtMs);
             });
-        RequireStore();
+        ThrowIfDropped();
         visitor = copy;
     }
 
-    // Call this after the read, since the store may be dropped at any time until then.
-    private void RequireStore()
+    // The keys of a dropped store are deleted, and a read must not report them as missing records. Call this after the read, because
+    // the store may be dropped during the read.
+    private void ThrowIfDropped()
     {
         if (_isDropped?.Invoke(_store) == true)
         {

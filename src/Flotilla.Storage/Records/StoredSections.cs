@@ -3,11 +3,17 @@ using Flotilla.Shards.Image;
 
 namespace Flotilla.Storage.Records;
 
-/// <summary>Where a commit has left the sections of a store's head. Immutable.</summary>
+/// <summary>
+/// Remembers which sections of a replica's head are already in RocksDB, so that the next checkpoint writes only those that have
+/// changed. Immutable.
+/// <para>The <i>head</i> is a replica's state other than its records. A <i>section</i> is a piece of the head, such as a page of
+/// idempotency keys. Each section is stored as RocksDB values called <i>parts</i>.</para>
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Each part has a number, and a list gives their order. One commit writes the list and the new parts, and deletes all others.</item>
-/// <item>Only a commit that has succeeded in this process is built on. After a start or a failure, all sections are written again.</item>
+/// <item>Only the parts of a commit that succeeded in this process are reused. After a start or a failed commit, all sections are
+/// written again.</item>
 /// </list>
 /// </remarks>
 internal sealed class StoredSections
@@ -26,6 +32,8 @@ internal sealed class StoredSections
         IRecordDisk disk, IDiskBatch batch, uint store, IReadOnlyList<HeadSection> sections, StoredSections? last)
     {
         var next = new StoredSections();
+
+        // Keep the sections that are already on disk.
         foreach (var section in sections)
         {
             if (last is not null && last._sections.TryGetValue(section.Id, out var kept))
@@ -34,12 +42,14 @@ internal sealed class StoredSections
             }
         }
 
+        // Delete all other parts.
         var stored = NumbersOf(disk, store);
         foreach (var gone in stored.Except(next._sections.Values.SelectMany(static kept => kept.Numbers)).Order())
         {
             batch.Delete(RecordFormat.SectionKey(store, gone));
         }
 
+        // Write the new sections, under part numbers that are not in use.
         var lastNumber = stored.DefaultIfEmpty().Max();
         foreach (var section in sections.Where(section => !next._sections.ContainsKey(section.Id)))
         {
@@ -47,7 +57,8 @@ internal sealed class StoredSections
             var bytes = 0L;
             foreach (var part in section.Parts)
             {
-                numbers.Add(++lastNumber);
+                lastNumber++;
+                numbers.Add(lastNumber);
                 batch.Put(RecordFormat.SectionKey(store, lastNumber), part.Span);
                 bytes += part.Length;
             }
@@ -55,6 +66,7 @@ internal sealed class StoredSections
             next._sections.Add(section.Id, (numbers, bytes));
         }
 
+        // Write the list that gives the order of the parts.
         if (sections.Count > 0)
         {
             ulong[] order = [.. sections.SelectMany(section => next._sections[section.Id].Numbers)];

@@ -5,14 +5,16 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage.Segments;
 
 /// <summary>
-/// Entries that were copied to a file that may become the next segment (<see cref="SegmentChain.Begin"/>). They are already
-/// durable in their final place, as the records of the segment's second batch. The space before them is for the segment's header,
-/// its first batch, and the head of the second batch, which makes them valid.
+/// A copy of one group's log entries in a new file, made so that the old segments that hold them can be recycled. The copy is written
+/// in small steps in the background, and the file then becomes the next segment (<see cref="SegmentChain.Begin"/>).
+/// <para>The entries are written at their final offsets, as the records of the segment's second batch. Space is left before them for
+/// the segment's header, its first batch, and the header of the second batch. The copy counts as part of the log only once that last
+/// header is written.</para>
 /// </summary>
 internal sealed class CopiedEntries
 {
     private readonly BatchWriter _batch = new();
-    private readonly ArrayBufferWriter<byte> _heads = new();
+    private readonly ArrayBufferWriter<byte> _recordHeads = new();
     private readonly List<PendingChange> _changes = [];
     private long _end;
 
@@ -50,25 +52,28 @@ internal sealed class CopiedEntries
         for (var done = 0; done < entries.Count;)
         {
             var count = _batch.AddEntries(Log.Id, entries, done, out var offset);
-            var at = (int)BatchBytes + offset - BatchHeader.Bytes;
+
+            // Both BatchBytes and the offset include a batch header, but the copy has only one.
+            var offsetInCopy = (int)BatchBytes + offset - BatchHeader.Bytes;
             _changes.Add(new PendingChange(
                 PendingKind.Entries,
                 Log,
                 entries[done].Index,
                 entries[done].Term,
                 count,
-                at,
+                offsetInCopy,
                 _batch.Length - offset));
             done += count;
         }
 
+        // Only the records are written now. The batch header depends on the segment, so Head computes it later from the record heads.
         var records = _batch.Complete(BatchKind.Data, 0, 0, 0, out _)[BatchHeader.Bytes..];
         File.File.Write(_end, records);
         File.File.Sync();
         _end += records.Length;
         while (RecordHead.TryTake(ref records, out var record))
         {
-            _heads.Write(record[..RecordHead.Bytes]);
+            _recordHeads.Write(record[..RecordHead.Bytes]);
         }
     }
 
@@ -85,6 +90,6 @@ internal sealed class CopiedEntries
     public BatchHeader Head(ulong generation, uint previous)
     {
         var head = new BatchHeader(BatchKind.Data, (uint)_changes.Count, generation, (ulong)Begin, (uint)BatchBytes, previous, 0);
-        return head with { Checksum = head.ComputeChecksum(_heads.WrittenSpan) };
+        return head with { Checksum = head.ComputeChecksum(_recordHeads.WrittenSpan) };
     }
 }

@@ -2,7 +2,10 @@ using Flotilla.Raft;
 
 namespace Flotilla.Storage.Segments;
 
-/// <content>The groups' register records.</content>
+/// <content>
+/// Lookups of register records, which hold the writes of the modes <c>quorum</c> and <c>async</c>. A <i>run</i> locates consecutive
+/// records of one group in one segment. A reader pins the segments of its runs, so that they are not recycled while it reads.
+/// </content>
 internal sealed partial class GroupIndex
 {
     /// <summary>See <see cref="Wal.RegisterNumbers"/>.</summary>

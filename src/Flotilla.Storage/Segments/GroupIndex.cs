@@ -27,8 +27,8 @@ internal enum PendingKind
 }
 
 /// <summary>
-/// A change that becomes visible once its batch is durable. For entries it has their number, and the offset and size of their
-/// record in the batch. For register records it has their number.
+/// A change to the index that is applied once its batch is durable. <c>Count</c> is the number of entries from <c>Index</c> on.
+/// <c>Offset</c> and <c>Bytes</c> locate the log record within the batch. <c>Number</c> is the number of a register record.
 /// </summary>
 internal readonly record struct PendingChange(
     PendingKind Kind,
@@ -41,8 +41,10 @@ internal readonly record struct PendingChange(
     ulong Number = 0);
 
 /// <summary>
-/// All groups of the log. A lock protects their durable state, because any thread may read it while the appending thread changes
-/// it. The lock is held for lookups and updates only, never during disk operations.
+/// The in-memory index of the write-ahead log: for each Raft group, where its entries are on disk, and its <i>small states</i> (term,
+/// vote and the like: everything but entries and register records). An entry is <i>released</i> once the group no longer needs it.
+/// <para>A lock protects the durable state of the groups, because any thread may read it while the appending thread changes it. The
+/// lock is held for lookups and updates only, never during disk operations.</para>
 /// </summary>
 internal sealed partial class GroupIndex
 {
@@ -50,7 +52,7 @@ internal sealed partial class GroupIndex
     private readonly Lock _lock = new();
     private readonly Dictionary<GroupId, GroupLog> _groups;
     private readonly List<GroupLog> _leaving = []; // Groups that were removed by a batch that is not durable yet.
-    private ulong _newest;
+    private ulong _currentSegment;
 
     internal GroupIndex(IDisk disk, Dictionary<GroupId, GroupLog> recovered)
     {
@@ -143,26 +145,32 @@ internal sealed partial class GroupIndex
     {
         var next = from;
         long budget = Math.Max(1, maxBytes);
-        var none = into.Count;
-        var changes = -1;
+        var initialCount = into.Count;
+        int? changesAtFirstRun = null;
         while (next <= through && budget > 0)
         {
             Run run;
             lock (_lock)
             {
-                if (!_groups.TryGetValue(group, out var log) || (changes >= 0 && changes != log.Changes) || !log.TryFind(next, out run))
+                if (!_groups.TryGetValue(group, out var log) || !log.TryFind(next, out run))
                 {
                     break;
                 }
 
-                changes = log.Changes;
+                // Stop if entries were replaced or released meanwhile, so that the result does not mix two states of the log.
+                changesAtFirstRun ??= log.Changes;
+                if (log.Changes != changesAtFirstRun)
+                {
+                    break;
+                }
+
                 run.Segment.Pin();
             }
 
             try
             {
                 using var reader = new RunReader(_disk, group, run);
-                next = reader.Read(next, through, ref budget, into, none);
+                next = reader.Read(next, through, ref budget, into, initialCount);
             }
             finally
             {
@@ -206,6 +214,7 @@ internal sealed partial class GroupIndex
                         break;
                 }
 
+                // The group's entries have changed, so what recovery noted about them is out of date. Register changes skip this line.
                 change.Log.Noted = null;
             }
 
@@ -234,7 +243,7 @@ internal sealed partial class GroupIndex
     {
         lock (_lock)
         {
-            _newest = sequence;
+            _currentSegment = sequence;
         }
     }
 
@@ -248,7 +257,7 @@ internal sealed partial class GroupIndex
             foreach (var log in _groups.Values)
             {
                 var first = Earlier(log.FirstRun?.Segment, log.Registers.FirstRun?.Segment);
-                if (first is null || first.Sequence > oldest || first.Sequence == _newest)
+                if (first is null || first.Sequence > oldest || first.Sequence == _currentSegment)
                 {
                     continue;
                 }
@@ -262,7 +271,7 @@ internal sealed partial class GroupIndex
                 pins.Add(new SegmentPin(
                     log.Id,
                     log.LastUpTo(first.Sequence),
-                    (int)(_newest - oldest),
+                    (int)(_currentSegment - oldest),
                     log.Registers.LastIn(first),
                     log.BytesAfter(default),
                     oldest));
@@ -278,7 +287,7 @@ internal sealed partial class GroupIndex
     {
         lock (_lock)
         {
-            return _groups.TryGetValue(group, out var log) ? log.LastUpTo((oldest + _newest) / 2) : LogIndex.Zero;
+            return _groups.TryGetValue(group, out var log) ? log.LastUpTo((oldest + _currentSegment) / 2) : LogIndex.Zero;
         }
     }
 

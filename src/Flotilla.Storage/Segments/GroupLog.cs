@@ -4,9 +4,12 @@ using Flotilla.Raft;
 namespace Flotilla.Storage.Segments;
 
 /// <summary>
-/// What the log knows about one group: the small states, the positions of its entries, and the start of each term. The memory
-/// grows with the size of the log (one run for about every <see cref="RunBytes"/>), not with the number of entries. Everything
-/// here is durable, and is protected by the lock of the index. <see cref="Pending"/> holds what is appended but not durable yet.
+/// The write-ahead log's in-memory index of one Raft group: its hard state, where its entries are on disk, and where each term starts.
+/// <para>The index is sparse. One <see cref="Run"/> locates the consecutive entries within about <see cref="RunBytes"/> of a segment,
+/// so the memory grows with the size of the log, not with the number of entries. An entry is <i>released</i> once the group no longer
+/// needs it (log truncation).</para>
+/// <para>Everything here is durable, and is protected by the lock of <see cref="GroupIndex"/>. <see cref="Pending"/> holds what is
+/// appended but not durable yet.</para>
 /// </summary>
 internal sealed class GroupLog(GroupId id)
 {
@@ -88,13 +91,9 @@ internal sealed class GroupLog(GroupId id)
             Truncate(first);
             Add(new Run(first, last, segment, offset, _bytes));
         }
-        else if (_runs.Count > 0
-            && _runs[^1] is var run
-            && run.Segment == segment
-            && run.Last.Next == first
-            && offset - run.Offset < RunBytes)
+        else if (CanExtendLastRun(first, segment, offset))
         {
-            _runs[^1] = run with { Last = last };
+            _runs[^1] = _runs[^1] with { Last = last };
         }
         else
         {
@@ -141,12 +140,13 @@ internal sealed class GroupLog(GroupId id)
             return;
         }
 
-        // The term of the base keeps its start. Older terms are dropped.
+        // Drop the terms that end before the new base.
         while (_terms.Count > 1 && _terms[1].First <= through.Index)
         {
             _terms.RemoveAt(0);
         }
 
+        // If the known terms lack the base's term, or contradict it, the term that was passed in takes precedence.
         if (through.Term != Term.Zero && TermAt(through.Index) != through.Term)
         {
             if (_terms.Count > 0 && _terms[0].First <= through.Index)
@@ -257,6 +257,18 @@ internal sealed class GroupLog(GroupId id)
         return true;
     }
 
+    private bool CanExtendLastRun(LogIndex first, Segment segment, long offset)
+    {
+        if (_runs.Count == 0)
+        {
+            return false;
+        }
+
+        var run = _runs[^1];
+        return run.Segment == segment && run.Last.Next == first && offset - run.Offset < RunBytes;
+    }
+
+    // Binary search for the first run that ends at or after the index. Returns the number of runs if there is none.
     private int FirstRunReaching(LogIndex index)
     {
         var runs = CollectionsMarshal.AsSpan(_runs);
@@ -277,7 +289,7 @@ internal sealed class GroupLog(GroupId id)
         return low;
     }
 
-    // Assumes that all entries of a run have the same size.
+    // Estimates the bytes of the group's records up to an entry in _runs[at], assuming that all entries of a run have the same size.
     private long BytesUpTo(int at, LogIndex through)
     {
         var run = _runs[at];
@@ -287,21 +299,21 @@ internal sealed class GroupLog(GroupId id)
         }
 
         var end = at + 1 < _runs.Count ? _runs[at + 1].BytesBefore : _bytes;
-        var part = (double)(through - run.First + 1) / (run.Last - run.First + 1);
-        return run.BytesBefore + (long)((end - run.BytesBefore) * part);
+        var fraction = (double)(through - run.First + 1) / (run.Last - run.First + 1);
+        return run.BytesBefore + (long)((end - run.BytesBefore) * fraction);
     }
 
     private void DropRuns(LogIndex through)
     {
         Changes++;
-        var gone = 0;
-        while (gone < _runs.Count && _runs[gone].Last <= through)
+        var dropped = 0;
+        while (dropped < _runs.Count && _runs[dropped].Last <= through)
         {
-            _runs[gone].Segment.LiveRuns--;
-            gone++;
+            _runs[dropped].Segment.LiveRuns--;
+            dropped++;
         }
 
-        _runs.RemoveRange(0, gone);
+        _runs.RemoveRange(0, dropped);
     }
 
     private void Add(in Run run)

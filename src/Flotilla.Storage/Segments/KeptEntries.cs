@@ -2,7 +2,11 @@ using Flotilla.Raft;
 
 namespace Flotilla.Storage.Segments;
 
-/// <summary>The entries of a group at the time of a call of <see cref="Wal.Keep"/>.</summary>
+/// <summary>
+/// The log entries that a group still needs, on their way to the end of the write-ahead log, so that their old segments can be
+/// recycled. <see cref="Wal.Keep"/> selects them, <see cref="Wal.Read"/> reads or copies them, and <see cref="Wal.Rewrite"/> appends
+/// them.
+/// </summary>
 public sealed class KeptEntries
 {
     internal KeptEntries(GroupLog log, LogIndex first, LogIndex last, long changes)
@@ -24,6 +28,7 @@ public sealed class KeptEntries
 
     internal GroupLog Log { get; }
 
+    /// <summary>The group's change counter when the entries were selected. If it differs later, the rewrite is cancelled.</summary>
     internal long Changes { get; }
 
     /// <summary>The entries, if they were read for the next batch.</summary>

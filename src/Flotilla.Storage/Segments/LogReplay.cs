@@ -4,13 +4,14 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage.Segments;
 
 /// <summary>
-/// Rebuilds the state of all groups from the records of the log, in order. Returns a description if a batch with a valid checksum
-/// has invalid content. The reason is then damage from before the checksum was calculated, or a bug.
+/// Rebuilds the in-memory index of all Raft groups on startup, by applying the batches of the write-ahead log in order.
+/// <para>Each method returns null on success, or else a description of the problem. The batches have passed their checksums, so a
+/// problem means a bug, or corruption from before the checksum was calculated.</para>
 /// </summary>
 internal sealed class LogReplay
 {
     private readonly Dictionary<GroupId, GroupLog> _groups = [];
-    private bool _begun;
+    private bool _isPastFirstBatch;
 
     /// <summary>The groups found.</summary>
     public Dictionary<GroupId, GroupLog> Groups => _groups;
@@ -18,7 +19,9 @@ internal sealed class LogReplay
     /// <summary>The oldest segment that is still needed, according to the batches. The highest value counts.</summary>
     public ulong Oldest { get; private set; } = 1;
 
-    /// <summary>The next segment, according to the last seal; or 0.</summary>
+    /// <summary>
+    /// If the last batch was a seal (which ends a segment), the sequence number of the segment that must follow. Otherwise 0.
+    /// </summary>
     public ulong SealedTo { get; private set; }
 
     /// <summary>Applies a batch. Returns null, or a description of the problem.</summary>
@@ -36,7 +39,7 @@ internal sealed class LogReplay
             at += record.Length;
         }
 
-        _begun = true;
+        _isPastFirstBatch = true;
         return null;
     }
 
@@ -162,7 +165,7 @@ internal sealed class LogReplay
     // that were read.
     private string? ApplyLast(GroupLog group, LogIndex index, Term term)
     {
-        if (!_begun)
+        if (!_isPastFirstBatch)
         {
             group.BeginAt(index, term);
             return null;
@@ -192,7 +195,7 @@ internal sealed class LogReplay
 
     private string? ApplyRegistersReleased(GroupLog group, ulong through, ulong last)
     {
-        if (!_begun)
+        if (!_isPastFirstBatch)
         {
             group.Registers.BeginAt(through, last);
             return null;

@@ -4,17 +4,21 @@ using Flotilla.Raft;
 namespace Flotilla.Storage.Segments;
 
 /// <summary>
-/// What recovery collects while it reads a group's entries: the configurations, and the cost of each entry that no commit hint
-/// covers yet. Holds the configurations in memory, and four bytes for each of these entries until <see cref="Finish"/>.
+/// Collects what Raft needs to know about a group's entries after a restart, while recovery reads the log: the configuration entries,
+/// and the total size (<i>cost</i>) of the uncommitted entries.
+/// <para>The commit index that the log stores is only a lower bound (the <i>commit hint</i>), and rises as recovery proceeds. So the
+/// cost of each entry above it is kept in a queue, four bytes per entry, until <see cref="Finish"/>.</para>
 /// </summary>
 internal sealed class RecoveredEntries
 {
     private static readonly int FixedCost = default(Entry).Cost;
 
     private readonly List<Entry> _configurations = [];
+
+    // The queue is _costs from _queueStart on. Its first element is the cost of the entry after _indexBeforeQueue.
     private readonly List<int> _costs = [];
-    private int _head;
-    private LogIndex _floor;
+    private int _queueStart;
+    private LogIndex _indexBeforeQueue;
 
     /// <summary>The configuration entries, in order.</summary>
     public IReadOnlyList<Entry> Configurations => [.. _configurations];
@@ -22,27 +26,29 @@ internal sealed class RecoveredEntries
     /// <summary>After <see cref="Finish"/>: the cost of all entries after the commit hint.</summary>
     public long CostAboveCommit { get; private set; }
 
+    private int QueueLength => _costs.Count - _queueStart;
+
     /// <summary>Ends the collection. <paramref name="commit"/> is the last commit hint.</summary>
     public void Finish(LogIndex commit)
     {
         Commit(commit);
         CostAboveCommit = 0;
-        foreach (var cost in CollectionsMarshal.AsSpan(_costs)[_head..])
+        foreach (var cost in CollectionsMarshal.AsSpan(_costs)[_queueStart..])
         {
             CostAboveCommit += cost;
         }
 
         _costs.Clear();
         _costs.Capacity = 0;
-        _head = 0;
+        _queueStart = 0;
     }
 
     /// <summary>Adds an entry. If it does not follow the previous one, the collection starts again.</summary>
     public void Add(LogIndex index, Term term, EntryKind kind, ReadOnlySpan<byte> payload)
     {
-        if (index != _floor + (ulong)(_costs.Count - _head + 1))
+        if (index != _indexBeforeQueue + (ulong)(QueueLength + 1))
         {
-            Forget(index.Previous);
+            RestartQueueAfter(index.Previous);
         }
 
         _costs.Add(FixedCost + payload.Length);
@@ -56,34 +62,34 @@ internal sealed class RecoveredEntries
     public void Truncate(LogIndex first)
     {
         _configurations.RemoveAll(e => e.Index >= first);
-        if (first <= _floor)
+        if (first <= _indexBeforeQueue)
         {
-            Forget(first.Previous);
+            RestartQueueAfter(first.Previous);
         }
         else
         {
-            var keep = (int)Math.Min((ulong)(_costs.Count - _head), first - _floor - 1);
-            _costs.RemoveRange(_head + keep, _costs.Count - _head - keep);
+            var keep = (int)Math.Min((ulong)QueueLength, first - _indexBeforeQueue - 1);
+            _costs.RemoveRange(_queueStart + keep, QueueLength - keep);
         }
     }
 
     /// <summary>Entries up to <paramref name="through"/> are committed.</summary>
     public void Commit(LogIndex through)
     {
-        if (through <= _floor)
+        if (through <= _indexBeforeQueue)
         {
             return;
         }
 
-        var gone = (int)Math.Min((ulong)(_costs.Count - _head), through - _floor);
-        _head += gone;
-        _floor += (ulong)gone;
+        var committed = (int)Math.Min((ulong)QueueLength, through - _indexBeforeQueue);
+        _queueStart += committed;
+        _indexBeforeQueue += (ulong)committed;
 
         // The list is compacted when half of it is unused, so each cost moves at most once on average.
-        if (_head > 1024 && _head * 2 > _costs.Count)
+        if (_queueStart > 1024 && _queueStart * 2 > _costs.Count)
         {
-            _costs.RemoveRange(0, _head);
-            _head = 0;
+            _costs.RemoveRange(0, _queueStart);
+            _queueStart = 0;
         }
     }
 
@@ -98,13 +104,13 @@ internal sealed class RecoveredEntries
     public void Reset()
     {
         _configurations.Clear();
-        Forget(LogIndex.Zero);
+        RestartQueueAfter(LogIndex.Zero);
     }
 
-    private void Forget(LogIndex floor)
+    private void RestartQueueAfter(LogIndex index)
     {
         _costs.Clear();
-        _head = 0;
-        _floor = floor;
+        _queueStart = 0;
+        _indexBeforeQueue = index;
     }
 }

@@ -7,8 +7,9 @@ namespace Flotilla.Storage.Segments;
 internal readonly record struct RegisterRun(ulong First, ulong Last, Segment Segment, long Offset, long BytesBefore);
 
 /// <summary>
-/// The positions of one group's register records that are durable and still needed. Holds one run in memory for about every
-/// <see cref="GroupLog.RunBytes"/>. Protected by the lock of the index.
+/// The in-memory index of one group's <i>register records</i>: the records in the write-ahead log that hold the writes of the modes
+/// <c>quorum</c> and <c>async</c>. They are numbered from 1. The index covers those that are durable and still needed, with one
+/// <see cref="RegisterRun"/> for about every <see cref="GroupLog.RunBytes"/>. Protected by the lock of <see cref="GroupIndex"/>.
 /// </summary>
 internal sealed class RegisterLog
 {

@@ -9,7 +9,11 @@ namespace Flotilla.Storage.Segments;
 /// <param name="Bytes">The bytes, which the receiver owns.</param>
 public readonly record struct RegisterBlob(ulong Number, ReadOnlyMemory<byte> Bytes);
 
-/// <summary>Reads register records. It passes over all records from the start of a run, and verifies those of the group.</summary>
+/// <summary>
+/// Reads a group's <i>register records</i> (its writes in the modes <c>quorum</c> and <c>async</c>) back from the write-ahead log. A
+/// <i>run</i> gives the offset of the first of several consecutive records. The reader scans from there, skips all other log records,
+/// and verifies the checksums of the records that it returns.
+/// </summary>
 internal static class RegisterReader
 {
     private const int HeadBytes = 32;
@@ -36,13 +40,18 @@ internal static class RegisterReader
                 yield return new RegisterBlob(next, bytes);
             }
 
-            next += isNext ? 1UL : 0;
+            if (isNext)
+            {
+                next++;
+            }
+
             offset += length;
         }
     }
 
-    // Reads the record at an offset, of any group. Returns false if it is damaged, or if it belongs to this group and is not the
-    // next one.
+    // Reads the log record at an offset, which may be of any kind and group. Returns false if it is damaged, or if it is a register
+    // record of this group with an unexpected number. Sets isNext if it is the expected record, and bytes only if its number is also
+    // above "after".
     private static bool TryRead(
         RecordWindow window,
         GroupId group,

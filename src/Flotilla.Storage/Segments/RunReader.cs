@@ -4,10 +4,18 @@ using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Segments;
 
-/// <summary>Reads entries. It passes over all records from the start of a run, and verifies those that it returns.</summary>
+/// <summary>
+/// Reads the Raft entries of one <see cref="Run"/> from the write-ahead log. A run gives only the offset of the first log record with
+/// consecutive entries of a group. The reader scans from there, skips all other records, and verifies the checksums of the records
+/// whose entries it returns.
+/// </summary>
 internal readonly ref struct RunReader
 {
+    // The bytes of a record before its first entry. They say which group and which entries the record holds.
     private const int RecordPeekBytes = 40;
+
+    // The kind and the length that precede each entry's payload.
+    private const int EntryHeadBytes = 5;
 
     private readonly IDisk _disk;
     private readonly GroupId _group;
@@ -24,10 +32,10 @@ internal readonly ref struct RunReader
 
     /// <summary>
     /// Reads the entries of the run from <paramref name="from"/> through <paramref name="through"/>, while
-    /// <paramref name="budget"/> lasts, and reduces it by their cost. If the list still has only <paramref name="none"/> items,
+    /// <paramref name="budget"/> lasts, and reduces it by their cost. If the list still has only <paramref name="initialCount"/> items,
     /// one entry is added whatever it costs. Returns the index after the last entry.
     /// </summary>
-    public LogIndex Read(LogIndex from, LogIndex through, ref long budget, List<Entry> into, int none)
+    public LogIndex Read(LogIndex from, LogIndex through, ref long budget, List<Entry> into, int initialCount)
     {
         through = LogIndex.Min(through, _run.Last);
         var next = _run.First;
@@ -60,13 +68,13 @@ internal readonly ref struct RunReader
                         throw Damaged(offset);
                     }
 
-                    var done = Take(record, first, term, from, through, ref budget, into, none);
-                    if (done < LogIndex.Min(next, through.Next))
+                    var nextUnread = CopyEntries(record, first, term, from, through, ref budget, into, initialCount);
+                    if (nextUnread < LogIndex.Min(next, through.Next))
                     {
-                        return done;
+                        return nextUnread; // The budget ran out within this record.
                     }
 
-                    from = done;
+                    from = nextUnread;
                 }
             }
 
@@ -80,7 +88,7 @@ internal readonly ref struct RunReader
     public void Dispose() => _window.Dispose();
 
     // Copies the needed part of a record once. Its entries share the copy.
-    private static LogIndex Take(
+    private static LogIndex CopyEntries(
         ReadOnlySpan<byte> record,
         LogIndex first,
         Term term,
@@ -88,8 +96,9 @@ internal readonly ref struct RunReader
         LogIndex through,
         ref long budget,
         List<Entry> into,
-        int none)
+        int initialCount)
     {
+        // Skip the entries before the requested range.
         var index = first;
         var cursor = new RecordReader(record).Entries;
         while (index < from && cursor.TryNext())
@@ -97,21 +106,23 @@ internal readonly ref struct RunReader
             index = index.Next;
         }
 
+        // Count the entries that fit into the budget. The very first entry of a read is always taken.
         var begin = cursor.Offset;
         var end = begin;
-        var ahead = cursor;
+        var lookahead = cursor;
         var wanted = 0;
-        while (index + (ulong)wanted <= through && ahead.TryNext())
+        while (index + (ulong)wanted <= through && lookahead.TryNext())
         {
-            long cost = new Entry(default, default, default, default).Cost + ahead.Payload.Length;
-            if (cost > budget && into.Count + wanted > none)
+            long cost = new Entry(default, default, default, default).Cost + lookahead.Payload.Length;
+            var hasEntry = into.Count + wanted > initialCount;
+            if (cost > budget && hasEntry)
             {
                 budget = 0;
                 break;
             }
 
             budget -= cost;
-            end = ahead.Offset;
+            end = lookahead.Offset;
             wanted++;
         }
 
@@ -120,8 +131,8 @@ internal readonly ref struct RunReader
         for (; wanted > 0; wanted--)
         {
             _ = cursor.TryNext();
-            into.Add(new Entry(index, term, cursor.Kind, copy.AsMemory(at + 5, cursor.Payload.Length)));
-            at += 5 + cursor.Payload.Length;
+            into.Add(new Entry(index, term, cursor.Kind, copy.AsMemory(at + EntryHeadBytes, cursor.Payload.Length)));
+            at += EntryHeadBytes + cursor.Payload.Length;
             index = index.Next;
         }
 

@@ -4,7 +4,10 @@ using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Segments;
 
-/// <summary>A file for segments. The number in its name never changes. The header says which segment it holds.</summary>
+/// <summary>
+/// A file of the write-ahead log. Files are reused for later segments, so the number in the name says nothing about the position in the
+/// log. Only the file's header does.
+/// </summary>
 internal sealed record SegmentFile(string Name, IDiskFile File)
 {
     private const string Extension = ".wal";
@@ -20,7 +23,9 @@ internal sealed record SegmentFile(string Name, IDiskFile File)
 }
 
 /// <summary>
-/// One segment of the log. The lock of the index protects <see cref="LiveRuns"/> and new pins. Releasing a pin needs no lock.
+/// One segment of the write-ahead log. Its file can be recycled once no <see cref="Run"/> refers to it or to an older segment, and no
+/// reader has pinned it. The lock of <see cref="GroupIndex"/> protects <see cref="LiveRuns"/> and new pins. Releasing a pin needs no
+/// lock.
 /// </summary>
 internal sealed class Segment(SegmentFile file, SegmentHeader header)
 {

@@ -9,8 +9,12 @@ namespace Flotilla.Storage.Segments;
 internal readonly record struct LogEnd(Segment Segment, long Offset, uint Checksum);
 
 /// <summary>
-/// The segments as one log that grows at its end. Only for the appending thread. After an exception the log must not be written
-/// again, because it is unknown which bytes reached the disk (fsyncgate). Only a recovery can find out.
+/// Appends batches to the write-ahead log, which is a chain of segment files. Starts new segments, and recycles old ones.
+/// <para>A segment begins with the <i>small states</i> of all groups (term, vote and the like), so that older segments can be dropped.
+/// It ends with a <i>seal</i>, a batch that names the next segment. Its <i>generation</i> is a random number that each batch repeats,
+/// to tell the batch from old data in a reused file.</para>
+/// <para>Only for the appending thread. After an exception the log must not be written again, because it is unknown which bytes reached
+/// the disk (fsyncgate). Only a recovery can find out.</para>
 /// </summary>
 internal sealed class SegmentChain : IDisposable
 {

@@ -5,9 +5,11 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage.Segments;
 
 /// <summary>
-/// The files that are not segments now: free ones, and one that is ready to become the next segment. To prepare a file, the pool
-/// fills it with zeros if it is new, and durably erases its header before anything else in it changes. So a crash never leaves an
-/// old header with new content. Thread-safe: a background thread may prepare a file while the log is written.
+/// Supplies the write-ahead log with preallocated files for new segments, and takes old segment files back for reuse. The pool holds
+/// free files, and one <i>spare</i> that is ready to become the next segment.
+/// <para>To prepare a file, the pool fills it with zeros if it is new, and durably erases its header before anything else in it
+/// changes. So a crash never leaves an old header with new content. Thread-safe: a background thread may prepare a file while the log
+/// is written.</para>
 /// </summary>
 internal sealed class SegmentPool : IDisposable
 {

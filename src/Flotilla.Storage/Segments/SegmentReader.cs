@@ -4,8 +4,10 @@ using Flotilla.Wire.Log;
 namespace Flotilla.Storage.Segments;
 
 /// <summary>
-/// Reads the batches of one segment in order, and searches the bytes after its end for proof that more was durable. For recovery.
-/// Not thread-safe.
+/// Reads the batches of one segment of the write-ahead log during recovery. Not thread-safe.
+/// <para>When a batch is invalid, recovery must tell a torn write from corruption. So the reader can search the rest of the file for a
+/// <i>witness</i>: a later batch whose header proves that the invalid batch had been synced. A segment's <i>generation</i> is a random
+/// number that all its batch headers repeat.</para>
 /// </summary>
 internal sealed class SegmentReader : IDisposable
 {

@@ -4,7 +4,13 @@ using Flotilla.Wire.Log;
 
 namespace Flotilla.Storage.Segments;
 
-/// <summary>Finds the segments on the disk, reads them in order, and decides where the log ends.</summary>
+/// <summary>
+/// Recovers the write-ahead log on startup: finds the segment files, replays them in order, and decides where the log ends. A torn
+/// write at the end is discarded, and corruption anywhere else stops the node.
+/// <para>A <i>batch</i> is what one write and one sync add. A <i>seal</i> is the last batch of a segment, and names the next segment. A
+/// segment's <i>generation</i> is a random number that all its batches repeat. A <i>witness</i> is a later batch that proves that an
+/// invalid batch had been synced.</para>
+/// </summary>
 /// <remarks>
 /// Why no durable data is lost, and no other data appears:
 /// <list type="number">

@@ -49,7 +49,9 @@ internal static class SnapshotFormat
         return ok;
     }
 
-    /// <summary>Whether the header matches its checksum. An unknown version is then no damage.</summary>
+    /// <summary>
+    /// Whether the header matches its checksum. If it does, an unknown version comes from another release, and not from corruption.
+    /// </summary>
     public static bool HasSoundHeader(ReadOnlySpan<byte> header) =>
         header.Length >= HeaderBytes && BlockFormat.Verify(header[..HeaderBytes], 0, out _);
 
@@ -61,7 +63,7 @@ internal static class SnapshotFormat
         if (from.Length < HeaderBytes
             || !TryReadVersion(from, out var version)
             || version != Version
-            || !BlockFormat.Verify(from = from[..HeaderBytes], 0, out checksum))
+            || !BlockFormat.Verify(from[..HeaderBytes], 0, out checksum))
         {
             return false;
         }

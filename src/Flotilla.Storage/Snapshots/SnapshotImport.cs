@@ -3,8 +3,9 @@ using Flotilla.Storage.Records;
 namespace Flotilla.Storage.Snapshots;
 
 /// <summary>
-/// Copies a snapshot file into a new store, a part at a time. The store gets its head with the replica's next checkpoint. Until then the
-/// file is the durable state. One thread at a time, which may block.
+/// Copies a snapshot file into a new store (a replica's key range in RocksDB), in several commits, so that the snapshot need not fit
+/// into memory. The store becomes the replica's durable state only with the replica's next checkpoint. Until then, a restart imports
+/// the file again. One thread at a time, which may block.
 /// </summary>
 public sealed class SnapshotImport : IDisposable
 {
@@ -12,7 +13,7 @@ public sealed class SnapshotImport : IDisposable
     private readonly SnapshotReader _file;
     private readonly ImageImport _import;
     private readonly long _commitBytes;
-    private bool _isRead;
+    private bool _isAtEndOfFile;
     private bool _isFinished;
 
     /// <summary>Opens a snapshot, which then stays until this is disposed.</summary>
@@ -30,20 +31,27 @@ public sealed class SnapshotImport : IDisposable
     public long Bytes => _import.Store.Records.Bytes;
 
     /// <summary>All records are on disk.</summary>
-    public bool IsDone => _isRead && _import.Store.UnwrittenBytes == 0;
+    public bool IsDone => _isAtEndOfFile && _import.Store.UnwrittenBytes == 0;
 
-    /// <summary>Copies the next part.</summary>
+    /// <summary>Reads blocks until enough records for one commit are in memory, and commits them.</summary>
     public void Continue()
     {
-        for (byte[] block = []; !_isRead && _import.Store.UnwrittenBytes < _commitBytes;)
+        byte[] block = [];
+        while (!_isAtEndOfFile && _import.Store.UnwrittenBytes < _commitBytes)
         {
-            _isRead = !_file.TryRead(out var bytes);
-            if (!_isRead)
+            if (!_file.TryRead(out var bytes))
             {
-                block = block.Length < bytes.Length ? new byte[2 * bytes.Length] : block;
-                bytes.CopyTo(block);
-                _import.Add(block.AsMemory(0, bytes.Length));
+                _isAtEndOfFile = true;
+                break;
             }
+
+            if (block.Length < bytes.Length)
+            {
+                block = new byte[2 * bytes.Length];
+            }
+
+            bytes.CopyTo(block);
+            _import.Add(block.AsMemory(0, bytes.Length));
         }
 
         var part = _import.TakePart();

@@ -28,14 +28,15 @@ public sealed class SnapshotReader : IDisposable
     public SnapshotInfo Info => _expected;
 
     /// <summary>
-    /// Reads the next block, which is valid until the next call. Returns false at the end. Only then is the whole snapshot
-    /// verified, so the caller must not use its content finally before.
+    /// Reads the next block, which is valid until the next call. Returns false at the end. Only then is the whole snapshot verified, so
+    /// the caller must treat what it has read as provisional until then.
     /// </summary>
     /// <exception cref="SnapshotCorruptException">The file is damaged.</exception>
     public bool TryRead(out ReadOnlySpan<byte> block)
     {
         ObjectDisposedException.ThrowIf(_disposed, this);
-        return (_blocks ??= Begin()).TryRead(out block);
+        _blocks ??= VerifyHeader();
+        return _blocks.TryRead(out block);
     }
 
     /// <summary>Closes the file and removes the pin.</summary>
@@ -60,7 +61,7 @@ public sealed class SnapshotReader : IDisposable
         }
     }
 
-    private BlockReader Begin()
+    private BlockReader VerifyHeader()
     {
         Span<byte> header = stackalloc byte[SnapshotFormat.HeaderBytes];
         header = header[.._file.Read(0, header)];

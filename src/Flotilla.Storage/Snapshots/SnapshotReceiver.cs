@@ -162,7 +162,10 @@ public sealed class SnapshotReceiver : IDisposable
             + "It was deleted; the sender has to send it again, or another.");
 }
 
-/// <summary>A partly received snapshot. At most one receiver uses it. Without a receiver it is parked.</summary>
+/// <summary>
+/// A partly received snapshot. At most one receiver uses it at a time. Between receivers the store keeps it (it is <i>parked</i>), so
+/// that an interrupted transfer can resume.
+/// </summary>
 internal sealed class PartialSnapshot(SnapshotInfo info, string name)
 {
     public SnapshotInfo Info { get; } = info;

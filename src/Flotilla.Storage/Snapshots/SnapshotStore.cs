@@ -15,7 +15,7 @@ namespace Flotilla.Storage.Snapshots;
 /// <list type="number">
 /// <item>A file is synced before it gets its final name. So a file with the extension <c>.snap</c> is complete, unless it was
 /// damaged later.</item>
-/// <item>Callers release or reset the log only behind a complete snapshot or a checkpoint, and the newest of these is never
+/// <item>Callers release or reset the log only up to a complete snapshot or a checkpoint, and the newest of these is never
 /// deleted. So at a start there is one that reaches the start of the log. <see cref="Recover"/> checks this.</item>
 /// <item>Deletions are not synced. If a crash restores a deleted snapshot, it holds committed state, and is deleted again.</item>
 /// </list>
@@ -197,7 +197,7 @@ public sealed class SnapshotStore
     /// Never deletes the newest snapshot of a group before a checkpoint replaces it, because the log may start behind it.
     /// </summary>
     /// <param name="info">The snapshot.</param>
-    /// <param name="isUnused">Its replica has never heard of it, so it may go even if it is the newest.</param>
+    /// <param name="isUnused">The replica was never told about the snapshot, so it may be deleted even if it is the newest.</param>
     public void Drop(SnapshotInfo info, bool isUnused = false)
     {
         ArgumentNullException.ThrowIfNull(info);
@@ -471,7 +471,7 @@ public sealed class SnapshotStore
 
     private List<SnapshotFile> FilesOf(GroupId group) => _files.TryGetValue(group.Value, out var files) ? files : [];
 
-    // Of two snapshots with the same index this returns the later one. They hold the same state.
+    // Two snapshots with the same index hold the same state. In that case, this returns the one that was added later.
     private SnapshotFile? LatestFile(GroupId group)
     {
         SnapshotFile? latest = null;

@@ -63,14 +63,14 @@ public sealed class SnapshotTransfers(SnapshotStore store)
     public void Drop(GroupId group, SnapshotMeta snapshot)
     {
         ArgumentNullException.ThrowIfNull(snapshot);
-        End(group, snapshot.Id);
+        EndTransfers(group, snapshot.Id);
         store.Drop(SnapshotInfo.Of(group, snapshot));
     }
 
     /// <summary>Deletes all snapshots of a group.</summary>
     public void Remove(GroupId group)
     {
-        End(group, only: null);
+        EndTransfers(group, snapshotId: null);
         store.Remove(group);
     }
 
@@ -91,14 +91,16 @@ public sealed class SnapshotTransfers(SnapshotStore store)
         _sources.Clear();
     }
 
-    private void End(GroupId group, ulong? only)
+    // Ends the group's transfers of one snapshot, or of all snapshots if the id is null.
+    private void EndTransfers(GroupId group, ulong? snapshotId)
     {
-        if (_receivers.TryGetValue(group, out var receiver) && (only is null || receiver.Info.Id == only))
+        if (_receivers.TryGetValue(group, out var receiver) && (snapshotId is null || receiver.Info.Id == snapshotId))
         {
             Forget(group)!.Abandon();
         }
 
-        foreach (var (key, source) in _sources.Where(s => s.Key.Group == group && (only is null || s.Value.Info.Id == only)).ToArray())
+        var ended = _sources.Where(s => s.Key.Group == group && (snapshotId is null || s.Value.Info.Id == snapshotId)).ToArray();
+        foreach (var (key, source) in ended)
         {
             _sources.Remove(key);
             source.Dispose();

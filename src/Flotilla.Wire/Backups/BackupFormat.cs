@@ -8,8 +8,9 @@ namespace Flotilla.Wire.Backups;
 public static class BackupFormat
 {
     /// <summary>
-    /// Format 1 had one image of each shard, so slots that moved during the backup could be missing or duplicated. This one may have
-    /// several images of one shard, and together they have every slot. Format 3 is the same with collections.
+    /// Format 2. An <i>image</i> is a snapshot of one shard. Format 1 had one image of each shard, so slots that moved during the
+    /// backup could be missing or duplicated. Format 2 may have several images of one shard, and together they cover every slot. Format
+    /// 3 is format 2 with collections.
     /// </summary>
     public const ushort AllSlots = 2;
 
@@ -80,8 +81,12 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
     }
 
     /// <summary>The checksum that the next frame continues. It is the same in all formats from 2 on.</summary>
-    public uint ChecksumBehind() =>
-        Crc32C.Compute(0, (this with { Format = Math.Min(Format, BackupFormat.AllSlots) }).EncodeStart().AsSpan(..^sizeof(uint)));
+    public uint ChecksumBehind()
+    {
+        var normalized = this with { Format = Math.Min(Format, BackupFormat.AllSlots) };
+        var withoutChecksum = normalized.EncodeStart().AsSpan(..^sizeof(uint));
+        return Crc32C.Compute(0, withoutChecksum);
+    }
 
     /// <summary>Reads what <see cref="Encode"/> wrote.</summary>
     /// <exception cref="BackupDamagedException">The frame has no valid head, or the format is unknown.</exception>

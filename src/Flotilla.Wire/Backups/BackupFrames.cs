@@ -58,8 +58,8 @@ public sealed class BackupFrameWriter(uint checksum = 0)
         var span = to.GetSpan(content.Length + BackupFormat.FrameOverheadBytes);
         span[0] = (byte)kind;
         BinaryPrimitives.WriteUInt32LittleEndian(span[1..], (uint)content.Length);
-        content.CopyTo(span[5..]);
-        var end = 5 + content.Length;
+        content.CopyTo(span[BackupFrameReader.HeadBytes..]);
+        var end = BackupFrameReader.HeadBytes + content.Length;
         Checksum = Crc32C.Compute(Checksum, span[..end]);
         BinaryPrimitives.WriteUInt32LittleEndian(span[end..], Checksum);
         to.Advance(end + sizeof(uint));
@@ -75,7 +75,8 @@ public sealed class BackupFrameWriter(uint checksum = 0)
 /// <param name="offset">The position of <paramref name="from"/> in the file.</param>
 public sealed class BackupFrameReader(Stream from, uint checksum = 0, long offset = 0)
 {
-    private const int HeadBytes = 1 + sizeof(uint);
+    /// <summary>The bytes of a frame before its content: the kind and the length.</summary>
+    internal const int HeadBytes = 1 + sizeof(uint);
     private readonly byte[] _buffer = new byte[BackupFormat.MaxContentBytes + BackupFormat.FrameOverheadBytes];
     private uint _checksum = checksum;
 
@@ -96,9 +97,8 @@ public sealed class BackupFrameReader(Stream from, uint checksum = 0, long offse
         var length = BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(1));
         Require(length <= BackupFormat.MaxContentBytes, "it is damaged here: there is no frame of such a length");
         var rest = (int)length + sizeof(uint);
-        Require(
-            await from.ReadAtLeastAsync(_buffer.AsMemory(HeadBytes, rest), rest, throwOnEndOfStream: false, cancel) == rest,
-            "it is truncated");
+        var restRead = await from.ReadAtLeastAsync(_buffer.AsMemory(HeadBytes, rest), rest, throwOnEndOfStream: false, cancel);
+        Require(restRead == rest, "it is truncated");
         var end = HeadBytes + (int)length;
         _checksum = Crc32C.Compute(_checksum, _buffer.AsSpan(0, end));
         Require(BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(end)) == _checksum, "it is damaged here: the checksum is wrong");

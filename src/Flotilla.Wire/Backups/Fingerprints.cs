@@ -4,8 +4,9 @@ using System.Security.Cryptography;
 namespace Flotilla.Wire.Backups;
 
 /// <summary>
-/// Tells whether a record has changed: 64 bits of its SHA-256. Clients don't know the salt, so they can't choose two values that look
-/// the same. Versions are not used, since they may repeat after a recovery. Not thread-safe.
+/// Computes the fingerprints by which an incremental backup detects that a record has changed: 64 bits of a salted SHA-256. Clients
+/// don't know the salt, so they can't choose two values that collide. The backup cannot compare record versions instead, because
+/// versions may repeat after a recovery. Not thread-safe.
 /// </summary>
 public sealed class Fingerprints(ulong salt) : IDisposable
 {
@@ -24,7 +25,7 @@ public sealed class Fingerprints(ulong salt) : IDisposable
         BinaryPrimitives.WriteInt64LittleEndian(head[^sizeof(long)..], expiresAtMs);
         _hash.AppendData(head);
         _hash.AppendData(value);
-        _hash.GetHashAndReset(_head);
+        _hash.GetHashAndReset(_head); // The buffer is free again, so it receives the hash.
         return BinaryPrimitives.ReadUInt64LittleEndian(_head);
     }
 

@@ -20,8 +20,9 @@ public enum BatchKind : byte
 }
 
 /// <summary>
-/// The head of a batch, which is the unit of one write and one sync. It has the format of a record, so a reader can walk over
-/// batches like over records. Because of its own checksum it is recognized even if the batch before it is damaged.
+/// The header of a batch in the write-ahead log. A batch is the unit of group commit: one write and one sync. The header has the format
+/// of a log record, so a reader can skip it like any record. It has a checksum of its own, so recovery recognizes it even if the batch
+/// before it is damaged.
 /// </summary>
 /// <param name="Kind">The kind of the batch.</param>
 /// <param name="Records">How many records follow.</param>
@@ -40,11 +41,15 @@ public readonly record struct BatchHeader(
     /// <summary>The generation's offset in the head. Recovery searches for the generation.</summary>
     public const int GenerationOffset = 16;
 
+    // The batch's checksum covers the bytes between the head's own checksum and the field for the batch's checksum.
+    private const int CoveredStart = 4;
+    private const int CoveredEnd = 40;
+
     /// <summary>Encodes into the first <see cref="Bytes"/> of <paramref name="to"/>.</summary>
     public void Write(Span<byte> to)
     {
         to = to[..Bytes];
-        WriteSeed(to);
+        WriteCoveredFields(to);
         BinaryPrimitives.WriteUInt32LittleEndian(to[40..], Checksum);
         BinaryPrimitives.WriteUInt32LittleEndian(to[44..], 0);
         RecordHead.WriteChecksum(to);
@@ -84,8 +89,8 @@ public readonly record struct BatchHeader(
     public uint? ComputeChecksum(ReadOnlySpan<byte> records, bool verify)
     {
         Span<byte> fields = stackalloc byte[Bytes];
-        WriteSeed(fields);
-        var checksum = Crc32C.Compute(Previous, fields[4..40]);
+        WriteCoveredFields(fields);
+        var checksum = Crc32C.Compute(Previous, fields[CoveredStart..CoveredEnd]);
         uint count = 0;
         while (!records.IsEmpty)
         {
@@ -105,11 +110,11 @@ public readonly record struct BatchHeader(
     public uint ComputeChecksum(ReadOnlySpan<byte> recordHeads)
     {
         Span<byte> fields = stackalloc byte[Bytes];
-        WriteSeed(fields);
-        return Crc32C.Compute(Crc32C.Compute(Previous, fields[4..40]), recordHeads);
+        WriteCoveredFields(fields);
+        return Crc32C.Compute(Crc32C.Compute(Previous, fields[CoveredStart..CoveredEnd]), recordHeads);
     }
 
-    private void WriteSeed(Span<byte> to)
+    private void WriteCoveredFields(Span<byte> to)
     {
         BinaryPrimitives.WriteUInt32LittleEndian(to[4..], Bytes);
         to[8] = (byte)RecordKind.Batch;

@@ -5,8 +5,10 @@ using Flotilla.Raft;
 namespace Flotilla.Wire.Log;
 
 /// <summary>
-/// Collects the records of one batch in one growing buffer. Each payload is copied once, into this buffer, and an entry needs no
-/// allocation. Not thread-safe.
+/// Encodes a batch of the write-ahead log, which is the unit of one write and one sync. <see cref="RecordKind"/> documents the byte
+/// layout of each record, and so the offsets that are used here.
+/// <para>Collects the records of one batch in one growing buffer. Each payload is copied once, into this buffer, and an entry needs no
+/// allocation. Not thread-safe.</para>
 /// </summary>
 public sealed class BatchWriter
 {
@@ -18,7 +20,8 @@ public sealed class BatchWriter
     private const int RegistersHeadBytes = 32;
     private const int RetainedBytes = 512 << 10;
 
-    // Large batches share a buffer until the next full collection. Kept forever, it could take a fifth of a small node's working memory.
+    // Large batches reuse one buffer until the next full garbage collection. Keeping that buffer forever could take a fifth of a small
+    // node's working memory.
     private readonly WeakReference<byte[]> _large = new([]);
     private byte[]? _retained;
     private byte[] _buffer = new byte[1 << 10];
@@ -77,7 +80,7 @@ public sealed class BatchWriter
             count++;
         }
 
-        var record = Begin(RecordKind.Entries, (uint)count, at - offset);
+        var record = BeginRecord(RecordKind.Entries, (uint)count, at - offset);
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[24..], first.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[32..], term.Value);
@@ -92,7 +95,7 @@ public sealed class BatchWriter
         var vote = state.VotedFor.Value;
         var voteBytes = vote is null ? 0 : Encoding.UTF8.GetByteCount(vote);
         // The length of the vote plus one; 0 means no vote.
-        var record = Begin(RecordKind.HardState, vote is null ? 0 : (uint)voteBytes + 1, 40 + voteBytes);
+        var record = BeginRecord(RecordKind.HardState, vote is null ? 0 : (uint)voteBytes + 1, 40 + voteBytes);
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[24..], state.Term.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[32..], state.Commit.Value);
@@ -110,7 +113,7 @@ public sealed class BatchWriter
             bytes = checked(bytes + 16 + Encoding.UTF8.GetByteCount(identity.Known[i].Peer.Value ?? ""));
         }
 
-        var record = Begin(RecordKind.Identity, (uint)identity.Known.Count, bytes);
+        var record = BeginRecord(RecordKind.Identity, (uint)identity.Known.Count, bytes);
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         record[24..].Clear();
         record[24] = identity.Admitted ? (byte)1 : (byte)0;
@@ -118,11 +121,11 @@ public sealed class BatchWriter
         for (var i = 0; i < identity.Known.Count; i++)
         {
             var peer = identity.Known[i];
-            var name = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", rest[16..]);
+            var nameBytes = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", rest[16..]);
             BinaryPrimitives.WriteUInt64LittleEndian(rest, peer.Incarnation.Value);
-            BinaryPrimitives.WriteInt32LittleEndian(rest[8..], name);
+            BinaryPrimitives.WriteInt32LittleEndian(rest[8..], nameBytes);
             rest[12] = peer.ReportedEmpty ? (byte)1 : (byte)0;
-            rest = rest[(16 + name)..];
+            rest = rest[(16 + nameBytes)..];
         }
 
         RecordHead.WriteChecksum(record);
@@ -142,7 +145,7 @@ public sealed class BatchWriter
     public void AddRegisters(GroupId group, ulong number, ReadOnlySpan<byte> bytes, out int offset)
     {
         offset = Length;
-        var record = Begin(RecordKind.Registers, (uint)bytes.Length, checked(RegistersHeadBytes + bytes.Length));
+        var record = BeginRecord(RecordKind.Registers, (uint)bytes.Length, checked(RegistersHeadBytes + bytes.Length));
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[24..], number);
         bytes.CopyTo(record[RegistersHeadBytes..]);
@@ -175,7 +178,7 @@ public sealed class BatchWriter
             return false;
         }
 
-        var record = Begin(RecordKind.Oldest, 0, length - Length);
+        var record = BeginRecord(RecordKind.Oldest, 0, length - Length);
         record[bytes..].Clear();
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], sequence);
         RecordHead.WriteChecksum(record);
@@ -202,7 +205,7 @@ public sealed class BatchWriter
 
     private void AddNumbers(RecordKind kind, params ReadOnlySpan<ulong> numbers)
     {
-        var record = Begin(kind, 0, 16 + (numbers.Length * sizeof(ulong)));
+        var record = BeginRecord(kind, 0, 16 + (numbers.Length * sizeof(ulong)));
         for (var i = 0; i < numbers.Length; i++)
         {
             BinaryPrimitives.WriteUInt64LittleEndian(record[(16 + (i * sizeof(ulong)))..], numbers[i]);
@@ -211,7 +214,8 @@ public sealed class BatchWriter
         RecordHead.WriteChecksum(record);
     }
 
-    private Span<byte> Begin(RecordKind kind, uint number, int bytes)
+    // Adds a record of this size, padded to the alignment, and writes its length, kind and number. The caller writes the rest.
+    private Span<byte> BeginRecord(RecordKind kind, uint number, int bytes)
     {
         var length = RecordHead.Align(bytes);
         EnsureCapacity(checked(Length + length));

@@ -3,7 +3,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Wire.Log;
 
-/// <summary>The kinds of records. Explicit and append-only: the values are on disk.</summary>
+/// <summary>
+/// The kinds of records in the write-ahead log. A <i>group</i> is the Raft group of one shard. <i>Register records</i> hold its writes
+/// in the modes <c>quorum</c> and <c>async</c>, which bypass Raft. Explicit and append-only: the values are on disk.
+/// </summary>
 /// <remarks>
 /// A record begins with the bytes that <see cref="RecordHead"/> describes. What follows depends on the kind; numbers have 8 bytes
 /// unless noted:

@@ -5,8 +5,8 @@ using Flotilla.Raft;
 namespace Flotilla.Wire.Log;
 
 /// <summary>
-/// Reads the fields of one record whose checksum was verified. Every method returns false for a record that is not valid in this
-/// format, and never throws, whatever the bytes are.
+/// Decodes one record of the write-ahead log, whose checksum was verified. <see cref="RecordKind"/> documents the byte layout of each
+/// kind, and so the offsets that are used here. Every method returns false for a malformed record, and never throws.
 /// </summary>
 public readonly ref struct RecordReader
 {
@@ -18,6 +18,7 @@ public readonly ref struct RecordReader
     /// <summary>The kind of the record.</summary>
     public RecordKind Kind => (RecordKind)_record[8];
 
+    /// <summary>The number in the record's header. Its meaning depends on the kind, and is usually a count.</summary>
     private uint Number => BinaryPrimitives.ReadUInt32LittleEndian(_record[12..]);
 
     /// <summary>Reads the head of a record with entries: the group, the first index, the term, and the number of entries.</summary>
@@ -89,17 +90,17 @@ public readonly ref struct RecordReader
                 return false;
             }
 
-            var name = BinaryPrimitives.ReadUInt32LittleEndian(rest[8..]);
-            if (name > rest.Length - 16)
+            var nameBytes = BinaryPrimitives.ReadUInt32LittleEndian(rest[8..]);
+            if (nameBytes > rest.Length - 16)
             {
                 return false;
             }
 
             known[i] = new KnownPeer(
-                new NodeId(Encoding.UTF8.GetString(rest.Slice(16, (int)name))),
+                new NodeId(Encoding.UTF8.GetString(rest.Slice(16, (int)nameBytes))),
                 new Incarnation(BinaryPrimitives.ReadUInt64LittleEndian(rest)),
                 rest[12] != 0);
-            rest = rest[(16 + (int)name)..];
+            rest = rest[(16 + (int)nameBytes)..];
         }
 
         group = new GroupId(UInt64(16));
@@ -206,6 +207,8 @@ public readonly ref struct RecordReader
 /// <summary>Walks over the entries of one record: kind and payload of each, in order.</summary>
 public ref struct EntryCursor
 {
+    private const int EntryHeadBytes = 5; // The kind (1 byte) and the length of the payload (4 bytes).
+
     private ReadOnlySpan<byte> _rest;
     private int _left;
     private int _offset;
@@ -228,21 +231,21 @@ public ref struct EntryCursor
     /// <summary>Moves to the next entry. False at the end, or if the record is malformed (then <see cref="Left"/> is not 0).</summary>
     public bool TryNext()
     {
-        if (_left == 0 || _rest.Length < 5)
+        if (_left == 0 || _rest.Length < EntryHeadBytes)
         {
             return false;
         }
 
         var length = BinaryPrimitives.ReadUInt32LittleEndian(_rest[1..]);
-        if (length > _rest.Length - 5)
+        if (length > _rest.Length - EntryHeadBytes)
         {
             return false;
         }
 
         Kind = (EntryKind)_rest[0];
-        Payload = _rest.Slice(5, (int)length);
-        _offset += 5 + (int)length;
-        _rest = _rest[(5 + (int)length)..];
+        Payload = _rest.Slice(EntryHeadBytes, (int)length);
+        _offset += EntryHeadBytes + (int)length;
+        _rest = _rest[(EntryHeadBytes + (int)length)..];
         _left--;
         return true;
     }

@@ -9,7 +9,10 @@ using Proto = Flotilla.Wire.Protos;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Encodes and decodes forwarded requests and their answers.</summary>
+/// <summary>
+/// Converts <i>calls</i> to and from protobuf. A call is a request that one node sends to another over their stream, such as a client's
+/// read or write that is forwarded to a shard's leader. Decoding validates every field.
+/// </summary>
 internal static class CallCodec
 {
     private const int MaxHops = 15;
@@ -27,26 +30,12 @@ internal static class CallCodec
     /// </summary>
     public static CallRequest Asserted(in CallRequest request)
     {
-        var wrong = request.Shard.Value is < 1 or > MaxShard ? "names no shard"
-            : request.Hops is < 0 or > MaxHops ? "was forwarded too often"
-            : request.Kind switch
-            {
-                CallKind.Command => CommandProto.RefusalOf(request.Command),
-                CallKind.Watch =>
-                    request.Watch is not { MaxBytes: >= 1 and <= WatchCodec.MaxBytes } ? "asks for no events, or too many" : null,
-                CallKind.Change =>
-                    request.Change is not { Access.Length: <= AccessPages.MaxChangeBytes } ? "wishes nothing, or too much" : null,
-                CallKind.Inquiry => null,
-                CallKind.Get => request.Key.IsEmpty ? "has an empty key" : null,
-                _ when request.Scan.Keys is { } keys && (keys.Count is < 1 or > ScanRequest.MaxKeys
-                    || keys[0].IsEmpty
-                    || !AreInOrder(keys)) => "reads no key, too many, an empty one, or not in their order",
-                _ =>
-                    request.Scan.Limit is < 1 or > MaxScanRecords || request.Scan.MaxBytes is < 1 or > MaxScanBytes
-                        ? "has a bound out of range"
-                        : null,
-            };
-        return wrong is null ? request : throw new ArgumentException($"a call to shard {request.Shard} {wrong}", nameof(request));
+        if (ProblemOf(request) is { } wrong)
+        {
+            throw new ArgumentException($"a call to shard {request.Shard} {wrong}", nameof(request));
+        }
+
+        return request;
     }
 
     public static Proto.CallRequest ToProto(in CallRequest request)
@@ -138,6 +127,42 @@ internal static class CallCodec
         }
     }
 
+    // Why the receiver would refuse the request; null if it is valid.
+    private static string? ProblemOf(in CallRequest request)
+    {
+        if (request.Shard.Value is < 1 or > MaxShard)
+        {
+            return "names no shard";
+        }
+
+        if (request.Hops is < 0 or > MaxHops)
+        {
+            return "was forwarded too often";
+        }
+
+        return request.Kind switch
+        {
+            CallKind.Command => CommandProto.RefusalOf(request.Command),
+            CallKind.Watch =>
+                request.Watch is not { MaxBytes: >= 1 and <= WatchCodec.MaxBytes } ? "asks for no events, or too many" : null,
+            CallKind.Change =>
+                request.Change is not { Access.Length: <= AccessPages.MaxChangeBytes } ? "wishes nothing, or too much" : null,
+            CallKind.Inquiry => null,
+            CallKind.Get => request.Key.IsEmpty ? "has an empty key" : null,
+            _ => ProblemOfScan(request.Scan),
+        };
+    }
+
+    private static string? ProblemOfScan(in ScanRequest scan)
+    {
+        if (scan.Keys is { } keys && (keys.Count is < 1 or > ScanRequest.MaxKeys || keys[0].IsEmpty || !AreInOrder(keys)))
+        {
+            return "reads no key, too many, an empty one, or not in their order";
+        }
+
+        return scan.Limit is < 1 or > MaxScanRecords || scan.MaxBytes is < 1 or > MaxScanBytes ? "has a bound out of range" : null;
+    }
+
     private static void Validate(Proto.ShardChange change)
     {
         Check.That(change.Kind <= byte.MaxValue && Enum.IsDefined((ChangeKind)change.Kind), "a change is of no kind that is known here");
@@ -182,7 +207,7 @@ internal static class CallCodec
             Id = reply.Id,
             Leader = reply.Leader.Value ?? "",
             LeaderHttp = reply.LeaderHttp ?? "",
-            Detail = Shorten(reply.Detail),
+            Detail = Shorten(reply.Detail ?? ""),
             Mode = reply.Mode is { } mode ? (uint)mode : 0,
         };
         if (reply.Change is { } change)
@@ -304,6 +329,5 @@ internal static class CallCodec
         return (ResultCode)code;
     }
 
-    private static string Shorten(string? detail) =>
-        detail is null ? "" : detail.Length <= Check.MaxTextChars ? detail : detail[..Check.MaxTextChars];
+    private static string Shorten(string detail) => detail.Length <= Check.MaxTextChars ? detail : detail[..Check.MaxTextChars];
 }

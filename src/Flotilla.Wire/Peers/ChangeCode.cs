@@ -1,6 +1,9 @@
 namespace Flotilla.Wire.Peers;
 
-/// <summary>The state of a change. Explicit and append-only.</summary>
+/// <summary>
+/// The outcome of an administrative request (a <i>change</i>, see <see cref="ChangeKind"/>), such as adding a member to a shard. The
+/// values are sent between nodes, so they are explicit and append-only.
+/// </summary>
 public enum ChangeCode : byte
 {
     /// <summary>Done and committed.</summary>
@@ -48,6 +51,8 @@ public enum ChangeCode : byte
     /// <summary>The node takes replicas of another shard only: nothing was changed.</summary>
     OtherShard = 14,
 
-    /// <summary>The shard's log is for earlier releases too, until the upgrade is finished: nothing was changed.</summary>
+    /// <summary>
+    /// The change needs a higher format level, which the shard reaches only when the upgrade is finished: nothing was changed.
+    /// </summary>
     NeedsUpgrade = 15,
 }

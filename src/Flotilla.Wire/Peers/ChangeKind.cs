@@ -30,7 +30,9 @@ public enum ChangeKind : byte
     /// <summary>Switch the replication mode.</summary>
     SetMode = 8,
 
-    /// <summary>End a register epoch, and begin another one.</summary>
+    /// <summary>
+    /// In mode <c>quorum</c> or <c>async</c>, merge the writes so far into the Raft state, and begin a new register epoch.
+    /// </summary>
     RenewEpoch = 9,
 
     /// <summary>Return the end of a replica's log.</summary>
@@ -51,7 +53,7 @@ public enum ChangeKind : byte
     /// <summary>Return the newest version of the document of users and permissions.</summary>
     ConfirmAccess = 15,
 
-    /// <summary>Begin new versions of records.</summary>
+    /// <summary>Make all future record versions higher than all earlier ones, before a backup is restored.</summary>
     RenewVersions = 16,
 
     /// <summary>Begin a backup snapshot.</summary>

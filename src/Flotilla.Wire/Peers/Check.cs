@@ -4,7 +4,10 @@ using Google.Protobuf;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Checks that several decoders share, and small conversions that include one.</summary>
+/// <summary>
+/// Validates the fields of messages from other nodes while they are decoded. An invalid field throws <see cref="PeerFormatException"/>,
+/// which closes the stream.
+/// </summary>
 internal static class Check
 {
     /// <summary>The longest node id, address or state in characters.</summary>

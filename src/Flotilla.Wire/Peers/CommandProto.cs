@@ -6,13 +6,18 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Encodes and decodes forwarded commands, with their session or idempotency key.</summary>
+/// <summary>
+/// Converts a command that is forwarded to another node to and from protobuf, and validates it.
+/// <para>A command may carry a <see cref="WriteIdentity"/> (<c>once</c> in the protobuf), which makes a retried write take effect only
+/// once. That is a session with a sequence number, an idempotency key, or a <i>register name</i>: the version and expiry that identify
+/// a write in the modes <c>quorum</c> and <c>async</c>.</para>
+/// </summary>
 internal static class CommandProto
 {
     /// <summary>Why the receiver would refuse a command; null if it is valid.</summary>
     public static string? RefusalOf(in Command command)
     {
-        var sound = command.Kind switch
+        var isValid = command.Kind switch
         {
             CommandKind.OpenSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Opening },
             CommandKind.CloseSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Closing { Session.Index.Value: > 0 } },
@@ -20,11 +25,11 @@ internal static class CommandProto
             >= CommandKind.Put and <= CommandKind.Transact and not CommandKind.Check =>
                 !command.Key.IsEmpty
                     && command.TtlMs >= 0
-                    && IsSound(command.WriteIdentity)
-                    && (!IsNamed(command.WriteIdentity) || command.Kind is CommandKind.Put or CommandKind.Delete),
+                    && IsValid(command.WriteIdentity)
+                    && (!UsesRegisterName(command.WriteIdentity) || command.Kind is CommandKind.Put or CommandKind.Delete),
             _ => false,
         };
-        return sound ? null : "carries no valid command";
+        return isValid ? null : "carries no valid command";
     }
 
     public static Proto.Command Of(in Command command)
@@ -86,60 +91,62 @@ internal static class CommandProto
         {
             case (uint)CommandKind.OpenSession:
                 Check.That(
-                    IsBare(proto) && proto.OnceCase == Proto.Command.OnceOneofCase.None, "the opening of a session says more than that");
+                    HasNoArguments(proto) && proto.OnceCase == Proto.Command.OnceOneofCase.None,
+                    "the opening of a session says more than that");
                 return Command.OpenSession();
             case (uint)CommandKind.Settle:
                 Check.That(proto is { Key.IsEmpty: true, OnceCase: Proto.Command.OnceOneofCase.None }, "a settlement has a key or a name");
                 return Command.Settle(proto.Value.Memory);
             case (uint)CommandKind.CloseSession:
                 Check.That(
-                    IsBare(proto) && proto.OnceCase == Proto.Command.OnceOneofCase.Closing,
+                    HasNoArguments(proto) && proto.OnceCase == Proto.Command.OnceOneofCase.Closing,
                     "the closing of a session does not say which, or says more");
                 return Command.CloseSession(Read(proto.Closing));
             default:
                 Check.That(
                     proto.Kind is >= (uint)CommandKind.Put and <= (uint)CommandKind.Transact and not (uint)CommandKind.Check,
                     "a command is of no kind that is known here");
-                var once = OnceOf(proto);
+                var identity = ReadIdentity(proto);
                 Check.That(
-                    !IsNamed(once) || proto.Kind is (uint)CommandKind.Put or (uint)CommandKind.Delete,
+                    !UsesRegisterName(identity) || proto.Kind is (uint)CommandKind.Put or (uint)CommandKind.Delete,
                     "a command that is neither put nor delete has a register's name");
                 return new Command(
                     (CommandKind)proto.Kind, Check.Key(proto.Key), proto.Value.Memory,
-                    VersionProto.Read(proto.Expected), Check.NonNegative(proto.TtlMs), proto.Delta, once)
+                    VersionProto.Read(proto.Expected), Check.NonNegative(proto.TtlMs), proto.Delta, identity)
                 {
                     KeepsExpiry = proto.KeepsExpiry,
                 };
         }
     }
 
-    private static bool IsSound(WriteIdentity? once) => once switch
+    private static bool IsValid(WriteIdentity? identity) => identity switch
     {
         null => true,
         WriteIdentity.InSession s => s.Session.Index.Value > 0 && s.Sequence >= s.Mark,
         WriteIdentity.ByKey k => k.Key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes && k.Terms.LifeMs >= 0 && k.UntilMs >= 0,
-        WriteIdentity.SameWrite w => IsSound(w.Name),
-        WriteIdentity.ByRegister { Name: var name } => name is not { } given || IsSound(given),
+        WriteIdentity.SameWrite w => IsValid(w.Name),
+        WriteIdentity.ByRegister { Name: var name } => name is not { } given || IsValid(given),
         WriteIdentity.NameWanted => true,
         _ => false,
     };
 
-    private static bool IsNamed(WriteIdentity? once) =>
-        once is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null };
+    private static bool UsesRegisterName(WriteIdentity? identity) =>
+        identity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null };
 
-    private static bool IsSound(RegisterName name) =>
+    private static bool IsValid(RegisterName name) =>
         !name.Version.IsNone && name.Version.Counter < HybridClock.End && name.ExpiresAtMs >= 0;
 
-    private static bool IsBare(Proto.Command proto) =>
+    private static bool HasNoArguments(Proto.Command proto) =>
         proto is { Key.IsEmpty: true, Value.IsEmpty: true, Expected: null, TtlMs: 0, Delta: 0, KeepsExpiry: false };
 
-    private static WriteIdentity? OnceOf(Proto.Command proto)
+    private static WriteIdentity? ReadIdentity(Proto.Command proto)
     {
         switch (proto.OnceCase)
         {
             case Proto.Command.OnceOneofCase.None:
                 return null;
             case Proto.Command.OnceOneofCase.InSession:
+                // The sequence number is sent as its distance from the mark.
                 var (mark, ahead) = (proto.InSession.Mark, proto.InSession.Ahead);
                 Check.That(ahead <= ulong.MaxValue - mark, "a sequence is beyond 64 bits");
                 return new WriteIdentity.InSession(
@@ -184,7 +191,7 @@ internal static class CommandProto
     }
 }
 
-/// <summary>Encodes and decodes versions. No version is a missing message.</summary>
+/// <summary>Encodes and decodes record versions. <see cref="Version.None"/> is encoded by omitting the protobuf message.</summary>
 internal static class VersionProto
 {
     public static Proto.Version? Of(Version version) =>

@@ -3,9 +3,9 @@ using System.Buffers;
 namespace Flotilla.Wire.Peers;
 
 /// <summary>
-/// Limits the memory that a frame takes once it is parsed. An empty message has two bytes on the wire and dozens as an object, so
-/// a frame of 16 MiB could take most of a gigabyte (hazard 55). Therefore the parts of a large frame are counted before it is
-/// parsed.
+/// Protects against a frame from another node that would take too much memory once it is parsed. An empty protobuf message has two
+/// bytes on the wire and dozens as an object, so a frame of 16 MiB could take most of a gigabyte (hazard 55). So before a large frame
+/// is parsed, this class walks its encoding and counts its <i>parts</i>: the items of repeated fields, and their enclosing messages.
 /// </summary>
 internal static class FrameBudget
 {
@@ -15,7 +15,15 @@ internal static class FrameBudget
     /// <summary>Frames up to this size are not counted: they can't have too many parts.</summary>
     public const int FreeBytes = 64 << 10;
 
-    // The repeated fields, and the messages that contain some: the field numbers of peer.proto.
+    // The wire types of protobuf, which are the lowest three bits of a field's tag.
+    private const int WireTypeBits = 3;
+    private const ulong WireTypeMask = 0b111;
+    private const ulong Varint = 0;
+    private const ulong Fixed64 = 1;
+    private const ulong LengthDelimited = 2;
+    private const ulong Fixed32 = 5;
+
+    // The protobuf message that is being walked. None is a field that is not counted, and Leaf is counted but not entered.
     private enum Level
     {
         None,
@@ -47,6 +55,7 @@ internal static class FrameBudget
         Walk(ref reader, frame.Length, Level.Frame, ref parts);
     }
 
+    // What a field of a message contains. The numbers are the field numbers of peer.proto.
     private static Level Inside(Level level, ulong field) => (level, field) switch
     {
         (Level.Frame, 3) => Level.Envelope,
@@ -66,7 +75,7 @@ internal static class FrameBudget
         _ => Level.None,
     };
 
-    /// <summary>Returns false if the frame is malformed, so that the rest can't be counted.</summary>
+    /// <summary>Counts the parts within one message. Returns false if it is malformed, so that the rest can't be counted.</summary>
     private static bool Walk(ref SequenceReader<byte> reader, long length, Level level, ref int parts)
     {
         var end = reader.Consumed + length;
@@ -78,24 +87,24 @@ internal static class FrameBudget
             }
 
             long skip;
-            switch (tag & 7)
+            switch (tag & WireTypeMask)
             {
-                case 0:
+                case Varint:
                     if (!TryVarint(ref reader, out _))
                     {
                         return false;
                     }
 
                     continue;
-                case 1:
+                case Fixed64:
                     skip = 8;
                     break;
-                case 5:
+                case Fixed32:
                     skip = 4;
                     break;
-                case 2 when TryVarint(ref reader, out var claimed) && claimed <= (ulong)(end - reader.Consumed):
+                case LengthDelimited when TryVarint(ref reader, out var claimed) && claimed <= (ulong)(end - reader.Consumed):
                     skip = (long)claimed;
-                    var inside = Inside(level, tag >> 3);
+                    var inside = Inside(level, tag >> WireTypeBits);
                     if (inside != Level.None && ++parts > MaxParts)
                     {
                         throw new PeerFormatException($"a frame has more than {MaxParts} parts");

@@ -6,7 +6,10 @@ using Proto = Flotilla.Wire.Protos;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Encodes and decodes the first frame of a stream.</summary>
+/// <summary>
+/// Converts a <see cref="Hello"/> to and from protobuf. It is the handshake of a stream between two processes: each side's first frame
+/// says who it is, and which format levels (versions of the data formats) it can read.
+/// </summary>
 internal static class HelloCodec
 {
     public static Proto.Hello ToProto(Hello hello) => new()

@@ -118,7 +118,7 @@ internal static class MessageCodec
         var comparison = new Comparison(new LogIndex(proto.Compared), (Agreement)proto.Agreement);
         if (proto.AppendEntriesReply is { } r)
         {
-            // A leader gets one for each round of reads, so it is made without the copy below.
+            // A leader gets this reply for each round of reads. So it is built in one allocation, without the "with" copy below.
             return new(group, new AppendEntriesReply(
                 term, r.Success, new(r.MatchIndex), new(r.ConflictIndex), new(r.ConflictTerm), new(r.RejectedIndex), r.Round, r.NoSpace)
             { Promise = promise, Registers = proto.Registers, Checksum = checksum, Comparison = comparison, Lease = new(proto.Lease) });

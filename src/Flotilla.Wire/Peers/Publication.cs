@@ -1,6 +1,11 @@
 namespace Flotilla.Wire.Peers;
 
-/// <summary>What a <see cref="Publication"/> is. Kinds from <see cref="Held"/> on go only to releases that read format level 8.</summary>
+/// <summary>
+/// The kinds of pub/sub items that one node sends to another.
+/// <para>To count the subscribers of a message, the sender marks it as <see cref="Held"/>, and follows it with a
+/// <see cref="Question"/>. The receiver sends an <see cref="Answer"/>, and delivers the message after the <see cref="Release"/>. Kinds
+/// from <see cref="Held"/> on go only to releases that read format level 8.</para>
+/// </summary>
 public enum PublicationKind : byte
 {
     /// <summary>A message.</summary>
@@ -37,7 +42,10 @@ public enum PublicationKind : byte
     Skipped = 10,
 }
 
-/// <summary>A message that a client has published at the sender, or what two nodes say about such messages.</summary>
+/// <summary>
+/// One pub/sub item in a frame between nodes: a message that a client has published at the sender, or a control item about such
+/// messages.
+/// </summary>
 /// <param name="Number">How many messages the process had published by then, this one included; or the number of a question.</param>
 /// <param name="Kind">What it is.</param>
 /// <param name="Channel">The channel; empty without a message.</param>

@@ -3,7 +3,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Describes the program that a process runs.</summary>
+/// <summary>
+/// The version of Flotilla that a process runs, and the <i>format levels</i> that it can read. A format level is a version of the data
+/// formats, which a cluster raises when a rolling upgrade is finished.
+/// </summary>
 /// <param name="Name">For people: the version, and the first digits of the commit from which it was built.</param>
 /// <param name="Oldest">The lowest format level that the program can read.</param>
 /// <param name="Newest">The highest one.</param>
@@ -23,13 +26,22 @@ public sealed record Release(string Name, int Oldest, int Newest)
     /// <summary>
     /// Why a process of this release can't join a cluster at a format level, as a text to follow its name; null if it can.
     /// </summary>
-    public string? RefusalAt(int level) =>
-        Reads(level) ? null
-        : level > Newest
-            ? $"runs release {Name}, which reads format levels up to {Newest}; the cluster is at level {level}, "
-                + $"since its upgrade was finished: start it with release {Own.Name} or later"
-            : $"runs release {Name}, which reads format levels from {Oldest} on; the cluster is at level {level}: "
-                + "start it with the release that ran before, and finish the upgrade to that first (flotilla upgrade finish)";
+    public string? RefusalAt(int level)
+    {
+        if (Reads(level))
+        {
+            return null;
+        }
+
+        if (level > Newest)
+        {
+            return $"runs release {Name}, which reads format levels up to {Newest}; the cluster is at level {level}, "
+                + $"since its upgrade was finished: start it with release {Own.Name} or later";
+        }
+
+        return $"runs release {Name}, which reads format levels from {Oldest} on; the cluster is at level {level}: "
+            + "start it with the release that ran before, and finish the upgrade to that first (flotilla upgrade finish)";
+    }
 
     /// <inheritdoc/>
     public override string ToString() => Name;

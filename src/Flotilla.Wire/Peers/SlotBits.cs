@@ -3,7 +3,7 @@ using Google.Protobuf;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Encodes a set of slots as 2 KiB, with one bit for each; an empty set has no bytes.</summary>
+/// <summary>Encodes a set of hash slots as a bitmap of 2 KiB, with one bit for each slot. The empty set is encoded as no bytes.</summary>
 internal static class SlotBits
 {
     public static ByteString Of(SlotSet? slots) =>

@@ -6,7 +6,11 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Encodes and decodes requests for events, and their answers.</summary>
+/// <summary>
+/// Converts the messages of a watch (a change feed) to and from protobuf: the <see cref="WatchPull"/> that asks a replica for the
+/// events after a position in its log, and the <see cref="WatchReply"/>. Besides changes of keys, a reply may hold <i>notices</i>,
+/// which are events without a key, for example that slots have arrived from another shard.
+/// </summary>
 internal static class WatchCodec
 {
     /// <summary>The most bytes of events in one answer.</summary>

@@ -3,7 +3,10 @@ using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>What a watch requests from a replica. Explicit and append-only.</summary>
+/// <summary>
+/// What a watch (a change feed) requests from a replica. A <i>position</i> identifies a point in the shard's sequence of events, by log
+/// index. The values are sent between nodes, so they are explicit and append-only.
+/// </summary>
 public enum PullKind : byte
 {
     /// <summary>Events after a position. The replica waits until there are some.</summary>
@@ -12,7 +15,9 @@ public enum PullKind : byte
     /// <summary>The current end of the events. Every write that was acknowledged earlier precedes it.</summary>
     End = 1,
 
-    /// <summary>Whether a watch at this position has all events of a move's slots at this shard.</summary>
+    /// <summary>
+    /// Asks the source shard of a slot move whether a watch at this position has seen all its events for the moved slots.
+    /// </summary>
     Freeze = 2,
 }
 
@@ -41,7 +46,7 @@ public enum PullCode : byte
     InRegisters = 6,
 }
 
-/// <summary>A request of a watch.</summary>
+/// <summary>A long-poll request with which a watch fetches a shard's events from one replica.</summary>
 /// <param name="Kind">The kind of the request.</param>
 /// <param name="From">The position of the watch.</param>
 /// <param name="Filter">The keys to watch.</param>
@@ -53,7 +58,7 @@ public sealed record WatchPull(
 
 /// <summary>The reply to a <see cref="WatchPull"/>.</summary>
 /// <param name="Code">How the request ended.</param>
-/// <param name="Reached">The position from which to continue, also if there are no events; for an end: the end.</param>
+/// <param name="Reached">Where to continue, even without events; for <see cref="PullKind.End"/>, the current end.</param>
 /// <param name="Events">The events in order.</param>
 public sealed record WatchReply(PullCode Code, EventPosition Reached, IReadOnlyList<ShardEvent> Events)
 {

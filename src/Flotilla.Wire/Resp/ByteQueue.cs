@@ -83,7 +83,8 @@ internal struct ByteQueue
     private void MakeRoom(int bytes)
     {
         var length = Length;
-        // Moves no more bytes than were removed since the last move. If there are more, a move pays off only with twice the capacity.
+        // Shift the bytes to the front only if at least as many were removed as remain, which keeps the amortized cost linear.
+        // Otherwise they move to an array of at least twice their length.
         if (_array is not null && _start >= length && _array.Length - length >= bytes)
         {
             Bytes.CopyTo(_array);

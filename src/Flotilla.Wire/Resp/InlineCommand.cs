@@ -12,7 +12,7 @@ internal ref struct InlineCommand(Span<byte> line)
     private readonly Span<byte> _line = line;
     private int _at;
 
-    // The arguments are never longer than their source, so they replace it.
+    // Unquoting never makes an argument longer, so the arguments are written over the line itself. This is where they end.
     private int _written;
 
     /// <summary>Whether a quote is not closed, or not followed by a blank. Known when there is no next argument.</summary>
@@ -38,7 +38,7 @@ internal ref struct InlineCommand(Span<byte> line)
             var next = _line[_at++];
             if (next is (byte)'"' or (byte)'\'')
             {
-                if (!TryQuoted(next))
+                if (!TryReadQuoted(next))
                 {
                     IsUnbalanced = true;
                     return false;
@@ -59,7 +59,7 @@ internal ref struct InlineCommand(Span<byte> line)
         return true;
     }
 
-    private bool TryQuoted(byte quote)
+    private bool TryReadQuoted(byte quote)
     {
         while (_at < _line.Length)
         {
@@ -69,9 +69,16 @@ internal ref struct InlineCommand(Span<byte> line)
                 return _at == _line.Length || IsBlank(_line[_at]);
             }
 
-            if (next == '\\' && _at < _line.Length && (quote == '"' || _line[_at] == '\''))
+            if (next == '\\' && _at < _line.Length)
             {
-                next = quote == '"' ? Escaped() : _line[_at++];
+                if (quote == '"')
+                {
+                    next = ReadEscape();
+                }
+                else if (_line[_at] == '\'')
+                {
+                    next = _line[_at++];
+                }
             }
 
             _line[_written++] = next;
@@ -80,7 +87,7 @@ internal ref struct InlineCommand(Span<byte> line)
         return false;
     }
 
-    private byte Escaped()
+    private byte ReadEscape()
     {
         var next = _line[_at++];
         if (next == 'x' && _at + 2 <= _line.Length

@@ -8,7 +8,7 @@ namespace Flotilla.Wire.Resp;
 /// </summary>
 public readonly struct RespCommand
 {
-    // The arguments, one behind the other, and then the end of each in four bytes.
+    // The bytes of all arguments, followed by a table with the end offset of each argument (four bytes each).
     private readonly byte[]? _bytes;
 
     private RespCommand(byte[] bytes, int count)
@@ -57,7 +57,11 @@ public readonly struct RespCommand
         return new RespCommand(bytes, ranges.Length);
     }
 
-    private int End(int index) => BinaryPrimitives.ReadInt32LittleEndian(_bytes.AsSpan(_bytes!.Length - ((Count - index) * sizeof(int))));
+    private int End(int index)
+    {
+        var tableStart = _bytes!.Length - (Count * sizeof(int));
+        return BinaryPrimitives.ReadInt32LittleEndian(_bytes.AsSpan(tableStart + (index * sizeof(int))));
+    }
 }
 
 /// <summary>Where an argument is, counted from the command's first byte.</summary>

@@ -29,8 +29,8 @@ public sealed record RespLimits
     public int MaxCommandBytes { get; init => field = Check(value, HighestCommandBytes); } = HighestCommandBytes;
 
     /// <summary>
-    /// A command with too many bytes is no protocol error, if Redis would read it: the reader stops at it
-    /// (<see cref="RespReader.IsTooLong"/>), so that it can be dropped.
+    /// Whether an oversized command that Redis itself would accept can be skipped. If so, the reader pauses at the command
+    /// (<see cref="RespReader.IsTooLong"/>) instead of reporting a protocol error, and the connection can stay open.
     /// </summary>
     public bool MayDrop { get; init; }
 

@@ -1,9 +1,10 @@
 namespace Flotilla.Wire.Resp;
 
 /// <summary>
-/// Reads the commands of one Redis client from the bytes that arrive: receive into <see cref="FreeSpace"/>, say with <see cref="Took"/>
-/// how many there were, and call <see cref="TryRead"/> until it returns false. Then look at <see cref="Error"/>. Looks at each byte
-/// once, and allocates nothing for bytes that were only announced. Between commands it holds no buffer. Not thread-safe.
+/// An incremental parser for the commands of one Redis client (RESP), which does no I/O. Receive into <see cref="FreeSpace"/>, report
+/// the number of bytes with <see cref="Took"/>, and call <see cref="TryRead"/> until it returns false. Then check <see cref="Error"/>.
+/// <para>A command is an array of bulk strings, or an inline command: a <i>typed</i> line as from telnet. The parser looks at each byte
+/// once, and allocates nothing for bytes that were only announced. Between commands it holds no buffer. Not thread-safe.</para>
 /// </summary>
 /// <remarks>
 /// Reads what Redis 7.0 reads, with two exceptions. The limits hold for typed commands too. And CR LF must follow each length and
@@ -23,11 +24,11 @@ public sealed class RespReader(RespLimits limits) : IDisposable
 
     // The command that is being read. All places count from its first byte, which is also the first in the queue.
     private ArgumentRange[] _ranges = [];
-    private int _expected; // Arguments; 0 until their number is known.
-    private int _read; // Arguments.
-    private int _at;
+    private int _argumentCount; // 0 until it is known.
+    private int _argumentsRead;
+    private int _at; // The offset of the next byte to parse.
     private int _searched; // Bytes from _at on that have no line end.
-    private int _length = -1; // Of the argument at _at; negative until it is known.
+    private int _argumentLength = -1; // Of the argument at _at; negative until it is known.
     private bool _isDropping; // The command's bytes are removed as they are read.
 
     /// <summary>The limits for commands. A change holds for every number of arguments and every length that is read after it.</summary>
@@ -61,7 +62,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     {
         while (_received.Length > 0 && TryReadRanges(_received.Bytes))
         {
-            var ranges = _ranges.AsSpan(0, _isDropping ? 0 : _read);
+            var ranges = _ranges.AsSpan(0, _isDropping ? 0 : _argumentsRead);
             command = ranges.IsEmpty ? default : RespCommand.Copy(_received.Bytes, ranges);
             _received.Remove(_at);
             Restart();
@@ -75,7 +76,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         {
             RemoveDropped();
             _received.Trim();
-            if (_read == 0 && _ranges.Length > RetainedRanges)
+            if (_argumentsRead == 0 && _ranges.Length > RetainedRanges)
             {
                 _ranges = [];
             }
@@ -96,8 +97,14 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// <param name="name">The command without its other arguments.</param>
     public bool TryDrop(out RespCommand name)
     {
-        name = _read == 0 || _isDropping ? default : RespCommand.Copy(_received.Bytes, _ranges.AsSpan(0, 1));
-        (_isDropping, IsTooLong) = (_isDropping || name.Count > 0, false);
+        name = default;
+        if (_argumentsRead > 0 && !_isDropping)
+        {
+            name = RespCommand.Copy(_received.Bytes, _ranges.AsSpan(0, 1));
+            _isDropping = true;
+        }
+
+        IsTooLong = false;
         RemoveDropped();
         _received.Trim();
         return name.Count > 0;
@@ -115,9 +122,12 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     {
         if (_isDropping)
         {
-            var ofArgument = Math.Clamp(_length, 0, _received.Length - _at);
-            _received.Remove(_at + ofArgument);
-            (_at, _length, _ranges) = (0, _length - ofArgument, []);
+            // Discard what was parsed, and as much of the current argument as has arrived.
+            var arrivedBytes = Math.Clamp(_argumentLength, 0, _received.Length - _at);
+            _received.Remove(_at + arrivedBytes);
+            _at = 0;
+            _argumentLength -= arrivedBytes;
+            _ranges = [];
         }
     }
 
@@ -126,9 +136,9 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         _isDropping = false;
         _at = 0;
         _searched = 0;
-        _length = -1;
-        _expected = 0;
-        _read = 0;
+        _argumentLength = -1;
+        _argumentCount = 0;
+        _argumentsRead = 0;
     }
 
     /// <summary>Finds the arguments of the next command. There are none if it is empty.</summary>
@@ -139,11 +149,11 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             return false;
         }
 
-        if (_expected == 0)
+        if (_argumentCount == 0)
         {
             if (bytes[0] != '*')
             {
-                return TryReadTyped(bytes);
+                return TryReadInline(bytes);
             }
 
             if (!TryReadCount(bytes))
@@ -152,27 +162,27 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
         }
 
-        while (_read < _expected)
+        while (_argumentsRead < _argumentCount)
         {
-            if (_length < 0 && !TryReadLength(bytes))
+            if (_argumentLength < 0 && !TryReadLength(bytes))
             {
                 return false;
             }
 
             var rest = bytes[_at..];
-            if (rest.Length < _length + 2)
+            if (rest.Length < _argumentLength + 2)
             {
                 return false;
             }
 
-            if (rest[_length] != '\r' || rest[_length + 1] != '\n')
+            if (rest[_argumentLength] != '\r' || rest[_argumentLength + 1] != '\n')
             {
                 return Fail(InvalidLength);
             }
 
-            AddRange(new ArgumentRange(_at, _length));
-            _at += _length + 2;
-            _length = -1;
+            AddRange(new ArgumentRange(_at, _argumentLength));
+            _at += _argumentLength + 2;
+            _argumentLength = -1;
         }
 
         return true;
@@ -180,7 +190,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
 
     private bool TryReadCount(ReadOnlySpan<byte> bytes)
     {
-        if (!TryReadUsual(bytes, (byte)'*', out var count))
+        if (!TryReadNumberFast(bytes, (byte)'*', out var count))
         {
             if (!TryReadLine(bytes, "Protocol error: too big mbulk count string", out var line))
             {
@@ -193,13 +203,13 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
         }
 
-        _expected = (int)Math.Max(count, 0);
-        return _expected <= Limits.MaxArguments || FailCount();
+        _argumentCount = (int)Math.Max(count, 0);
+        return _argumentCount <= Limits.MaxArguments || FailCount();
     }
 
     private bool TryReadLength(ReadOnlySpan<byte> bytes)
     {
-        if (!TryReadUsual(bytes, (byte)'$', out var length))
+        if (!TryReadNumberFast(bytes, (byte)'$', out var length))
         {
             if (!TryReadLine(bytes, "Protocol error: too big bulk count string", out var line))
             {
@@ -219,24 +229,31 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
         }
 
-        var mayDrop = Limits.MayDrop && _read > 0 && length <= RespLimits.HighestArgumentBytes;
+        var mayDrop = Limits.MayDrop && _argumentsRead > 0 && length <= RespLimits.HighestArgumentBytes;
         if (length > Limits.MaxArgumentBytes && !mayDrop)
         {
             return FailLength(length);
         }
 
-        _length = (int)length;
+        _argumentLength = (int)length;
         if (_isDropping || (length <= Limits.MaxArgumentBytes && _at + length + 2 <= Limits.MaxCommandBytes))
         {
             return true;
         }
 
         IsTooLong = mayDrop;
-        return !mayDrop && Fail("Protocol error: too big request");
+        if (mayDrop)
+        {
+            return false;
+        }
+
+        return Fail("Protocol error: too big request");
     }
 
-    /// <summary>Reads a line of a type and a number without a search for its end. Leaves lines that are unusual or not complete.</summary>
-    private bool TryReadUsual(ReadOnlySpan<byte> bytes, byte kind, out long number)
+    /// <summary>
+    /// The fast path for a line such as <c>$12</c>. Returns false, and consumes nothing, if the line is unusual or incomplete.
+    /// </summary>
+    private bool TryReadNumberFast(ReadOnlySpan<byte> bytes, byte kind, out long number)
     {
         const int maxDigits = 9;
         number = 0;
@@ -292,7 +309,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         return line.Length > MaxLineBytes && Fail(tooLong);
     }
 
-    private bool TryReadTyped(Span<byte> bytes)
+    private bool TryReadInline(Span<byte> bytes)
     {
         if (!TryFindEnd(bytes, (byte)'\n', TooLongLine, out var length))
         {
@@ -313,7 +330,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
 
             AddRange(range);
-            if (_read > Limits.MaxArguments)
+            if (_argumentsRead > Limits.MaxArguments)
             {
                 return FailCount();
             }
@@ -327,16 +344,16 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     {
         if (_isDropping)
         {
-            _read++;
+            _argumentsRead++;
             return;
         }
 
-        if (_read == _ranges.Length)
+        if (_argumentsRead == _ranges.Length)
         {
-            Array.Resize(ref _ranges, Math.Max(8, _read * 2));
+            Array.Resize(ref _ranges, Math.Max(8, _argumentsRead * 2));
         }
 
-        _ranges[_read++] = range;
+        _ranges[_argumentsRead++] = range;
     }
 
     private bool FailLength(long length) =>
@@ -346,6 +363,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
 
     private bool FailCount() => Fail(Limits.IsAuthenticated ? InvalidCount : "Protocol error: unauthenticated multibulk length");
 
+    // Records a protocol error. Always returns false, so that a parsing method can return the result.
     private bool Fail(string error)
     {
         Error = error;

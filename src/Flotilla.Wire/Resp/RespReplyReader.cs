@@ -60,7 +60,7 @@ public sealed class RespReplyReader : IDisposable
             reply = null;
             switch ((char)bytes[0])
             {
-                case '$' or '=' or '!':
+                case '$' or '=' or '!': // A bulk string, a verbatim string, or a bulk error.
                     if (!TryReadString(bytes[..length], rest, out reply, out stringBytes))
                     {
                         _received.Trim();
@@ -68,7 +68,7 @@ public sealed class RespReplyReader : IDisposable
                     }
 
                     break;
-                case '*' or '%' or '~' or '>' or '|':
+                case '*' or '%' or '~' or '>' or '|': // An array, a map, a set, a push, or attributes.
                     reply = Open(bytes[..length]);
                     break;
                 default:
@@ -108,7 +108,12 @@ public sealed class RespReplyReader : IDisposable
             return false;
         }
 
-        return length > 0 && bytes[length + 1] == '\n' ? true : throw Unexpected("a type, a value, CR and LF", bytes[..(length + 2)]);
+        if (length == 0 || bytes[length + 1] != '\n')
+        {
+            throw Unexpected("a type, a value, CR and LF", bytes[..(length + 2)]);
+        }
+
+        return true;
     }
 
     private static bool TryReadString(ReadOnlySpan<byte> line, ReadOnlySpan<byte> rest, out RespReply? reply, out int bytes)
@@ -144,7 +149,10 @@ public sealed class RespReplyReader : IDisposable
         return true;
     }
 
-    /// <summary>Begins a reply that has items. Returns it if there are none.</summary>
+    /// <summary>
+    /// Begins an aggregate reply, such as an array. Returns the reply if it is already complete because it has no items. Returns null
+    /// if items follow, or for attributes, which are no reply of their own.
+    /// </summary>
     private RespReply? Open(ReadOnlySpan<byte> line)
     {
         var kind = (char)line[0];
@@ -198,12 +206,21 @@ public sealed class RespReplyReader : IDisposable
     }
 
     /// <summary>Reads the number behind a type. −1 means "no value", which only strings and arrays have.</summary>
-    private static int ReadCount(ReadOnlySpan<byte> line, int highest) =>
-        RespInteger.TryParse(line[1..], out var count) && count <= highest && count >= (line[0] is (byte)'$' or (byte)'*' ? -1 : 0)
-            ? (int)count
-            : throw Unexpected($"a number up to {highest} behind '{(char)line[0]}'", line);
+    private static int ReadCount(ReadOnlySpan<byte> line, int highest)
+    {
+        var lowest = line[0] is (byte)'$' or (byte)'*' ? -1 : 0;
+        if (!RespInteger.TryParse(line[1..], out var count) || count > highest || count < lowest)
+        {
+            throw Unexpected($"a number up to {highest} behind '{(char)line[0]}'", line);
+        }
 
-    /// <summary>Adds a reply to the one around it, and so on while that completes one. True if none is open any more.</summary>
+        return (int)count;
+    }
+
+    /// <summary>
+    /// Adds a finished reply to the aggregate that encloses it, and repeats that for each aggregate that becomes complete. Returns true
+    /// once the outermost reply is complete, which is then in <paramref name="reply"/>.
+    /// </summary>
     private bool TryComplete(ref RespReply reply)
     {
         reply.Attributes = _attributes;

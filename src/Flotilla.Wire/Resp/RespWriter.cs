@@ -97,8 +97,17 @@ public sealed class RespWriter : IDisposable
     public void WriteDouble(double value) => WriteText(',', Encoding.ASCII.GetBytes(DoubleText.Of(value)));
 
     /// <summary>Writes a truth value. In version 2 it is 1 or 0.</summary>
-    public void WriteBoolean(bool value) =>
-        WriteRaw(Version == 2 ? (value ? ":1\r\n"u8 : ":0\r\n"u8) : (value ? "#t\r\n"u8 : "#f\r\n"u8));
+    public void WriteBoolean(bool value)
+    {
+        if (Version == 2)
+        {
+            WriteRaw(value ? ":1\r\n"u8 : ":0\r\n"u8);
+        }
+        else
+        {
+            WriteRaw(value ? "#t\r\n"u8 : "#f\r\n"u8);
+        }
+    }
 
     /// <summary>Writes an integer of any size. In version 2 it is a bulk string.</summary>
     public void WriteBigNumber(BigInteger value) => WriteText('(', Encoding.ASCII.GetBytes(value.ToString()));
@@ -126,7 +135,7 @@ public sealed class RespWriter : IDisposable
         WriteRaw("\r\n"u8);
     }
 
-    /// <summary>Writes a complete reply that is encoded in version 3.</summary>
+    /// <summary>Writes a complete reply that is already encoded in RESP3. For a client of RESP2, the reply is translated.</summary>
     public void WriteEncoded(ReadOnlySpan<byte> reply)
     {
         if (reply is [(byte)'-', .. var error, _, _])
@@ -163,7 +172,8 @@ public sealed class RespWriter : IDisposable
                     break;
                 case '$' or '=':
                     _ = RespInteger.TryParse(text, out var length);
-                    WriteBulkString(rest[(kind == '$' ? 0 : 4)..(int)length]);
+                    var formatBytes = kind == '$' ? 0 : 4; // A verbatim string begins with its format, such as "txt:".
+                    WriteBulkString(rest[formatBytes..(int)length]);
                     rest = rest[((int)length + 2)..];
                     break;
                 default:

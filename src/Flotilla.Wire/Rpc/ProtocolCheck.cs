@@ -5,18 +5,21 @@ using Flotilla.Wire.Rpc.Streams;
 namespace Flotilla.Wire.Rpc;
 
 /// <summary>
-/// Looks at the first bytes of each connection of a gRPC client. A server of another protocol has executed no call, which the errors of
-/// the framework do not tell. Thread-safe.
+/// Detects that a gRPC client has connected to a server that does not speak HTTP/2, by inspecting the first bytes that each connection
+/// receives. Such a server cannot have executed the call, but .NET's own errors do not reveal that. Thread-safe.
 /// </summary>
 internal sealed class ProtocolCheck
 {
-    /// <summary>The <see cref="Other"/> of a server that begins with GOAWAY. One of HTTP/2 begins with SETTINGS.</summary>
+    /// <summary>The value of <see cref="Other"/> for a server whose first frame is GOAWAY. An HTTP/2 server begins with SETTINGS.</summary>
     public const string Http1Only = "only HTTP/1.1";
 
     private volatile bool _spokeHttp2;
     private volatile string? _other;
 
-    /// <summary>What the server of the last connection speaks instead of HTTP/2; null if unknown, or if any one has spoken it.</summary>
+    /// <summary>
+    /// The protocol that the server of the last connection speaks instead of HTTP/2. Null if that is unknown, or if any connection so
+    /// far has spoken HTTP/2.
+    /// </summary>
     public string? Other => _spokeHttp2 ? null : _other;
 
     /// <summary>Returns the stream to use for a new connection.</summary>

@@ -4,9 +4,14 @@ using Microsoft.AspNetCore.Http;
 
 namespace Flotilla.Wire.Rpc;
 
-/// <summary>A call as its handler sees it. Dispose it when the call has ended.</summary>
+/// <summary>
+/// The server-side context of one gRPC call: its deadline, its caller and its headers. Dispose it when the call has ended.
+/// </summary>
 public sealed class RpcCall : IDisposable
 {
+    private const long NoDeadline = long.MaxValue;
+    private const double NanosecondsPerSecond = 1e9;
+
     private readonly long _deadline;
     private readonly HttpContext _context;
     private CancellationTokenSource? _source;
@@ -16,21 +21,22 @@ public sealed class RpcCall : IDisposable
     {
         _context = context;
 
-        // A timer takes at most about 49 days.
+        // A timer cannot wait arbitrarily long, so the timeout is capped at about 25 days.
+        const int maxSeconds = int.MaxValue / 1000;
         _deadline = timeout is { } time
-            ? Machine.Current.GetTimestamp() + (long)(Math.Min(time.TotalSeconds, int.MaxValue / 1000) * 1e9)
-            : long.MaxValue;
+            ? Machine.Current.GetTimestamp() + (long)(Math.Min(time.TotalSeconds, maxSeconds) * NanosecondsPerSecond)
+            : NoDeadline;
     }
 
     /// <summary>
     /// Cancelled when the caller gives up, the connection is lost or the deadline passes. Its timer starts at the first use, which most
     /// calls never make. That use is not thread-safe.
     /// </summary>
-    public CancellationToken Cancellation => _cancellation ??= Watch();
+    public CancellationToken Cancellation => _cancellation ??= StartDeadlineTimer();
 
     /// <summary>The time until the caller's deadline, 0 or more; null if the caller set none.</summary>
     public TimeSpan? Remaining =>
-        _deadline == long.MaxValue
+        _deadline == NoDeadline
             ? null
             : TimeSpan.FromTicks(Math.Max(0, -Machine.Current.GetElapsedTime(_deadline).Ticks));
 
@@ -76,7 +82,7 @@ public sealed class RpcCall : IDisposable
         AtEnd?.Invoke();
     }
 
-    private CancellationToken Watch()
+    private CancellationToken StartDeadlineTimer()
     {
         if (Remaining is not { } time)
         {

@@ -65,19 +65,19 @@ public sealed class RpcChannel : IDisposable
     {
         ArgumentNullException.ThrowIfNull(parser);
         ArgumentNullException.ThrowIfNull(metadata);
-        using var life = Life(timeout, cancellation);
+        using var limit = LimitOf(timeout, cancellation);
         try
         {
-            using var response = await SendAsync(_calls, path, Body(request), metadata, timeout, life.Token);
-            var reader = Reader(await response.Content.ReadAsStreamAsync(life.Token));
-            if (!await reader.WaitAsync(life.Token) || !reader.TryRead(out var bytes))
+            using var response = await SendAsync(_calls, path, Body(request), metadata, timeout, limit.Token);
+            var reader = Reader(await response.Content.ReadAsStreamAsync(limit.Token));
+            if (!await reader.WaitAsync(limit.Token) || !reader.TryRead(out var bytes))
             {
                 ThrowUnlessOk(StatusOf(response));
                 throw RpcException.Protocol(RpcCode.Internal, "the answer has no message");
             }
 
             var message = RpcMessageReader.Parse(parser, bytes);
-            if (await reader.WaitAsync(life.Token))
+            if (await reader.WaitAsync(limit.Token))
             {
                 throw RpcException.Protocol(RpcCode.Internal, "the answer has more than one message");
             }
@@ -87,7 +87,7 @@ public sealed class RpcChannel : IDisposable
         }
         catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e))
         {
-            throw Explain(e, life, cancellation);
+            throw ToRpcException(e, limit, cancellation);
         }
     }
 
@@ -103,7 +103,7 @@ public sealed class RpcChannel : IDisposable
         [EnumeratorCancellation] CancellationToken cancellation = default)
         where TResponse : class, IMessage<TResponse>
     {
-        using var life = Life(timeout, cancellation);
+        using var limit = LimitOf(timeout, cancellation);
         HttpResponseMessage? response = null;
         try
         {
@@ -115,15 +115,15 @@ public sealed class RpcChannel : IDisposable
                 {
                     if (reader is null)
                     {
-                        response = await SendAsync(_calls, path, Body(request), [], timeout, life.Token);
-                        reader = Reader(await response.Content.ReadAsStreamAsync(life.Token));
+                        response = await SendAsync(_calls, path, Body(request), [], timeout, limit.Token);
+                        reader = Reader(await response.Content.ReadAsStreamAsync(limit.Token));
                     }
 
-                    more = await reader.WaitAsync(life.Token);
+                    more = await reader.WaitAsync(limit.Token);
                 }
                 catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e))
                 {
-                    throw Explain(e, life, cancellation);
+                    throw ToRpcException(e, limit, cancellation);
                 }
 
                 if (!more)
@@ -176,7 +176,7 @@ public sealed class RpcChannel : IDisposable
         }
     }
 
-    private static TimeLimit Life(TimeSpan? timeout, CancellationToken cancellation) =>
+    private static TimeLimit LimitOf(TimeSpan? timeout, CancellationToken cancellation) =>
         new(timeout ?? Timeout.InfiniteTimeSpan, Machine.Current, cancellation);
 
     private static ByteArrayContent Body(IMessage request)
@@ -186,15 +186,17 @@ public sealed class RpcChannel : IDisposable
         return content;
     }
 
-    private RpcException Explain(Exception error, CancellationTokenSource life, CancellationToken caller)
+    private RpcException ToRpcException(Exception error, CancellationTokenSource limit, CancellationToken caller)
     {
         if (caller.IsCancellationRequested)
         {
             return RpcException.CancelledByCaller(error);
         }
 
-        var failure = life.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
-        return (failure.MayBeDone ? _protocol.Other : null) switch
+        var failure = limit.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
+        // A server of another protocol has certainly not executed the call, which is more useful to report than an unknown outcome.
+        var otherProtocol = failure.MayBeDone ? _protocol.Other : null;
+        return otherProtocol switch
         {
             null => failure,
             ProtocolCheck.Http1Only => RpcException.WrongPort(Address.ToString(), error),
@@ -225,7 +227,7 @@ public sealed class RpcChannel : IDisposable
             request.Headers.TryAddWithoutValidation("grpc-timeout", RpcText.FormatTimeout(time));
         }
 
-        // Not with the content: its headers leave out names that belong to a request, such as authorization.
+        // Metadata goes into the request's headers, because the content's headers reject names such as authorization.
         foreach (var (name, value) in metadata)
         {
             request.Headers.TryAddWithoutValidation(name, value);

@@ -35,7 +35,8 @@ public sealed class RpcException : Exception
     /// <summary>The HTTP/2 error of a server that only speaks HTTP/1.1, sent before it reads any request (RFC 9113, section 7).</summary>
     internal const long Http11Required = 0xd;
 
-    private const string OtherDoor = "serves HTTP/1.1, not gRPC: it looks like the HTTP port of a node, and its RPC address is needed";
+    private const string WrongPortMessage =
+        "serves HTTP/1.1, not gRPC: it looks like the HTTP port of a node, and its RPC address is needed";
 
     /// <summary>A failure with its status.</summary>
     public RpcException(RpcFailure failure, RpcStatus status, Exception? inner = null)
@@ -64,8 +65,9 @@ public sealed class RpcException : Exception
     public bool IsWrongPort { get; private init; }
 
     /// <summary>
-    /// Whether the call may have been executed. It was not if there was no connection, or if Flotilla refused it, which only
-    /// Flotilla's own code proves. A status without this code can come from a proxy or a library after the request was sent.
+    /// Whether the server may have executed the call. False if no connection was made, or if the status has a Flotilla error code that
+    /// means a refusal. A status without such a code proves nothing: a proxy or a library may have produced it after the request was
+    /// sent.
     /// </summary>
     public bool MayBeDone => Failure switch
     {
@@ -78,7 +80,7 @@ public sealed class RpcException : Exception
         new(RpcFailure.Protocol, flotillaCode is null ? new RpcStatus(code, message) : RpcStatus.WithCode(code, flotillaCode, message));
 
     internal static RpcException WrongPort(string target, Exception? inner = null) =>
-        new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, $"{target} {OtherDoor}"), inner) { IsWrongPort = true };
+        new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, $"{target} {WrongPortMessage}"), inner) { IsWrongPort = true };
 
     internal static RpcException Deadline() =>
         new(RpcFailure.TimedOut, new RpcStatus(RpcCode.DeadlineExceeded, "the deadline of the call has passed"));
@@ -117,18 +119,16 @@ public sealed class RpcException : Exception
             }
         }
 
-        return error is HttpRequestException
+        var neverConnected = error is HttpRequestException
         {
             HttpRequestError: HttpRequestError.ConnectionError
                 or HttpRequestError.NameResolutionError
-                or HttpRequestError.SecureConnectionError
-        }
-            ? new(
-                RpcFailure.Unreachable, new RpcStatus(RpcCode.Unavailable, $"cannot connect to {target}: {Deepest(error).Message}"), error)
-            : new(
-                RpcFailure.Closed,
-                new RpcStatus(RpcCode.Unavailable, $"the connection to {target} was lost: {Deepest(error).Message}"),
-                error);
+                or HttpRequestError.SecureConnectionError,
+        };
+        var message = neverConnected
+            ? $"cannot connect to {target}: {Deepest(error).Message}"
+            : $"the connection to {target} was lost: {Deepest(error).Message}";
+        return new(neverConnected ? RpcFailure.Unreachable : RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, message), error);
     }
 
     private static Exception Deepest(Exception error)

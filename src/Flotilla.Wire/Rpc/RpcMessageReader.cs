@@ -12,7 +12,7 @@ namespace Flotilla.Wire.Rpc;
 internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, string target)
 {
     private ReadOnlySequence<byte> _buffer;
-    private bool _held;
+    private bool _holdsBuffer; // _buffer was read from the pipe, and has not been given back with AdvanceTo yet.
     private bool _completed;
 
     /// <summary>Before the first wait: whether the whole stream has arrived, so that no read will wait.</summary>
@@ -20,7 +20,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     {
         try
         {
-            _held = input.TryRead(out var result);
+            _holdsBuffer = input.TryRead(out var result);
             (_buffer, _completed) = (result.Buffer, result.IsCompleted);
             return _completed;
         }
@@ -31,34 +31,34 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     }
 
     /// <summary>Waits for a complete message. False: the other side has ended the stream cleanly.</summary>
-    public ValueTask<bool> WaitAsync(CancellationToken cancellation) => FillAsync(isWhole: true, cancellation);
+    public ValueTask<bool> WaitAsync(CancellationToken cancellation) => FillAsync(needsWholeMessage: true, cancellation);
 
     /// <summary>
     /// Waits for the length of the next message, which need not be complete yet. Null: the other side has ended the stream cleanly.
     /// </summary>
     public async ValueTask<int?> WaitForLengthAsync(CancellationToken cancellation) =>
-        await FillAsync(isWhole: false, cancellation) && RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length)
+        await FillAsync(needsWholeMessage: false, cancellation) && RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length)
             ? length
             : null;
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private async ValueTask<bool> FillAsync(bool isWhole, CancellationToken cancellation)
+    private async ValueTask<bool> FillAsync(bool needsWholeMessage, CancellationToken cancellation)
     {
         try
         {
             while (true)
             {
-                if (_held)
+                if (_holdsBuffer)
                 {
                     if (RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length)
-                        && (!isWhole || _buffer.Length >= RpcFraming.PrefixBytes + length))
+                        && (!needsWholeMessage || _buffer.Length >= RpcFraming.PrefixBytes + length))
                     {
                         return true;
                     }
 
                     var truncated = _completed && !_buffer.IsEmpty;
                     input.AdvanceTo(_buffer.Start, _buffer.End);
-                    _held = false;
+                    _holdsBuffer = false;
                     _buffer = default;
                     if (truncated)
                     {
@@ -78,7 +78,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
                 }
 
                 _buffer = result.Buffer;
-                _held = true;
+                _holdsBuffer = true;
                 _completed = result.IsCompleted;
             }
         }
@@ -91,7 +91,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     /// <summary>Takes the next message if it is complete.</summary>
     public bool TryRead(out ReadOnlySequence<byte> message)
     {
-        if (_held)
+        if (_holdsBuffer)
         {
             return RpcFraming.TryRead(ref _buffer, maxMessageBytes, out message);
         }

@@ -22,11 +22,16 @@ internal abstract class RpcMethod
     {
         var reader = new RpcMessageReader(context.Request.BodyReader, maxBytes, "the caller");
         var cancellation = reader.HasAll() ? CancellationToken.None : call.Cancellation;
-        return call.Admission is { } admission
-            && await reader.WaitForLengthAsync(cancellation) is { } length
-            && admission(call, length) is { } refusal
-            ? (null, refusal)
-            : (await reader.ReadSingleAsync(parser, cancellation), default);
+        if (call.Admission is { } admission)
+        {
+            var announced = await reader.WaitForLengthAsync(cancellation);
+            if (announced is { } length && admission(call, length) is { } refusal)
+            {
+                return (null, refusal);
+            }
+        }
+
+        return (await reader.ReadSingleAsync(parser, cancellation), default);
     }
 }
 

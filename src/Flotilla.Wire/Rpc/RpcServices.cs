@@ -39,8 +39,8 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
     public Func<string>? Http1Answer { get; init; }
 
     /// <summary>
-    /// The services of a server that still starts: calls of methods that are missing here wait for them. If this is null (the default),
-    /// there are no such methods.
+    /// While a node starts, it serves only some methods. A call of any other method waits for this task, and is passed to its result.
+    /// If this is null (the default), such a call fails as unimplemented.
     /// </summary>
     public Task<RpcServices>? Later { get; init; }
 
@@ -169,6 +169,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             return;
         }
 
+        // A connection that was accepted beyond the listener's limit may only be used by other nodes. A client gets a refusal.
         if (context.Features.Get<OpenConnection>() is { IsExtra: true } extra
             && !request.Path.StartsWithSegments(PeerService, StringComparison.Ordinal))
         {
@@ -213,12 +214,17 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         }
     }
 
-    private static bool IsGrpc(string? contentType) =>
-        contentType is not null
-        && contentType.StartsWith("application/grpc", StringComparison.OrdinalIgnoreCase)
-        && (contentType.Length == 16
-            || contentType[16] is ';'
-            || contentType.AsSpan(16).StartsWith("+proto", StringComparison.OrdinalIgnoreCase));
+    private static bool IsGrpc(string? contentType)
+    {
+        const string grpc = "application/grpc";
+        if (contentType is null || !contentType.StartsWith(grpc, StringComparison.OrdinalIgnoreCase))
+        {
+            return false;
+        }
+
+        var suffix = contentType.AsSpan(grpc.Length);
+        return suffix.IsEmpty || suffix[0] == ';' || suffix.StartsWith("+proto", StringComparison.OrdinalIgnoreCase);
+    }
 
     private static void Finish(HttpContext context, RpcStatus status)
     {

@@ -65,14 +65,14 @@ public readonly record struct RpcStatus(RpcCode Code, string? Message, IReadOnly
     /// <summary>Reads the status from headers or trailers.</summary>
     internal static RpcStatus Of(IEnumerable<KeyValuePair<string, string>> headers)
     {
-        int? code = null;
+        RpcCode? code = null;
         string? message = null;
         List<KeyValuePair<string, string>>? trailers = null;
         foreach (var (name, value) in headers)
         {
             if (name.Equals("grpc-status", StringComparison.OrdinalIgnoreCase))
             {
-                code = int.TryParse(value, out var number) ? number is >= 0 and <= 16 ? number : (int)RpcCode.Unknown : null;
+                code = ParseCode(value);
             }
             else if (name.Equals("grpc-message", StringComparison.OrdinalIgnoreCase))
             {
@@ -85,15 +85,30 @@ public readonly record struct RpcStatus(RpcCode Code, string? Message, IReadOnly
         }
 
         return code is { } known
-            ? new RpcStatus((RpcCode)known, message, trailers)
+            ? new RpcStatus(known, message, trailers)
             : new RpcStatus(RpcCode.Unknown, "the call ended without a status");
     }
 
     /// <inheritdoc/>
-    public override string ToString() =>
-        FlotillaCode is { } code ? $"{Code} ({code}): {Message}"
-        : Message is null ? $"{Code}"
-        : $"{Code}: {Message}";
+    public override string ToString()
+    {
+        if (FlotillaCode is { } code)
+        {
+            return $"{Code} ({code}): {Message}";
+        }
+
+        return Message is null ? $"{Code}" : $"{Code}: {Message}";
+    }
+
+    private static RpcCode? ParseCode(string text)
+    {
+        if (!int.TryParse(text, out var number))
+        {
+            return null;
+        }
+
+        return number is >= (int)RpcCode.Ok and <= (int)RpcCode.Unauthenticated ? (RpcCode)number : RpcCode.Unknown;
+    }
 }
 
 /// <summary>

@@ -5,15 +5,17 @@ using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc;
 
-/// <summary>Answers HTTP/1.1 requests on a port for HTTP/2, and names the right address. Thread-safe.</summary>
+/// <summary>
+/// Answers HTTP/1.1 requests that reach the gRPC port by mistake, with an error that names the right address. Thread-safe.
+/// </summary>
 /// <param name="answer">Returns the text of the answer; null sends none.</param>
 /// <param name="loops">Serve the sockets.</param>
 internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
 {
     /// <summary>How many are answered here at once. Others go to the server, whose answer is less helpful.</summary>
-    private const int Most = 64;
+    private const int MaxOpen = 64;
 
-    private const int BeginBytes = 4;
+    private const int PeekBytes = 4;
     private const int TimeoutMs = 2000;
 
     private int _open;
@@ -23,9 +25,9 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
     /// </summary>
     public bool TryTake(TcpSocket accepted)
     {
-        Span<byte> begin = stackalloc byte[BeginBytes];
-        if (answer is null || Volatile.Read(ref _open) >= Most || accepted.Receive(begin, peeks: true, out _) < BeginBytes
-            || !IsMethod(begin))
+        Span<byte> firstBytes = stackalloc byte[PeekBytes];
+        if (answer is null || Volatile.Read(ref _open) >= MaxOpen || accepted.Receive(firstBytes, peeks: true, out _) < PeekBytes
+            || !IsMethod(firstBytes))
         {
             return false;
         }
@@ -34,9 +36,9 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
         return true;
     }
 
-    private static bool IsMethod(ReadOnlySpan<byte> begin) =>
-        begin.SequenceEqual("GET "u8) || begin.SequenceEqual("PUT "u8) || begin.SequenceEqual("POST"u8) || begin.SequenceEqual("DELE"u8)
-        || begin.SequenceEqual("HEAD"u8) || begin.SequenceEqual("OPTI"u8);
+    private static bool IsMethod(ReadOnlySpan<byte> firstBytes) =>
+        firstBytes.SequenceEqual("GET "u8) || firstBytes.SequenceEqual("PUT "u8) || firstBytes.SequenceEqual("POST"u8)
+        || firstBytes.SequenceEqual("DELE"u8) || firstBytes.SequenceEqual("HEAD"u8) || firstBytes.SequenceEqual("OPTI"u8);
 
     private async Task AnswerAsync(LoopSocket socket, string detail)
     {

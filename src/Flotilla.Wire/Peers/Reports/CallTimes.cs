@@ -3,8 +3,8 @@ using System.Numerics;
 namespace Flotilla.Wire.Peers.Reports;
 
 /// <summary>
-/// How long requests took, counted in buckets. There are four for each doubling of microseconds, so a percentile is at most a
-/// quarter too high. Immutable.
+/// A latency histogram of requests, in microseconds. Each power of two is divided into four buckets, so a percentile is at most 25 %
+/// too high. Immutable.
 /// </summary>
 /// <param name="First">The lowest bucket that is not empty.</param>
 /// <param name="Counts">The buckets from there on.</param>
@@ -29,20 +29,31 @@ public sealed record CallTimes(int First, IReadOnlyList<uint> Counts)
 
         // The two bits behind the leading one divide each doubling into four.
         var exponent = BitOperations.Log2((ulong)microseconds);
-        return Math.Min(Buckets - 1, ((exponent - 1) << 2) | (int)((microseconds >> (exponent - 2)) & 3));
+        var quarter = (int)((microseconds >> (exponent - 2)) & 3);
+        return Math.Min(Buckets - 1, (4 * (exponent - 1)) + quarter);
     }
 
     /// <summary>Where a bucket ends, in microseconds.</summary>
-    public static long EndOf(int bucket) => bucket < 4 ? bucket + 1 : (4L + (bucket & 3) + 1) << ((bucket >> 2) - 1);
+    public static long EndOf(int bucket)
+    {
+        if (bucket < 4)
+        {
+            return bucket + 1;
+        }
 
-    /// <summary>From the counts of all buckets.</summary>
+        var quarter = bucket % 4;
+        var width = 1L << ((bucket / 4) - 1);
+        return (4 + quarter + 1) * width; // A power of two begins at four widths.
+    }
+
+    /// <summary>Creates a histogram from the counts of all buckets, and leaves out the empty buckets at both ends.</summary>
     public static CallTimes Of(ReadOnlySpan<uint> buckets)
     {
         var first = buckets.IndexOfAnyExcept(0u);
         return first < 0 ? None : new CallTimes(first, buckets[first..(buckets.LastIndexOfAnyExcept(0u) + 1)].ToArray());
     }
 
-    /// <summary>The sum of several.</summary>
+    /// <summary>Merges several histograms.</summary>
     public static CallTimes Of(IEnumerable<CallTimes> all)
     {
         Span<uint> sum = stackalloc uint[Buckets];

@@ -119,35 +119,35 @@ internal static class ReportCodec
     };
 
     private static MemoryAccounts FromProto(Proto.MemoryAccounts proto) =>
-        new(Number(proto.Program), Number(proto.RocksDb), Number(proto.Heap), Number(proto.Cache), Number(proto.Free));
+        new(Clamped(proto.Program), Clamped(proto.RocksDb), Clamped(proto.Heap), Clamped(proto.Cache), Clamped(proto.Free));
 
     private static NodeSample FromProto(Proto.NodeSample proto) => new(
-        Number(proto.Time), Check.Between(proto.Seconds, 1, NodeReport.MemorySeconds, "a sample of a report is too short or too long"))
+        Clamped(proto.Time), Check.Between(proto.Seconds, 1, NodeReport.MemorySeconds, "a sample of a report is too short or too long"))
     {
         Reads = FromProto(proto.Reads),
         Writes = FromProto(proto.Writes),
-        Errors = Number(proto.Errors),
-        LongestSync = Number(proto.LongestSyncUs),
+        Errors = Clamped(proto.Errors),
+        LongestSync = Clamped(proto.LongestSyncUs),
         LoadPercent = (int)Math.Min(100, proto.LoadPercent),
         MachineLoadPercent = (int)Math.Min(100, proto.MachineLoadPercent),
-        InFlight = Number(proto.UnderWay),
-        QueuedBytes = Number(proto.QueuedBytes),
-        Keys = Number(proto.Keys),
-        Bytes = Number(proto.Bytes),
-        MemoryResident = Number(proto.MemoryResident),
-        MemoryUsed = Number(proto.MemoryUsed),
-        MemoryBudget = Number(proto.MemoryBudget),
-        DiskUsed = Number(proto.DiskUsed),
-        DiskFree = Number(proto.DiskFree),
-        MemoryCache = Number(proto.MemoryCache),
-        Unwritten = Number(proto.Unwritten),
-        RecordsOnDisk = Number(proto.RecordsOnDisk),
-        UsableSpace = Number(proto.UsableSpace),
-        CacheHits = Number(proto.CacheHits),
-        CacheMisses = Number(proto.CacheMisses),
-        ServedReads = Number(proto.ServedReads),
-        ServedWrites = Number(proto.ServedWrites),
-        Excess = Number(proto.Excess),
+        InFlight = Clamped(proto.UnderWay),
+        QueuedBytes = Clamped(proto.QueuedBytes),
+        Keys = Clamped(proto.Keys),
+        Bytes = Clamped(proto.Bytes),
+        MemoryResident = Clamped(proto.MemoryResident),
+        MemoryUsed = Clamped(proto.MemoryUsed),
+        MemoryBudget = Clamped(proto.MemoryBudget),
+        DiskUsed = Clamped(proto.DiskUsed),
+        DiskFree = Clamped(proto.DiskFree),
+        MemoryCache = Clamped(proto.MemoryCache),
+        Unwritten = Clamped(proto.Unwritten),
+        RecordsOnDisk = Clamped(proto.RecordsOnDisk),
+        UsableSpace = Clamped(proto.UsableSpace),
+        CacheHits = Clamped(proto.CacheHits),
+        CacheMisses = Clamped(proto.CacheMisses),
+        ServedReads = Clamped(proto.ServedReads),
+        ServedWrites = Clamped(proto.ServedWrites),
+        Excess = Clamped(proto.Excess),
         Accounts = proto.Accounts is { } accounts ? FromProto(accounts) : null,
     };
 
@@ -201,14 +201,14 @@ internal static class ReportCodec
         Applied = new LogIndex(proto.Applied),
         LastLog = new LogIndex(proto.LastLog),
         Snapshot = new LogIndex(proto.Snapshot),
-        Keys = Number(proto.Keys),
-        ExpiringKeys = Number(proto.ExpiringKeys),
-        DatabaseKeys = Number(proto.DatabaseKeys),
+        Keys = Clamped(proto.Keys),
+        ExpiringKeys = Clamped(proto.ExpiringKeys),
+        DatabaseKeys = Clamped(proto.DatabaseKeys),
         Transactions = proto.Transactions is { } transactions ? FromProto(transactions) : null,
         Databases = proto.Databases.Select(FromProto).ToArray(),
-        Bytes = Number(proto.Bytes),
-        Reads = Number(proto.Reads),
-        Writes = Number(proto.Writes),
+        Bytes = Clamped(proto.Bytes),
+        Reads = Clamped(proto.Reads),
+        Writes = Clamped(proto.Writes),
     };
 
     private static Proto.TransactionCounts ToProto(TransactionsDocument transactions) => new()
@@ -221,8 +221,8 @@ internal static class ReportCodec
     };
 
     private static TransactionsDocument FromProto(Proto.TransactionCounts proto) => new(
-        Number(proto.Committed), Number(proto.Conflicts), int.CreateSaturating(proto.Open),
-        proto.Open > 0 ? Number(proto.OldestMs) : null, proto.Open > 0 ? ShardOf(proto.WaitsFor).Value : null);
+        Clamped(proto.Committed), Clamped(proto.Conflicts), int.CreateSaturating(proto.Open),
+        proto.Open > 0 ? Clamped(proto.OldestMs) : null, proto.Open > 0 ? ShardOf(proto.WaitsFor).Value : null);
 
     private static Proto.DatabaseSize ToProto(DatabaseSize database) => new()
     {
@@ -233,7 +233,7 @@ internal static class ReportCodec
     };
 
     private static DatabaseSize FromProto(Proto.DatabaseSize proto) =>
-        new(proto.Name, new RecordCount(Number(proto.Keys), Number(proto.Expiring), Number(proto.Bytes)));
+        new(proto.Name, new RecordCount(Clamped(proto.Keys), Clamped(proto.Expiring), Clamped(proto.Bytes)));
 
     private static Proto.Incident ToProto(Incident incident) => new()
     {
@@ -242,17 +242,17 @@ internal static class ReportCodec
         Text = incident.Text,
         Shard = (uint)incident.Shard.Value,
         NodeId = incident.Node.Value ?? "",
-        PauseMs = incident.PauseMs is { } pause ? (ulong)pause + 1 : 0,
+        PauseMs = incident.PauseMs is { } pause ? (ulong)pause + 1 : 0, // Sent plus one, so that 0 can mean unknown.
     };
 
     private static Incident FromProto(Proto.Incident proto)
     {
         Check.That(proto.Text.Length <= Incident.MaxTextBytes, "the text of an incident is too long");
-        return new Incident(Number(proto.TimeMs), (IncidentKind)proto.Kind, proto.Text)
+        return new Incident(Clamped(proto.TimeMs), (IncidentKind)proto.Kind, proto.Text)
         {
             Shard = proto.Shard == 0 ? default : ShardOf(proto.Shard),
             Node = proto.NodeId.Length == 0 ? default : Check.Node(proto.NodeId),
-            PauseMs = proto.PauseMs == 0 ? null : Number(proto.PauseMs - 1),
+            PauseMs = proto.PauseMs == 0 ? null : Clamped(proto.PauseMs - 1),
         };
     }
 
@@ -260,5 +260,5 @@ internal static class ReportCodec
         number, 1, DescriptorCodec.MaxShard, "the number of a shard is out of range"));
 
     // Reports are only displayed, so an impossible value is not refused. It is limited, so that sums don't overflow.
-    private static long Number(ulong reported) => (long)Math.Min(reported, long.MaxValue >> 10);
+    private static long Clamped(ulong reported) => (long)Math.Min(reported, long.MaxValue >> 10);
 }

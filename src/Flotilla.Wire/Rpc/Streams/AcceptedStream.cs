@@ -4,10 +4,13 @@ using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
-/// <summary>The accepting end of a stream that a <see cref="DialledStream"/> has opened.</summary>
+/// <summary>
+/// The server side of a gRPC stream between two processes that has an HTTP/2 connection to itself. A <see cref="DialledStream"/> is the
+/// client side. This class does the TLS handshake, runs the stream's handler, and sends the handler's status as trailers.
+/// </summary>
 internal sealed class AcceptedStream : StreamConnection
 {
-    private const int LastWordsMs = 1000;
+    private const int LingerMs = 1000;
     private const int HandshakeMs = 5000;
 
     private static readonly byte[] Headers = HeaderBlock.Write([new(":status", "200"), new("content-type", "application/grpc")]);
@@ -100,7 +103,7 @@ internal sealed class AcceptedStream : StreamConnection
         await CompleteWritingAsync();
 
         // The other side closes the connection after reading the status. If this side closed it, the status might be lost.
-        await Waits.Any(Ended, Machine.Current.Delay(LastWordsMs));
+        await Waits.Any(Ended, Machine.Current.Delay(LingerMs));
         Abort();
     }
 }

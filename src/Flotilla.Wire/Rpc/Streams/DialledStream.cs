@@ -9,7 +9,10 @@ using Flotilla.Machines.Sockets;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
-/// <summary>The connecting end of a stream.</summary>
+/// <summary>
+/// The client side of a gRPC stream between two processes that has an HTTP/2 connection to itself. This class connects, does the TLS
+/// handshake, sends the request headers, and reads the final status. An <see cref="AcceptedStream"/> is the server side.
+/// </summary>
 internal sealed class DialledStream : StreamConnection
 {
     /// <summary>
@@ -36,7 +39,10 @@ internal sealed class DialledStream : StreamConnection
         ]);
     }
 
-    /// <summary>The first bytes of such a connection, by which a listener recognizes it.</summary>
+    /// <summary>
+    /// The first bytes of such a connection, by which a listener recognizes it: the HTTP/2 preface, the header of a SETTINGS frame with
+    /// 24 bytes, and the id of its first setting.
+    /// </summary>
     public static byte[] Sign { get; } =
         [.. Preface, 0, 0, 24, (byte)FrameType.Settings, 0, 0, 0, 0, 0, OneStreamSetting >> 8, OneStreamSetting & 0xff];
 
@@ -93,9 +99,14 @@ internal sealed class DialledStream : StreamConnection
         }
 
         _status = RpcStatus.Of(headers);
-        End(_opened.Task.IsCompleted ? null
-            : _status.IsOk ? RpcException.Protocol(RpcCode.Internal, $"{Target} ended the stream at once")
-            : new RpcException(_status));
+        if (_opened.Task.IsCompleted)
+        {
+            End(null);
+            return;
+        }
+
+        // The server has ended the stream without ever accepting it.
+        End(_status.IsOk ? RpcException.Protocol(RpcCode.Internal, $"{Target} ended the stream at once") : new RpcException(_status));
     }
 
     /// <inheritdoc/>
@@ -148,19 +159,23 @@ internal sealed class DialledStream : StreamConnection
             await EncryptAsync(async tls =>
             {
                 await tls.AuthenticateAsClientAsync(handshake.Options, CancellationToken.None);
-                var shown = tls.RemoteCertificate as X509Certificate2;
-                _ = TrustMonitor.FollowAsync(credentials, set, shown?.RawData, Abort, Closed);
-                return shown is null ? new ConnectionSecurity { IsTls = true }
-                    : new ConnectionSecurity(credentials, DateOfMaking.Of(shown)) { IsTls = true, Identity = Identity.Of(shown) };
+                var peerCert = tls.RemoteCertificate as X509Certificate2;
+                _ = TrustMonitor.FollowAsync(credentials, set, peerCert?.RawData, Abort, Closed);
+                return peerCert is null ? new ConnectionSecurity { IsTls = true }
+                    : new ConnectionSecurity(credentials, DateOfMaking.Of(peerCert)) { IsTls = true, Identity = Identity.Of(peerCert) };
             });
             return true;
         }
         catch (Exception e) when (e is IOException or SocketException or AuthenticationException)
         {
             Forget();
-            return credentials.AlsoPlain && handshake.MayBePlain
-                ? Take(await DialAsync())
-                : throw handshake.Explain(e);
+            if (!credentials.AlsoPlain || !handshake.MayBePlain)
+            {
+                throw handshake.Explain(e);
+            }
+
+            // The server may not use TLS, and plaintext is allowed, so connect again without TLS.
+            return Take(await DialAsync());
         }
     }
 

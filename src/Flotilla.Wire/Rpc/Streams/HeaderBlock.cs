@@ -9,8 +9,8 @@ namespace Flotilla.Wire.Rpc.Streams;
 internal static class HeaderBlock
 {
     private const byte Indexed = 0x80;
-    private const byte KeptForLater = 0x40;
-    private const byte TableSize = 0x20;
+    private const byte IncrementalIndexing = 0x40;
+    private const byte TableSizeUpdate = 0x20;
     private const byte Huffman = 0x80;
 
     // Entries 8 to 14 of the static table are the status (RFC 7541, appendix A). Its other names are not needed here.
@@ -41,17 +41,20 @@ internal static class HeaderBlock
             var first = block[0];
             if ((first & Indexed) != 0)
             {
-                var index = ReadNumber(ref block, 7) - FirstStatus;
+                // Both the name and the value are in the static table.
+                var index = ReadNumber(ref block, bits: 7) - FirstStatus;
                 headers.Add(new(NameAt(index), (uint)index < (uint)Statuses.Length ? Statuses[index] : ""));
             }
-            else if ((first & KeptForLater) == 0 && (first & TableSize) != 0)
+            else if ((first & IncrementalIndexing) == 0 && (first & TableSizeUpdate) != 0)
             {
-                ReadNumber(ref block, 5);
+                ReadNumber(ref block, bits: 5); // The new size does not matter, because no dynamic table is kept.
             }
             else
             {
-                var index = ReadNumber(ref block, (first & KeptForLater) != 0 ? 6 : 4);
-                headers.Add(new(index == 0 ? ReadText(ref block) : NameAt(index - FirstStatus), ReadText(ref block)));
+                // The value is a literal. The name is a literal too if the index is 0, and otherwise in the static table.
+                var index = ReadNumber(ref block, bits: (first & IncrementalIndexing) != 0 ? 6 : 4);
+                var name = index == 0 ? ReadText(ref block) : NameAt(index - FirstStatus);
+                headers.Add(new(name, ReadText(ref block)));
             }
         }
 
@@ -60,6 +63,7 @@ internal static class HeaderBlock
 
     private static string NameAt(int index) => (uint)index < (uint)Statuses.Length ? ":status" : "";
 
+    // Writes the length as an integer with a prefix of 7 bits (RFC 7541, section 5.1), and then the bytes.
     private static void WriteText(MemoryStream block, string text)
     {
         var bytes = Encoding.Latin1.GetBytes(text);
@@ -108,10 +112,10 @@ internal static class HeaderBlock
             throw Broken();
         }
 
-        var most = (1 << bits) - 1;
-        var number = block[0] & most;
+        var prefixMax = (1 << bits) - 1;
+        var number = block[0] & prefixMax;
         block = block[1..];
-        if (number < most)
+        if (number < prefixMax)
         {
             return number;
         }

@@ -81,7 +81,16 @@ internal sealed class SocketWriter(LoopSocket socket)
         }
     }
 
-    private Task? SendAll() => _draining is not null || TrySend() ? _draining : _draining = DrainAsync();
+    /// <summary>Sends what the kernel accepts now. Returns the task that sends the rest, or null if nothing is left.</summary>
+    private Task? SendAll()
+    {
+        if (_draining is null && !TrySend())
+        {
+            _draining = DrainAsync();
+        }
+
+        return _draining;
+    }
 
     /// <summary>True if everything was sent.</summary>
     private bool TrySend()

@@ -33,6 +33,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
     private const int SpareBytes = 2 << 20;
     private const int FirstWindow = 65535;
+    private const int SettingBytes = 6; // An id of 2 bytes and a value of 4.
     private const ushort TableSizeSetting = 1;
     private const ushort PushSetting = 2;
     private const ushort WindowSetting = 4;
@@ -58,10 +59,10 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private long _streamWindow = FirstWindow;
     private long _connectionWindow = FirstWindow;
     private long _firstStreamWindow = FirstWindow;
-    private long _taken;
+    private long _bytesSinceWindowUpdate;
     private bool _waitsForWindow;
     private bool _isAborted;
-    private bool _hasFresh;
+    private bool _hasUnflushedData;
     private bool _hasEnded;
 
     protected StreamConnection(string target, int maxMessageBytes, EventLoop loop)
@@ -90,13 +91,13 @@ internal abstract class StreamConnection : RpcDuplexEnd
     protected byte[] FirstSettings(params ReadOnlySpan<(ushort Id, int Value)> before)
     {
         ReadOnlySpan<(ushort, int)> all = [.. before, (TableSizeSetting, 0), (PushSetting, 0), (WindowSetting, WindowBytes)];
-        var settings = new byte[6 * all.Length];
+        var settings = new byte[SettingBytes * all.Length];
         var at = 0;
         foreach (var (id, value) in all)
         {
             BinaryPrimitives.WriteUInt16BigEndian(settings.AsSpan(at), id);
             BinaryPrimitives.WriteInt32BigEndian(settings.AsSpan(at + 2), value);
-            at += 6;
+            at += SettingBytes;
         }
 
         return settings;
@@ -157,7 +158,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     {
         _out.Begin(preface);
         _out.Write(FrameType.Settings, 0, 0, settings, more: true);
-        _out.Write(FrameType.WindowUpdate, 0, 0, Number(WindowBytes - FirstWindow), more: true);
+        _out.Write(FrameType.WindowUpdate, 0, 0, BigEndian(WindowBytes - FirstWindow), more: true);
         _out.Write(FrameType.Headers, FrameHead.EndHeaders, StreamNumber, headers);
         _ = SendAsync();
     }
@@ -175,7 +176,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
             cause = e;
         }
 
-        End(cause as RpcException ?? Cut($"the connection to {Target} was lost{(cause is null ? "" : $": {cause.Message}")}", cause));
+        End(cause as RpcException
+            ?? ClosedError($"the connection to {Target} was lost{(cause is null ? "" : $": {cause.Message}")}", cause));
         Close();
     }
 
@@ -206,11 +208,11 @@ internal abstract class StreamConnection : RpcDuplexEnd
     public override void Took(long bytes)
     {
         // Not guarded: there is only one reader.
-        _taken += bytes;
-        if (_taken >= SpareBytes / 2)
+        _bytesSinceWindowUpdate += bytes;
+        if (_bytesSinceWindowUpdate >= SpareBytes / 2)
         {
-            var opened = Number((int)_taken);
-            _taken = 0;
+            var opened = BigEndian((int)_bytesSinceWindowUpdate);
+            _bytesSinceWindowUpdate = 0;
             try
             {
                 _out.Write(FrameType.WindowUpdate, 0, 0, opened);
@@ -249,7 +251,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
         return default;
     }
 
-    private static byte[] Number(int number)
+    private static byte[] BigEndian(int number)
     {
         var bytes = new byte[4];
         BinaryPrimitives.WriteInt32BigEndian(bytes, number);
@@ -267,7 +269,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 var head = FrameHead.Read(buffer.AsSpan(start));
                 if (head.Length > FrameHead.MaxLength)
                 {
-                    throw Broken();
+                    throw MalformedFrame();
                 }
 
                 if (end - start < FrameHead.Bytes + head.Length)
@@ -279,10 +281,10 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 start += FrameHead.Bytes + head.Length;
             }
 
-            if (_hasFresh && !_hasEnded)
+            if (_hasUnflushedData && !_hasEnded)
             {
                 // Runs the waiting reader on this thread. The pipe has no limit, so this never waits.
-                _hasFresh = false;
+                _hasUnflushedData = false;
                 if ((await _received.Writer.FlushAsync(CancellationToken.None)).IsCompleted)
                 {
                     return;
@@ -305,14 +307,15 @@ internal abstract class StreamConnection : RpcDuplexEnd
     {
         if (head.Type is FrameType.Data or FrameType.Headers && (head.Flags & FrameHead.Padded) != 0)
         {
-            payload = payload.Length > payload[0] ? payload[1..^payload[0]] : throw Broken();
+            var padding = payload[0];
+            payload = payload.Length > padding ? payload[1..^padding] : throw MalformedFrame();
         }
 
         switch (head.Type)
         {
             case FrameType.Data:
                 _received.Writer.Write(payload);
-                _hasFresh = true;
+                _hasUnflushedData = true;
                 if ((head.Flags & FrameHead.EndStream) != 0)
                 {
                     End(null);
@@ -334,24 +337,24 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 OpenWindow(head.Stream, BinaryPrimitives.ReadInt32BigEndian(payload));
                 break;
             case FrameType.ResetStream when !_hasEnded: // Kestrel sends one after the status to say that it reads no more.
-                throw Cut($"{Target} reset the stream");
+                throw ClosedError($"{Target} reset the stream");
             case FrameType.GoAway when BinaryPrimitives.ReadInt32BigEndian(payload) < StreamNumber:
                 throw BinaryPrimitives.ReadInt32BigEndian(payload[4..]) == RpcException.Http11Required
                     ? RpcException.WrongPort(Target)
-                    : Cut($"{Target} takes no stream");
+                    : ClosedError($"{Target} takes no stream");
             case FrameType.Headers or FrameType.Continuation:
-                throw Broken(); // Headers longer than a frame never occur here.
+                throw MalformedFrame(); // Headers longer than a frame never occur here.
         }
     }
 
-    private static RpcException Cut(string message, Exception? cause = null) =>
+    private static RpcException ClosedError(string message, Exception? cause = null) =>
         new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, message), cause);
 
-    private RpcException Broken() => RpcException.Protocol(RpcCode.Internal, $"{Target} sent a malformed frame");
+    private RpcException MalformedFrame() => RpcException.Protocol(RpcCode.Internal, $"{Target} sent a malformed frame");
 
     private void OnSettings(ReadOnlySpan<byte> settings)
     {
-        for (; settings.Length >= 6; settings = settings[6..])
+        for (; settings.Length >= SettingBytes; settings = settings[SettingBytes..])
         {
             if (BinaryPrimitives.ReadUInt16BigEndian(settings) == WindowSetting)
             {
@@ -367,7 +370,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
     {
         lock (_gate)
         {
-            (stream == 0 ? ref _connectionWindow : ref _streamWindow) += bytes;
+            ref var window = ref stream == 0 ? ref _connectionWindow : ref _streamWindow; // Stream 0 is the whole connection.
+            window += bytes;
             if (!_waitsForWindow || _connectionWindow <= 0 || _streamWindow <= 0)
             {
                 return;
@@ -398,7 +402,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
         }
     }
 
-    private void SayLast()
+    private void SendEndOfStream()
     {
         if (Trailers is { } trailers)
         {
@@ -451,7 +455,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 from.AdvanceTo(result.Buffer.End);
                 if (result.IsCompleted)
                 {
-                    SayLast();
+                    SendEndOfStream();
                     break;
                 }
             }

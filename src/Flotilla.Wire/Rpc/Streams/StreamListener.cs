@@ -5,7 +5,10 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Wire.Rpc.Streams;
 
-/// <summary>The streams of one listener that have a connection of their own. Thread-safe.</summary>
+/// <summary>
+/// Picks the streams of other processes out of the connections that the RPC port accepts, and serves each as an
+/// <see cref="AcceptedStream"/>, which bypasses Kestrel. Tracks the open streams, so that it can close them on shutdown. Thread-safe.
+/// </summary>
 /// <param name="serve">Handles a stream of a path, and returns the status that ends it.</param>
 /// <param name="credentials">What the listener shows and trusts; null for no TLS.</param>
 /// <param name="loops">Serve the streams.</param>
@@ -14,9 +17,9 @@ internal sealed class StreamListener(
     Func<string, RpcDuplex, Task<RpcStatus>> serve, Credentials? credentials, EventLoops loops, ILogger log)
 {
     /// <summary>How many streams get priority over all clients. Further ones are served, and counted, like any other client.</summary>
-    private const int Most = 256;
+    private const int MaxStreams = 256;
 
-    private const int MostPeeked = 4 << 10;
+    private const int MaxPeekBytes = 4 << 10;
 
     private readonly TlsConnections? _tls = credentials is null ? null : new(credentials, StreamConnection.Protocol, log);
     private readonly List<AcceptedStream> _open = [];
@@ -27,17 +30,17 @@ internal sealed class StreamListener(
     /// </summary>
     public bool TryTake(TcpSocket accepted)
     {
-        Span<byte> begin = stackalloc byte[MostPeeked];
-        begin = begin[..Math.Max(0, accepted.Receive(begin, peeks: true, out _))];
-        var isTls = _tls is not null && DialledStream.BeginsTls(begin);
-        if (!isTls && !begin.StartsWith(DialledStream.Sign))
+        Span<byte> firstBytes = stackalloc byte[MaxPeekBytes];
+        firstBytes = firstBytes[..Math.Max(0, accepted.Receive(firstBytes, peeks: true, out _))];
+        var isTls = _tls is not null && DialledStream.BeginsTls(firstBytes);
+        if (!isTls && !firstBytes.StartsWith(DialledStream.Sign))
         {
             return false;
         }
 
         lock (_open)
         {
-            if (_stopped || _open.Count >= Most)
+            if (_stopped || _open.Count >= MaxStreams)
             {
                 return false;
             }

@@ -9,8 +9,10 @@ namespace Flotilla.Client;
 /// Thread-safe.
 /// </summary>
 /// <remarks>
-/// A transaction can have at most 1,000 reads, checks and writes in total, with 1 MiB of keys and written values. Beyond these limits, its
-/// methods throw a <see cref="FlotillaException"/> with the code <c>too_large</c>.
+/// <para>Concurrency control is optimistic. Reads take no locks. The commit checks that the records that were read still have the same
+/// versions, and if one has changed, the function is called again with a new transaction. Each such call is a run.</para>
+/// <para>A transaction can have at most 1,000 reads, checks and writes in total, with 1 MiB of keys and written values. Beyond these
+/// limits, its methods throw a <see cref="FlotillaException"/> with the code <c>too_large</c>.</para>
 /// </remarks>
 public sealed class FlotillaTransaction
 {
@@ -18,43 +20,56 @@ public sealed class FlotillaTransaction
     private const int MaxBytes = 1 << 20;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _read = [];
-    private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _written = [];
-    private readonly List<AtomicStep> _writes = [];
-    private readonly List<AtomicStep.Check> _required = [];
 
-    // Increments that no read has seen yet. Only a read needs the counter's value, and only a read can conflict.
-    private readonly Dictionary<FlotillaBytes, Int128> _added = [];
+    // The read set: each record as the database returned it. Null means that the key did not exist.
+    private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _read = [];
+
+    // What this run has written to each key, so that the run reads its own writes. Null means that it has deleted the key.
+    private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _written = [];
+
+    // The sum of the increments of each counter since this run last read or wrote it. Increment does not fetch the counter, because that
+    // would add the counter to the read set and cause conflicts. The sum is applied to the value only if the function reads the counter.
+    private readonly Dictionary<FlotillaBytes, Int128> _unreadIncrements = [];
+
+    private readonly List<AtomicStep> _writes = []; // What the commit sends, in the order of the calls.
+    private readonly List<AtomicStep.Check> _required = [];
     private readonly IFlotillaDatabase _database;
-    private readonly ReadAhead _ahead;
+    private readonly ReadAhead _prefetched; // Fresh copies of the records that the previous run read; empty in the first run.
     private readonly CancellationToken _cancel;
     private int _bytes;
     private bool _hasEnded;
 
     internal FlotillaTransaction(IFlotillaDatabase database, ReadAhead ahead, CancellationToken cancel) =>
-        (_database, _ahead, _cancel) = (database, ahead, cancel);
+        (_database, _prefetched, _cancel) = (database, ahead, cancel);
 
     /// <summary>The keys read from the database. Use this and the other internal properties only after <see cref="End"/>.</summary>
     internal IReadOnlyCollection<FlotillaBytes> ReadKeys => _read.Keys;
 
-    /// <summary>The conditions that nothing read has changed.</summary>
+    /// <summary>One version check for each record that was read. If a check fails at the commit, the run has a conflict.</summary>
     internal IEnumerable<AtomicStep> Checks =>
         _read.Select(static read => new AtomicStep.Check(read.Key, read.Value?.Version ?? RecordVersion.None));
 
-    /// <summary>The conditions that the function has stated.</summary>
+    /// <summary>The conditions that the function has added with <see cref="Check"/>. If one fails, there is no retry.</summary>
     internal IReadOnlyList<AtomicStep.Check> Required => _required;
 
+    /// <summary>The buffered writes, in the order in which the function made them.</summary>
     internal IReadOnlyList<AtomicStep> Writes => _writes;
 
-    /// <summary>Whether the reads are known to be a consistent snapshot without a further check.</summary>
-    internal bool SawOneMoment => _read.Count <= 1 || (_ahead.IsOneMoment && _read.Keys.All(_ahead.Records.ContainsKey));
+    /// <summary>
+    /// Whether the reads are known to be a consistent snapshot without a further check. That is so if at most one key was read, or if all
+    /// keys came from a prefetch that was itself a snapshot.
+    /// </summary>
+    internal bool SawOneMoment => _read.Count <= 1 || (_prefetched.IsOneMoment && _read.Keys.All(_prefetched.Records.ContainsKey));
 
     /// <summary>
     /// Reads a record. Returns null if the key does not exist. A record that this transaction has written has no version and no expiry time
     /// yet.
     /// </summary>
-    public async Task<FlotillaRecord?> GetAsync(FlotillaBytes key) =>
-        Note(key, IsKnown(key) ? null : await _database.GetAsync(key, _cancel).ConfigureAwait(false));
+    public async Task<FlotillaRecord?> GetAsync(FlotillaBytes key)
+    {
+        var fetched = IsAvailableLocally(key) ? null : await _database.GetAsync(key, _cancel).ConfigureAwait(false);
+        return TrackRead(key, fetched);
+    }
 
     /// <summary>Reads a value and deserializes it from JSON. Returns the default value of the type if the key does not exist.</summary>
     /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a Redis collection, or a hash with fields that are not
@@ -73,10 +88,16 @@ public sealed class FlotillaTransaction
     /// </summary>
     public async Task<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys)
     {
-        FlotillaBytes[] all = [.. keys], unknown = [.. all.Distinct().Where(key => !IsKnown(key))];
-        var records = unknown.Length <= MaxSteps ? await _database.GetManyAsync(unknown, _cancel).ConfigureAwait(false) : throw TooLarge();
-        var fetched = unknown.Zip(records).ToDictionary();
-        return Array.ConvertAll(all, key => Note(key, fetched.GetValueOrDefault(key)));
+        FlotillaBytes[] all = [.. keys];
+        FlotillaBytes[] toFetch = [.. all.Distinct().Where(key => !IsAvailableLocally(key))];
+        if (toFetch.Length > MaxSteps)
+        {
+            throw TooLarge();
+        }
+
+        var records = await _database.GetManyAsync(toFetch, _cancel).ConfigureAwait(false);
+        var fetched = toFetch.Zip(records).ToDictionary();
+        return Array.ConvertAll(all, key => TrackRead(key, fetched.GetValueOrDefault(key)));
     }
 
     /// <inheritdoc cref="GetManyAsync(IEnumerable{FlotillaBytes})"/>
@@ -121,7 +142,7 @@ public sealed class FlotillaTransaction
         {
             CountStep(key.Memory.Length);
             _writes.Add(increment);
-            _added[increment.Key] = _added.GetValueOrDefault(key) + delta;
+            _unreadIncrements[increment.Key] = _unreadIncrements.GetValueOrDefault(key) + delta;
         }
     }
 
@@ -175,8 +196,9 @@ public sealed class FlotillaTransaction
     }
 
     /// <summary>
-    /// Throws <c>wrong_type</c> if the writes would turn a hash or collection that this run has read into a string: by a put over it, or by
-    /// a move of its JSON to any key.
+    /// Protects Redis hashes and collections from being turned into strings by accident. A read returns such a record as JSON, but a put
+    /// always stores a string. So this throws <c>wrong_type</c> if the run has read such a record, and then has either overwritten it
+    /// without deleting it, or deleted it and put its JSON under any key.
     /// </summary>
     internal void ThrowIfTypeIsLost()
     {
@@ -201,7 +223,7 @@ public sealed class FlotillaTransaction
         "too_large",
         $"too_large: A transaction has at most {MaxSteps} reads and writes together, and {MaxBytes} bytes of keys and written values.");
 
-    private static string Sum(FlotillaRecord? counter, Int128 delta)
+    private static string IncrementedValue(FlotillaRecord? counter, Int128 delta)
     {
         var value = 0L;
         var isNumber = counter is null
@@ -213,32 +235,36 @@ public sealed class FlotillaTransaction
                 CallOutcome.Failed, "bad_request", "bad_request: The value is not a decimal 64-bit integer, or the increment overflows.");
     }
 
-    private bool IsKnown(FlotillaBytes key)
+    private bool IsAvailableLocally(FlotillaBytes key)
     {
         lock (_gate)
         {
             ThrowIfEnded();
-            return _written.ContainsKey(key) || _read.ContainsKey(key) || _ahead.Records.ContainsKey(key);
+            return _written.ContainsKey(key) || _read.ContainsKey(key) || _prefetched.Records.ContainsKey(key);
         }
     }
 
-    /// <summary>The record that this run sees. The fetched one counts only if no other is known, so simultaneous reads agree.</summary>
-    private FlotillaRecord? Note(FlotillaBytes key, FlotillaRecord? fetched)
+    /// <summary>
+    /// Returns the record that this run sees for a key: its own write, else the result of its earlier read, else the prefetched record,
+    /// else <paramref name="fetched"/>. So concurrent reads of one key agree. A first read adds the key to the read set, and increments
+    /// that the run has made are applied to the result.
+    /// </summary>
+    private FlotillaRecord? TrackRead(FlotillaBytes key, FlotillaRecord? fetched)
     {
         lock (_gate)
         {
             if (!_written.TryGetValue(key, out var record) && !_read.TryGetValue(key, out record))
             {
                 CountStep(key.Memory.Length);
-                record = _ahead.Records.GetValueOrDefault(key, fetched);
+                record = _prefetched.Records.GetValueOrDefault(key, fetched);
                 _read[key.ToArray()] = record;
             }
 
-            if (_added.TryGetValue(key, out var delta))
+            if (_unreadIncrements.TryGetValue(key, out var delta))
             {
-                record = new FlotillaRecord(key.ToArray(), Sum(record, delta), RecordVersion.None);
+                record = new FlotillaRecord(key.ToArray(), IncrementedValue(record, delta), RecordVersion.None);
                 _written[record.Key] = record;
-                _added.Remove(key);
+                _unreadIncrements.Remove(key);
             }
 
             return record;
@@ -252,14 +278,21 @@ public sealed class FlotillaTransaction
             CountStep(key.Memory.Length + (record?.Value.Memory.Length ?? 0));
             _writes.Add(step);
             _written[key] = record;
-            _added.Remove(key);
+            _unreadIncrements.Remove(key);
         }
     }
 
+    // Counts one read, check or write, and its bytes, against the limits of a transaction.
     private void CountStep(int bytes)
     {
         ThrowIfEnded();
-        _bytes += _read.Count + _required.Count + _writes.Count < MaxSteps && bytes <= MaxBytes - _bytes ? bytes : throw TooLarge();
+        var steps = _read.Count + _required.Count + _writes.Count;
+        if (steps >= MaxSteps || bytes > MaxBytes - _bytes)
+        {
+            throw TooLarge();
+        }
+
+        _bytes += bytes;
     }
 
     private void ThrowIfEnded()

@@ -24,9 +24,15 @@ internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, b
                 return Committed(result);
             }
 
-            if (result.FailedCheck is not { } failed || !RemoveJobs(job => ReferenceEquals(job.IdCheck, failed)))
+            if (result.FailedCheck is not { } failed)
             {
                 return result;
+            }
+
+            var wasDuplicate = RemoveJobs(job => ReferenceEquals(job.IdCheck, failed));
+            if (!wasDuplicate)
+            {
+                return result; // One of the caller's own checks has failed.
             }
 
             await RemoveOtherDuplicatesAsync(cancel).ConfigureAwait(false);
@@ -71,6 +77,7 @@ internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, b
         return duplicates.Count > 0;
     }
 
+    // Maps the versions of the plain steps back to the caller's steps. A job gets no version, and a job that was removed is a duplicate.
     private CommitResult Committed(CommitResult plain)
     {
         var versions = new RecordVersion[steps.Length];

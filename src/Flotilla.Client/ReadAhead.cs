@@ -10,7 +10,10 @@ internal sealed record ReadAhead(IReadOnlyDictionary<FlotillaBytes, FlotillaReco
 {
     public static ReadAhead None { get; } = new(new Dictionary<FlotillaBytes, FlotillaRecord?>(), IsOneMoment: false);
 
-    /// <summary>Reads what <paramref name="last"/> has read. A writer is checked at its commit, so it gets the cheaper read.</summary>
+    /// <summary>
+    /// Prefetches the keys that the run <paramref name="last"/> has read. After a read-only run, it tries to read them as one snapshot. A
+    /// run that writes is validated by its commit anyway, so cheaper independent reads are enough.
+    /// </summary>
     public static async Task<ReadAhead> ForAsync(FlotillaTransaction last, IFlotillaDatabase database, CancellationToken cancel)
     {
         var keys = last.ReadKeys;

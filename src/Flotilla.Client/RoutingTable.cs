@@ -40,10 +40,15 @@ internal sealed class RoutingTable
     public int ShardOf(int slot) => _shardOfSlot.Length == 0 ? 0 : _shardOfSlot[slot];
 
     /// <summary>The address of the slot's leader; null if unknown.</summary>
-    public HostPort? LeaderOf(int slot) =>
-        _hints.TryGetValue(slot, out var hinted) ? hinted
-        : _leaders.TryGetValue(ShardOf(slot), out var leader) ? leader.Leader
-        : null;
+    public HostPort? LeaderOf(int slot)
+    {
+        if (_hints.TryGetValue(slot, out var hinted))
+        {
+            return hinted;
+        }
+
+        return _leaders.TryGetValue(ShardOf(slot), out var leader) ? leader.Leader : null;
+    }
 
     /// <summary>Adds a node's answer to <c>/config</c>. A leader with an older term than the known one is ignored.</summary>
     public RoutingTable With(ConfigDocument config)
@@ -72,7 +77,9 @@ internal sealed class RoutingTable
 
         var nodes = config.Nodes.Select(n => HostPort.TryParse(n.Http, out var address, out _) ? address : (HostPort?)null)
             .OfType<HostPort>().ToImmutableArray();
-        // A hint corrects a wrong leader, and is kept while /config still names that leader.
+
+        // A hint overrides a leader that /config has named wrongly. Drop the hint once /config says something new about the slot: another
+        // shard, another leader or another term.
         var hints = _hints.RemoveRange(_hints.Keys.Where(slot =>
             shardOfSlot[slot] != ShardOf(slot)
             || !leaders.TryGetValue(shardOfSlot[slot], out var now)

@@ -32,13 +32,17 @@ internal sealed class ShardClock(FlotillaClient client, QueueKeys queue)
 
         lock (_gate)
         {
-            // The shard read its clock between the request and the response. Both clocks drop fractions of a millisecond.
+            // The shard read its clock between the request and the response. Both clocks drop fractions of a millisecond,
+            // so the bounds are widened by 2 ms and 1 ms.
             var nowMs = _time.MonotonicMs();
             var latestMs = reading.TimeMs + (nowMs - reading.RequestedAtMs) + 2;
+            var earliestMs = reading.TimeMs + Math.Max(0, nowMs - reading.ReceivedAtMs - 1);
 
             // Jobs that this client enqueues one after the other must keep their order when a new reading arrives.
-            _lastLatestMs = latestMs < _lastLatestMs - MaxJitterMs ? latestMs : Math.Max(latestMs, _lastLatestMs);
-            return new ShardTime(reading.TimeMs + Math.Max(0, nowMs - reading.ReceivedAtMs - 1), _lastLatestMs);
+            // So the upper bound never falls, unless the shard's clock was set back.
+            var wasSetBack = latestMs < _lastLatestMs - MaxJitterMs;
+            _lastLatestMs = wasSetBack ? latestMs : Math.Max(latestMs, _lastLatestMs);
+            return new ShardTime(earliestMs, _lastLatestMs);
         }
     }
 

@@ -15,12 +15,14 @@ namespace Flotilla.Client;
 /// </remarks>
 internal sealed class SlotStretches
 {
+    // The entry of a slot is Unknown, Issued (the shard issues the keys), or a stretch. A stretch has the slot epoch, which grows when the
+    // slot moves, in its upper 32 bits, and the mode epoch, which grows when the mode changes, in its lower 32 bits.
     private const long Unknown = 0;
     private const long Issued = -1;
-    private const long First = 1L << 32;
+    private const long FirstStretch = 1L << 32;
 
     private long[]? _slots; // Allocated late: most clients never use a slot that has left its first stretch.
-    private volatile bool _newestIssues;
+    private volatile bool _lastShardIssuedKeys;
 
     /// <summary>Whether the slot's shard issues the keys.</summary>
     public bool Issues(ReadOnlySpan<byte> key) => Of(key) == Issued;
@@ -28,7 +30,8 @@ internal sealed class SlotStretches
     /// <summary>The stretch for which to generate keys.</summary>
     public (uint SlotEpoch, uint ModeEpoch) ForKeys(ReadOnlySpan<byte> key)
     {
-        var stretch = Of(key) is > 0 and var known ? known : First;
+        var entry = Of(key);
+        var stretch = entry is Unknown or Issued ? FirstStretch : entry;
         return ((uint)(stretch >> 32), (uint)stretch);
     }
 
@@ -41,12 +44,12 @@ internal sealed class SlotStretches
         }
         else if (Volatile.Read(ref _slots) is not null && Of(key) is Issued or Unknown)
         {
-            Set(key, First);
+            Set(key, FirstStretch);
         }
 
-        if (_newestIssues != issues)
+        if (_lastShardIssuedKeys != issues)
         {
-            _newestIssues = issues;
+            _lastShardIssuedKeys = issues;
         }
     }
 
@@ -66,11 +69,12 @@ internal sealed class SlotStretches
     private long Of(ReadOnlySpan<byte> key)
     {
         var known = Volatile.Read(ref _slots) is { } slots ? Volatile.Read(ref slots[KeySlot.Of(key)]) : Unknown;
-        return known == Unknown && _newestIssues ? Issued : known;
+        return known == Unknown && _lastShardIssuedKeys ? Issued : known;
     }
 
     private void Set(ReadOnlySpan<byte> key, long stretch)
     {
+        // Allocate the array at the first use. CompareExchange returns null to the thread that has installed it, which then reads it back.
         var slots = Volatile.Read(ref _slots)
             ?? Interlocked.CompareExchange(ref _slots, new long[KeySlot.Count], null)
             ?? Volatile.Read(ref _slots)!;

@@ -1,20 +1,22 @@
 namespace Flotilla.Client;
 
 /// <summary>
-/// A queue of calls that wait until earlier ones are answered. Calls are sent in turns. A turn ends when it is answered or the
-/// longest wait is over, and then all waiting calls are sent. Thread-safe.
+/// Combines concurrent calls into batches, in the manner of Nagle's algorithm: a call is sent at once if nothing is in flight, and
+/// otherwise waits in this queue. Thread-safe.
+/// <para>The time for which a request is in flight is a turn, and turns are numbered. A turn ends when a request of that turn is answered,
+/// or after <see cref="LongestWaitMs"/>. All waiting calls are then sent, which begins the next turn.</para>
 /// </summary>
 internal sealed class WaitingCalls : IDisposable
 {
-    private const int MostTogether = 1000;
-    private const int MostBytesTogether = 1 << 20;
+    private const int MaxBatchCalls = 1000;
+    private const int MaxBatchBytes = 1 << 20;
 
     // If a batch waits for a dead leader, the calls behind it must not lose their time too.
     private const int LongestWaitMs = 50;
 
-    // So many calls are worth a batch. Sent ahead of their turn, they keep the node working while the earlier ones wait for its disk.
+    // Once this many calls wait, they are sent early, before the turn ends. That keeps the node busy while earlier calls wait for its disk.
     private const int FullBatch = 64;
-    private const int MostAhead = 3;
+    private const int MaxEarlyBatches = 3;
 
     private readonly Lock _gate = new();
     private readonly Queue<WaitingCall> _calls = new();
@@ -23,7 +25,7 @@ internal sealed class WaitingCalls : IDisposable
     private bool _clockRuns;
     private bool _isBusy;
     private int _turn;
-    private int _ahead; // batches during this turn
+    private int _earlyBatches; // The batches that were sent early during this turn.
 
     /// <summary>Creates an empty queue.</summary>
     /// <param name="time">The clock.</param>
@@ -42,7 +44,7 @@ internal sealed class WaitingCalls : IDisposable
     public WaitingCall? Add(in BatchCommand command, long started, out int turn, CancellationToken caller)
     {
         WaitingCall call;
-        WaitingCall[] batch;
+        WaitingCall[] batch = [];
         lock (_gate)
         {
             turn = _turn;
@@ -55,12 +57,16 @@ internal sealed class WaitingCalls : IDisposable
             call = new WaitingCall(command.Copied(), started, caller);
             _calls.Enqueue(call);
             StartClock();
-            (batch, _ahead) = _calls.Count >= FullBatch && _ahead < MostAhead ? (TakeBatch(), _ahead + 1) : ([], _ahead);
+            if (_calls.Count >= FullBatch && _earlyBatches < MaxEarlyBatches)
+            {
+                batch = TakeBatch();
+                _earlyBatches++;
+            }
         }
 
         if (batch.Length > 0)
         {
-            _send(this, turn - 1, batch); // Its answer ends no turn.
+            _send(this, turn - 1, batch); // An early batch gets the number of a past turn, so that its answer ends no turn.
         }
 
         return call;
@@ -77,7 +83,9 @@ internal sealed class WaitingCalls : IDisposable
                 return;
             }
 
-            (turn, _ahead) = (++_turn, 0);
+            _turn++;
+            turn = _turn;
+            _earlyBatches = 0;
             while (TakeBatch() is { Length: > 0 } batch)
             {
                 batches.Add(batch);
@@ -111,7 +119,7 @@ internal sealed class WaitingCalls : IDisposable
     private WaitingCall[] TakeBatch()
     {
         var batch = new List<WaitingCall>();
-        for (var bytes = 0; bytes < MostBytesTogether && batch.Count < MostTogether && _calls.TryDequeue(out var call);)
+        for (var bytes = 0; bytes < MaxBatchBytes && batch.Count < MaxBatchCalls && _calls.TryDequeue(out var call);)
         {
             if (call.TryTake())
             {

@@ -6,17 +6,19 @@ using Flotilla.Contracts;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Chooses the idempotency keys of writes, so that a write without an answer can be retried. Thread-safe.
+/// Chooses the idempotency keys of writes, so that a write without an answer can be retried and still takes effect only once. In this
+/// class, "key" means the idempotency key unless it says "record". Thread-safe.
 /// </summary>
 /// <remarks>
-/// A shard with a log accepts keys that this client generates for a stretch of that log (<c>flotilla:log:</c> in
-/// docs/clients/retries.md). With such a key it can tell what became of a write even after a switch to quorum or async. In these
-/// modes the shard issues the keys itself, for puts and deletes without a condition, and refuses all other writes. Those still
-/// get a key of this client, since the mode may have changed when an answer is lost.
+/// <para>A shard in mode raft, sync or chain has a log, and accepts keys that this client generates (<c>flotilla:log:</c> in
+/// docs/clients/retries.md). Such a key names a stretch: the period in which the record's slot has had its current shard and mode. So the
+/// shard can tell what became of the write even after a switch of mode. A key also has an end time, after which it is refused.</para>
+/// <para>In the modes quorum and async, the shard issues the keys itself, for puts and deletes without a condition, and refuses all other
+/// writes. Those other writes still get a generated key, because the mode may have changed by the time that they arrive.</para>
 /// </remarks>
 internal sealed class WriteKeys
 {
-    private const string OfLog = "flotilla:log:";
+    private const string LogKeyPrefix = "flotilla:log:";
 
     // A key ends when its call does, by the shard's log time, plus this tolerance: the log time may differ from the client's
     // estimate in either direction. If the difference is greater, a refusal tells the log time. That is safe, since an attempt
@@ -24,16 +26,16 @@ internal sealed class WriteKeys
     private static readonly TimeSpan LogTimeTolerance = TimeSpan.FromSeconds(10);
 
     // Shards keep keys for an hour at most. A write that is in doubt for longer than this stays in doubt.
-    private static readonly TimeSpan LongestHold = TimeSpan.FromMinutes(50);
+    private static readonly TimeSpan LongestValidity = TimeSpan.FromMinutes(50);
 
     private readonly string _prefix;
     private readonly Func<long> _utcMs;
     private readonly SlotStretches _stretches = new();
-    private readonly bool _isOn;
-    private readonly TimeSpan _hold;
-    private readonly string _life;
-    private long _last;
-    private long _logTimeAheadMs;
+    private readonly bool _isEnabled;
+    private readonly TimeSpan _validFor;
+    private readonly string _parameters; // What follows each key in the header, up to the digits of its end time.
+    private long _lastNumber;
+    private long _logTimeAheadMs; // How far the shards' clock, the log time, is ahead of this machine's clock.
 
     /// <summary>Creates the keys of one client.</summary>
     /// <param name="options">The timeout of calls, and whether writes have keys at all.</param>
@@ -43,22 +45,23 @@ internal sealed class WriteKeys
     {
         _prefix = prefix ?? Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(9));
         _utcMs = utcMs ?? options.TimeProvider.UtcMs;
-        _isOn = options.ExactlyOnce;
-        _hold = (options.Timeout < LongestHold ? options.Timeout : LongestHold) + LogTimeTolerance;
-        _life = string.Create(CultureInfo.InvariantCulture, $";life={(long)Math.Ceiling((_hold + LogTimeTolerance).TotalSeconds)};until=");
+        _isEnabled = options.ExactlyOnce;
+        _validFor = (options.Timeout < LongestValidity ? options.Timeout : LongestValidity) + LogTimeTolerance;
+        var lifeSeconds = (long)Math.Ceiling((_validFor + LogTimeTolerance).TotalSeconds);
+        _parameters = string.Create(CultureInfo.InvariantCulture, $";life={lifeSeconds};until=");
     }
 
     /// <summary>Adds a new key to the request. Returns it unchanged if it has one, is no write, or its shard issues the keys.</summary>
     public KvRequest WithNew(KvRequest request)
     {
-        var needsKey = _isOn && request is { IsWrite: true, IsAdministrative: false, IdempotencyKey: null };
+        var needsKey = _isEnabled && request is { IsWrite: true, IsAdministrative: false, IdempotencyKey: null };
         return needsKey && !(IsIssuable(request) && _stretches.Issues(request.Key.Span))
-            ? request with { IdempotencyKey = Draw(request) }
+            ? request with { IdempotencyKey = Generate(request) }
             : request;
     }
 
     /// <summary>Whether the record's shard issues the keys for writes, as far as known.</summary>
-    public bool IsIssuedFor(ReadOnlySpan<byte> key) => _isOn && _stretches.Issues(key);
+    public bool IsIssuedFor(ReadOnlySpan<byte> key) => _isEnabled && _stretches.Issues(key);
 
     /// <summary>Extends the end time of the request's key, by the shard's clock.</summary>
     public KvRequest WithLaterEnd(KvRequest request, long logTimeMs)
@@ -68,7 +71,7 @@ internal sealed class WriteKeys
         return request with
         {
             IdempotencyKey = string.Create(
-                CultureInfo.InvariantCulture, $"{key.AsSpan(0, key.IndexOf(';', StringComparison.Ordinal))}{_life}{End}"),
+                CultureInfo.InvariantCulture, $"{key.AsSpan(0, key.IndexOf(';', StringComparison.Ordinal))}{_parameters}{End}"),
         };
     }
 
@@ -76,7 +79,7 @@ internal sealed class WriteKeys
     public void LearnTime(long logTimeMs) => Volatile.Write(ref _logTimeAheadMs, logTimeMs - _utcMs());
 
     /// <summary>Whether the client must first request a key from the shard.</summary>
-    public bool MustBeIssued(KvRequest request) => _isOn && request.IdempotencyKey is null && IsIssuable(request);
+    public bool MustBeIssued(KvRequest request) => _isEnabled && request.IdempotencyKey is null && IsIssuable(request);
 
     /// <summary>
     /// Adds the key that the shard has issued; null for none. If the shard has a log, only the stretch of its key is used: the
@@ -84,13 +87,14 @@ internal sealed class WriteKeys
     /// </summary>
     public KvRequest WithIssued(KvRequest request, string? issued)
     {
-        if (issued is null || !issued.StartsWith(OfLog, StringComparison.Ordinal))
+        if (issued is null || !issued.StartsWith(LogKeyPrefix, StringComparison.Ordinal))
         {
             return request with { IdempotencyKey = issued };
         }
 
-        Learn(request, issued[OfLog.Length..].Split(':')[0]);
-        return request with { IdempotencyKey = Draw(request) };
+        // Such a key has the form flotilla:log:STRETCH:REST.
+        Learn(request, issued[LogKeyPrefix.Length..].Split(':')[0]);
+        return request with { IdempotencyKey = Generate(request) };
     }
 
     /// <summary>Whether a shard in mode quorum or async issues a key for this write.</summary>
@@ -116,17 +120,20 @@ internal sealed class WriteKeys
     }
 
     /// <summary>The end time of a key that is generated now, by the shard's clock.</summary>
-    private long End => _utcMs() + Volatile.Read(ref _logTimeAheadMs) + (long)_hold.TotalMilliseconds;
+    private long End => _utcMs() + Volatile.Read(ref _logTimeAheadMs) + (long)_validFor.TotalMilliseconds;
 
-    private string Draw(KvRequest request)
+    private string Generate(KvRequest request)
     {
-        var number = Interlocked.Increment(ref _last);
+        var number = Interlocked.Increment(ref _lastNumber);
+
+        // A request with its own path, such as a batch, is not about one record, so its key names no stretch.
         if (request.Path is not null)
         {
-            return string.Create(CultureInfo.InvariantCulture, $"{_prefix}{number:x}{_life}{End}");
+            return string.Create(CultureInfo.InvariantCulture, $"{_prefix}{number:x}{_parameters}{End}");
         }
 
         var (slotEpoch, modeEpoch) = _stretches.ForKeys(request.Key.Span);
-        return string.Create(CultureInfo.InvariantCulture, $"{OfLog}{slotEpoch}.{modeEpoch}:{_prefix}{number:x}{_life}{End}");
+        return string.Create(
+            CultureInfo.InvariantCulture, $"{LogKeyPrefix}{slotEpoch}.{modeEpoch}:{_prefix}{number:x}{_parameters}{End}");
     }
 }

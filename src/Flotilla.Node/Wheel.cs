@@ -3,8 +3,10 @@ using System.Runtime.CompilerServices;
 namespace Flotilla.Node;
 
 /// <summary>
-/// The one timer for the periodic work of the process. Waking a thread costs more than most of that work. So long pauses end together at
-/// a tick, and one thread of the pool runs their tasks in turn. If one of them blocks, the others run at the next tick. Thread-safe.
+/// A coalescing timer for all periodic tasks of the process. Waking a thread costs more than the work of most of these tasks, so the end of
+/// a long pause is rounded to a common tick, and one thread of the pool runs all due tasks in turn. Thread-safe.
+/// <para>Each pausing task has an alarm. An alarm is shared if it was rounded to a tick. A short pause is not rounded, and its task runs on
+/// the thread pool. If a task blocks the thread of a tick, the next tick hands the tasks behind it to the thread pool.</para>
 /// </summary>
 internal sealed class Wheel
 {
@@ -49,6 +51,7 @@ internal sealed class Wheel
         }
     }
 
+    // Makes the timer fire no later than the given time.
     private void WakeBy(long atMs)
     {
         if (atMs < _wakesAtMs)
@@ -63,8 +66,9 @@ internal sealed class Wheel
         var nowMs = Machine.Current.NowMs;
         lock (_gate)
         {
-            // The next tick is set first, since the timer ignores an exception from the rest.
-            var nextMs = _wakesAtMs = long.MaxValue;
+            // Set the timer first. The timer swallows exceptions, so one in the code below would otherwise stop all further ticks.
+            _wakesAtMs = long.MaxValue;
+            var nextMs = long.MaxValue;
             foreach (var (_, (atMs, _)) in _alarms)
             {
                 nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
@@ -73,15 +77,17 @@ internal sealed class Wheel
             WakeBy(nextMs);
             foreach (var (signal, (atMs, isShared)) in _alarms)
             {
-                // A task that still waits from the last tick is behind one that blocks.
+                // Hand two kinds of task to the thread pool: those whose short pause is over, and those whose shared alarm is a whole tick
+                // overdue, because an earlier task has blocked the thread of that tick.
                 if (atMs + (isShared ? TickMs : 0) <= nowMs)
                 {
-                    _alarms.Remove(signal); // This does not disturb the enumeration of this type.
+                    _alarms.Remove(signal); // A Dictionary allows removals during an enumeration.
                     signal.Set();
                 }
             }
         }
 
+        // Run the tasks of this tick on this thread, one after the other, outside the lock.
         while (TakeDue(nowMs) is { } signal)
         {
             signal.Set(here: true);

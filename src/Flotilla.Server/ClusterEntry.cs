@@ -24,7 +24,7 @@ internal sealed class ClusterEntry
     private readonly ILogger _log;
     private readonly JoinRequester? _requester;
     private readonly Bootstrapper? _bootstrapper;
-    private volatile string _complaint = "no answer yet";
+    private volatile string _lastJoinFailure = "no answer yet";
 
     public ClusterEntry(NodeOptions options, DataDirectory directory, ILogger log)
     {
@@ -33,7 +33,7 @@ internal sealed class ClusterEntry
         _log = log;
         _requester = JoinRequester.Of(options);
         _bootstrapper = options.Enters ? null : new Bootstrapper(options, directory.Incarnation, log);
-        Invitee = new Invitee(options.NodeId, directory.Incarnation, answer => Keep(directory, answer));
+        Invitee = new Invitee(options.NodeId, directory.Incarnation, answer => StoreCluster(directory, answer));
     }
 
     /// <summary>Stores the cluster, and answers invitations.</summary>
@@ -56,7 +56,7 @@ internal sealed class ClusterEntry
         if (JoinRequester.Of(options) is { } requester
             && await requester.RequestOnceAsync(options.NodeId, directory.Incarnation, cancellation) is { } cluster)
         {
-            Keep(directory, cluster);
+            StoreCluster(directory, cluster);
             var names = requester.Names;
             log.Joined(options.NodeId, cluster.ClusterId, names, cluster.Nodes.Count);
             return;
@@ -75,7 +75,7 @@ internal sealed class ClusterEntry
             return $"{state} {_bootstrapper.Delay?.Reason ?? "It looks for its cluster, and bootstraps a new one if it finds none."}";
         }
 
-        var asks = _requester is null ? "" : $" It keeps asking {_requester.Names} for its cluster ({_complaint}).";
+        var asks = _requester is null ? "" : $" It keeps asking {_requester.Names} for its cluster ({_lastJoinFailure}).";
         return $"{state}{asks} {howToAdd}";
     }
 
@@ -102,6 +102,8 @@ internal sealed class ClusterEntry
         try
         {
             await Waits.Any(Invitee.Entered, search).Until(cancellation);
+
+            // Await the task that has finished, so that its exception, if any, is thrown here.
             await (Invitee.Entered.IsCompleted ? Invitee.Entered : search);
         }
         finally
@@ -113,7 +115,7 @@ internal sealed class ClusterEntry
         Log(await Invitee.Entered);
     }
 
-    private static void Keep(DataDirectory directory, JoinAnswer answer)
+    private static void StoreCluster(DataDirectory directory, JoinAnswer answer)
     {
         var flags = new GenesisFlags(answer.Members, answer.Shards, answer.Replicas)
         {
@@ -123,6 +125,8 @@ internal sealed class ClusterEntry
             Level = answer.FirstLevel,
             Bootstrap = answer.Bootstrap,
         };
+
+        // A node that took part in the bootstrap with this data directory is a founder of the cluster. Any other node joins it.
         if (answer.Bootstrap?.Includes(directory.NodeId, directory.Incarnation) == true)
         {
             directory.BeginCluster(answer.ClusterId, flags);
@@ -146,7 +150,8 @@ internal sealed class ClusterEntry
             return;
         }
 
-        var cluster = await _requester.RequestAsync(_options.NodeId, _directory.Incarnation, why => _complaint = why, _log, cancellation);
+        var cluster = await _requester.RequestAsync(
+            _options.NodeId, _directory.Incarnation, why => _lastJoinFailure = why, _log, cancellation);
         Invitee.Enter(cluster, caller: default);
     }
 

@@ -16,21 +16,21 @@ public sealed class LineQueue : TextWriter
     internal const int MaxChars = 1 << 20;
 
     /// <summary>How long <c>Dispose</c> waits for the reader.</summary>
-    private const int LastWordsMs = 2000;
+    private const int DrainTimeoutMs = 2000;
 
     private readonly object _gate = new();
-    private readonly Stream _to;
+    private readonly Stream _output;
     private readonly Queue<string> _waiting = new();
     private int _chars;
     private long _dropped;
     private volatile string? _failure;
-    private bool _writes;
+    private bool _isWriting;
     private bool _ended;
 
     /// <summary>Starts to write to <paramref name="to"/>. The queue does not own the stream.</summary>
     public LineQueue(Stream to)
     {
-        _to = to;
+        _output = to;
         CoreNewLine = ['\n'];
         new Thread(Run) { IsBackground = true, Name = "log" }.Start();
     }
@@ -94,8 +94,8 @@ public sealed class LineQueue : TextWriter
         {
             _ended = true;
             Monitor.PulseAll(_gate);
-            var deadline = Environment.TickCount64 + LastWordsMs;
-            while (_waiting.Count > 0 || _writes)
+            var deadline = Environment.TickCount64 + DrainTimeoutMs;
+            while (_waiting.Count > 0 || _isWriting)
             {
                 var left = deadline - Environment.TickCount64;
                 if (left <= 0)
@@ -117,8 +117,8 @@ public sealed class LineQueue : TextWriter
         {
             try
             {
-                _to.Write(Encoding.UTF8.GetBytes(text));
-                _to.Flush();
+                _output.Write(Encoding.UTF8.GetBytes(text));
+                _output.Flush();
                 _failure = null;
             }
             catch (Exception e)
@@ -134,7 +134,7 @@ public sealed class LineQueue : TextWriter
     {
         lock (_gate)
         {
-            _writes = false;
+            _isWriting = false;
             Monitor.PulseAll(_gate);
             while (_waiting.Count == 0)
             {
@@ -146,7 +146,7 @@ public sealed class LineQueue : TextWriter
                 Monitor.Wait(_gate);
             }
 
-            _writes = true;
+            _isWriting = true;
             if (_dropped > 0)
             {
                 var dropped = _dropped;

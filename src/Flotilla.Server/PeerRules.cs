@@ -4,7 +4,10 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Server;
 
-/// <summary>Which connections may use which methods of the RPC port, which nodes and gRPC clients share.</summary>
+/// <summary>
+/// Decides which connections may call which methods of the RPC port. Nodes and gRPC clients share that port, but with TLS only nodes and
+/// routers may call the peer service.
+/// </summary>
 internal static class PeerRules
 {
     private const string PeerService = "/flotilla.peer.v1.Peer/";
@@ -13,16 +16,31 @@ internal static class PeerRules
     /// <param name="path">The method.</param>
     /// <param name="security">The connection.</param>
     /// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
-    public static RpcStatus? Refusal(string path, ConnectionSecurity security, Credentials? credentials) =>
-        credentials is null || (credentials.AlsoPlain && !security.IsTls) ? null
-        : !security.IsTls
-            ? RpcStatus.WithCode(
-                RpcCode.Unauthenticated, "tls_required", "This port speaks TLS only, and nothing was done. Use the CA of the cluster.")
-        : !path.StartsWith(PeerService, StringComparison.Ordinal) || security.Identity is { Kind: not IdentityKind.User } ? null
-        : RpcStatus.WithCode(
+    public static RpcStatus? Refusal(string path, ConnectionSecurity security, Credentials? credentials)
+    {
+        if (credentials is null || (credentials.AlsoPlain && !security.IsTls))
+        {
+            return null;
+        }
+
+        if (!security.IsTls)
+        {
+            return RpcStatus.WithCode(
+                RpcCode.Unauthenticated, "tls_required", "This port speaks TLS only, and nothing was done. Use the CA of the cluster.");
+        }
+
+        var isPeerMethod = path.StartsWith(PeerService, StringComparison.Ordinal);
+        var isNodeOrRouter = security.Identity is { Kind: not IdentityKind.User };
+        if (!isPeerMethod || isNodeOrRouter)
+        {
+            return null;
+        }
+
+        return RpcStatus.WithCode(
             RpcCode.PermissionDenied, "forbidden",
             $"Only nodes and routers of this cluster may call this, and the certificate {Named(security)}. "
             + "Make one with flotilla cert node.");
+    }
 
     private static string Named(ConnectionSecurity security) =>
         security.Refusal is { } why ? $"is refused: {why}" : $"names {security.Identity?.ToString() ?? "nobody"}";

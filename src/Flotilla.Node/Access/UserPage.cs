@@ -4,7 +4,10 @@ using System.Text.Json;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>A page of users and permissions, parsed for lookups. Immutable and thread-safe.</summary>
+/// <summary>
+/// A part of the cluster's users and their permissions, parsed for lookups. The users are stored as JSON documents of limited size, which
+/// are called pages. Immutable and thread-safe.
+/// </summary>
 internal sealed class UserPage
 {
     /// <summary>Space is reserved for this many tokens per user, so that a token can always be rotated before it expires.</summary>

@@ -26,6 +26,7 @@ public static class ClockComparison
             return [];
         }
 
+        // The largest group of clocks that are all within the limit of each other.
         var agreeing = sorted.Select(first => Array.FindAll(sorted, other => other.AheadMs - first.AheadMs is >= 0 and <= LimitMs))
             .MaxBy(static group => group.Length)!;
         if (agreeing.Length * 2 <= sorted.Length)
@@ -37,6 +38,7 @@ public static class ClockComparison
                     + "Start time synchronization (NTP) on both machines."))];
         }
 
+        // The median of that majority counts as the right time.
         var right = agreeing[agreeing.Length / 2].AheadMs;
         return
         [

@@ -21,7 +21,7 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         agreed.Refresh();
-        LogStep();
+        LogIfAgreedTimeJumped();
         var clocks = new List<(string, long)> { (self.Value!, 0) };
         foreach (var link in transport.Links)
         {
@@ -53,7 +53,7 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
         return new(Period);
     }
 
-    private void LogStep()
+    private void LogIfAgreedTimeJumped()
     {
         // A process that has lost its peers trivially agrees with itself. That does not mean that a clock was corrected.
         var isAlone = agreed.Peers.OriginsMs.Count == 0 && transport.Links.Any(static link => !link.IsRouter);

@@ -30,7 +30,8 @@ internal sealed class ClusterClock(NodeId self, PeerTransport transport) : TimeP
             return own;
         }
 
-        // This process's clock may have been set since the comparison.
+        // Clocks are compared by their origins: the wall time at which this process's monotonic clock was zero. The local origin is
+        // computed again here, because the local wall clock may have been set since the comparison.
         var behindMs = last.Vote.OriginMs - new ClockReading(NodeClock.Now, own.ToUnixTimeMilliseconds()).OriginMs;
         return Math.Abs(behindMs) <= PeerClocks.ToleranceMs ? own : own.AddMilliseconds(behindMs);
     }
@@ -49,7 +50,7 @@ internal sealed class ClusterClock(NodeId self, PeerTransport transport) : TimeP
                 }
             }
 
-            // A new object makes the loops flush all replicas, so noise must not cause one.
+            // A new PeerClocks object makes the event loops flush all their replicas, so keep the old one if the changes are only noise.
             var ownOriginMs = NodeClock.Read().OriginMs;
             var known = _last.Peers.OriginsMs;
             var isSame = IsClose(ownOriginMs, _last.OwnOriginMs) && originsMs.Count == known.Count

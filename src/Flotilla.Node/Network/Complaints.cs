@@ -7,28 +7,28 @@ namespace Flotilla.Node.Network;
 /// </summary>
 internal sealed class Complaints
 {
-    private const double AgainMs = 60_000;
-    private const int MostKept = 256;
+    private const double RepeatAfterMs = 60_000;
+    private const int MaxMessages = 256;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<string, Instant> _said = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, Instant> _loggedAt = new(StringComparer.Ordinal);
 
     /// <summary>Returns true if the message was not logged within the last minute.</summary>
     public bool IsDue(string words, Instant now)
     {
         lock (_gate)
         {
-            if (_said.TryGetValue(words, out var last) && now.MsSince(last) < AgainMs)
+            if (_loggedAt.TryGetValue(words, out var last) && now.MsSince(last) < RepeatAfterMs)
             {
                 return false;
             }
 
-            if (_said.Count >= MostKept)
+            if (_loggedAt.Count >= MaxMessages)
             {
-                _said.Clear();
+                _loggedAt.Clear();
             }
 
-            _said[words] = now;
+            _loggedAt[words] = now;
             return true;
         }
     }

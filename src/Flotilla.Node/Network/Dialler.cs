@@ -6,7 +6,13 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>Opens streams to peers, finds those that have moved, and checks whether a peer's process runs. Thread-safe.</summary>
+/// <summary>
+/// Opens the connections to other nodes and reopens them when they break, finds nodes whose address has changed, and checks whether a
+/// peer's process runs. Thread-safe.
+/// <para>A stream is the one long-lived connection between two processes (<see cref="PeerSession"/>). A link (<see cref="PeerLink"/>) is
+/// what this process knows about a peer, with or without a stream. Either side may dial. A peer is doubtful if a failed attempt does not
+/// show whether its process runs, as when a proxy accepts the connection and then closes it.</para>
+/// </summary>
 /// <remarks>
 /// The dialler uses the address that a peer last announced. While some node does not answer, the addresses from this start's flags are
 /// tried too, and the handshake tells which node is there. So nodes find each other after all of them have moved. A wrong address only
@@ -58,8 +64,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             || link.Session is not null);
 
     /// <summary>
-    /// Lets a new process of a data directory in only once the earlier one is gone (<see cref="ProcessName"/>). Returns the earlier one if
-    /// it has answered, and null if there is none.
+    /// Guards against two processes that run on copies of one data directory (<see cref="ProcessName"/>). A new process may connect only
+    /// once the earlier one is gone. Returns the earlier process, the twin, if it still answers, and null if there is none.
     /// </summary>
     /// <exception cref="NotYetException">The earlier process is neither gone, nor does it answer.</exception>
     public async Task<Hello?> FindTwinAsync(Hello remote)
@@ -83,7 +89,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             }
         }
 
-        // Two processes can't listen at one address.
+        // Without a stream, probe the earlier process at its address. If the new process has the same address, the earlier one is gone,
+        // because two processes can't listen at one address.
         return first.Rpc is { } address && address != remote.Rpc
             && await MayRunAtAsync(first.Node, address, hello => hello.Name == first.Name)
                 ? throw NotYet()
@@ -94,6 +101,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             + "The new one is let in once that one is gone: stop it if it hangs");
     }
 
+    // Keeps a stream to the peer open, with exponential backoff. Both nodes of a pair run this loop. After a stream has ended, the one with
+    // the lower name redials first (isMyPart), and the other waits longer, so that they rarely dial at once. A router always redials first.
     private async Task DialAsync(PeerLink link, Hello self)
     {
         var isMyPart = self.IsRouter || self.Node.CompareTo(link.Peer) < 0;
@@ -102,7 +111,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         {
             if (link.Session is { } stands)
             {
-                // The other side has connected.
+                // The other side has connected, so wait until that stream ends.
                 await stands.Ended.Until(context.Stopping).Quietly();
                 pauseMs = isMyPart ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
                 continue;
@@ -144,6 +153,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             }
             else if (NodeClock.Now.MsSince(started) > 1000)
             {
+                // The stream has lasted for a while, or the attempt itself took long, so the backoff starts again.
                 pauseMs = isMyPart ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
             }
         }
@@ -278,6 +288,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         Connect(link.Peer, address);
     }
 
+    // Whether the expected process may be running at an address. If the port accepts a connection, a handshake tells who is there. A
+    // handshake that gets no answer in time counts as true, because the process may be frozen or overloaded.
     private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isExpected)
     {
         if (context.Links.All.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address)
@@ -291,7 +303,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         await ((Task)requesting).Within(context.Options.ResponseTimeout).Quietly();
         return !requesting.IsCompleted || await requesting;
 
-        // A proxy without a process behind it closes every connection. A process that wakes up may close one.
+        // Tries the handshake several times. A proxy without a process behind it closes every connection, whereas a process that resumes
+        // after a pause may close only one.
         async Task<bool> RequestAsync()
         {
             for (var left = DoubtfulAttempts; ;)

@@ -126,6 +126,7 @@ internal sealed class FrameSplitter(ulong clusterId)
         return bytes;
     }
 
+    // Counts an item towards the current part. If the item does not fit, the part is sent first, and the item begins the next one.
     private async ValueTask MakeRoom(int bytes, RpcDuplex stream)
     {
         if (_bytes > 0 && _bytes + bytes > FrameBytes)

@@ -6,10 +6,11 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// The messages that wait for one stream. One frame is filled while the one before is being sent. Raft messages, register messages
-/// and requests have separate limits, so that an overload of clients does not cost a leader its role. At the limit the oldest
-/// messages are dropped, because Raft and registers repeat them, and requests are refused. Published messages are dropped too, and the
-/// receiver learns it. Not thread-safe: the session's lock guards it.
+/// The send queue of the connection to one peer. Everything that waits is sent together as one frame, and the next frame is filled while
+/// the previous one is being sent. Not thread-safe: the session's lock guards it.
+/// <para>Each kind of traffic has its own limit, so that an overload of client requests does not cost a leader its role. Raft messages and
+/// register messages (the replication of the modes quorum and async) are repeated by their protocols, so at the limit the oldest are
+/// dropped. Requests are refused. Publications (pub/sub messages) are dropped too, and the receiver is told of the loss.</para>
 /// </summary>
 /// <param name="maxBytes">The limit in bytes for Raft messages. Register messages have the same limit, and so do requests and
 /// answers.</param>
@@ -24,6 +25,7 @@ internal sealed class OutboundQueue(int maxBytes)
     /// </summary>
     private const int PublicationBytesOfFrame = 1 << 20;
 
+    // The size of each Raft message and each register message in the frame that is being filled, in the same order.
     private readonly List<int> _messageBytes = [];
     private readonly List<int> _registerBytes = [];
     private readonly Queue<Publication> _publications = new();
@@ -54,7 +56,7 @@ internal sealed class OutboundQueue(int maxBytes)
 
         _filling.Messages.Add(new PeerEnvelope(group, message));
         _messageBytes.Add(cost);
-        Count(ref _bytesOfMessages, cost);
+        AddToWaitingBytes(ref _bytesOfMessages, cost);
     }
 
     /// <summary>Adds a register message, and drops the oldest ones if necessary. Their senders have repeated them by then.</summary>
@@ -67,7 +69,7 @@ internal sealed class OutboundQueue(int maxBytes)
 
         _filling.Registers.Add(register);
         _registerBytes.Add(register.Cost);
-        Count(ref _bytesOfRegisters, register.Cost);
+        AddToWaitingBytes(ref _bytesOfRegisters, register.Cost);
     }
 
     /// <summary>Adds a request. Returns false if it does not fit.</summary>
@@ -80,7 +82,7 @@ internal sealed class OutboundQueue(int maxBytes)
         }
 
         _filling.Requests.Add(request);
-        Count(ref _bytesOfCalls, cost);
+        AddToWaitingBytes(ref _bytesOfCalls, cost);
         return true;
     }
 
@@ -88,7 +90,7 @@ internal sealed class OutboundQueue(int maxBytes)
     public void Add(in CallReply reply)
     {
         _filling.Replies.Add(reply);
-        Count(ref _bytesOfCalls, PeerFrame.ApproximateBytes(reply));
+        AddToWaitingBytes(ref _bytesOfCalls, PeerFrame.ApproximateBytes(reply));
     }
 
     /// <summary>Adds a gossip message, and drops the oldest ones if necessary. Later exchanges replace them.</summary>
@@ -123,16 +125,17 @@ internal sealed class OutboundQueue(int maxBytes)
         if (publication.IsControl || _bytesOfPublications == 0
             || _bytesOfPublications + publication.Cost <= Math.Min(maxBytes, MaxPublicationBytes))
         {
-            Keep(publication);
+            Enqueue(publication);
             return;
         }
 
-        // The number comes first, so that the receiver knows of the loss before it answers.
+        // Replace the dropped messages by the sequence number of the last one. That number goes first, so that the receiver knows of the
+        // loss before it answers any question that is still queued.
         var kept = _publications.Where(static other => other.IsControl).ToList();
         _publications.Clear();
         _bytesOfPublications = 0;
-        Keep(new Publication(publication.Number, publication.Kind == PublicationKind.Last ? publication.Kind : PublicationKind.Count));
-        kept.ForEach(other => Keep(other));
+        Enqueue(new Publication(publication.Number, publication.Kind == PublicationKind.Last ? publication.Kind : PublicationKind.Count));
+        kept.ForEach(other => Enqueue(other));
     }
 
     /// <summary>Adds a heartbeat of a loop, unless one already waits.</summary>
@@ -144,7 +147,9 @@ internal sealed class OutboundQueue(int maxBytes)
         }
     }
 
-    /// <summary>Sets how full this node's memory is. Only the newest value is sent.</summary>
+    /// <summary>
+    /// Sets the memory use, the memory budget and the disk space that this node reports to the peer. Only the newest values are sent.
+    /// </summary>
     public void SetSpace(int percent, long budget, long diskSpace) =>
         (_filling.MemoryPercent, _filling.MemoryBudget, _filling.DiskSpace) = ((uint)percent, (ulong)budget, (ulong)Math.Max(1, diskSpace));
 
@@ -175,7 +180,10 @@ internal sealed class OutboundQueue(int maxBytes)
         return pulse;
     }
 
-    /// <summary>Takes everything except a flood of publications. The frame is valid until the next call.</summary>
+    /// <summary>
+    /// Takes the next frame to send. It has everything that waits, except publications beyond about <see cref="PublicationBytesOfFrame"/>.
+    /// The frame is valid until the next call.
+    /// </summary>
     public PeerFrame TakeAll()
     {
         for (var bytes = 0; bytes < PublicationBytesOfFrame && _publications.TryDequeue(out var next); bytes += next.Cost)
@@ -190,19 +198,19 @@ internal sealed class OutboundQueue(int maxBytes)
         _registerBytes.Clear();
         _bytesOfGossip = 0;
         _bytesOfMoves = 0;
-        Count(ref _bytesOfMessages, -_bytesOfMessages);
-        Count(ref _bytesOfRegisters, -_bytesOfRegisters);
-        Count(ref _bytesOfCalls, -_bytesOfCalls);
+        AddToWaitingBytes(ref _bytesOfMessages, -_bytesOfMessages);
+        AddToWaitingBytes(ref _bytesOfRegisters, -_bytesOfRegisters);
+        AddToWaitingBytes(ref _bytesOfCalls, -_bytesOfCalls);
         return _sending;
     }
 
-    private void Keep(in Publication publication)
+    private void Enqueue(in Publication publication)
     {
         _publications.Enqueue(publication);
         _bytesOfPublications += publication.IsControl ? 0 : publication.Cost;
     }
 
-    private static void Count(ref int waiting, int bytes)
+    private static void AddToWaitingBytes(ref int waiting, int bytes)
     {
         waiting += bytes;
         NodeMetrics.PeerQueueBytes.Add(bytes);
@@ -225,7 +233,7 @@ internal sealed class OutboundQueue(int maxBytes)
 
         costs.RemoveRange(0, gone);
         messages.RemoveRange(0, gone);
-        Count(ref waiting, -freed);
+        AddToWaitingBytes(ref waiting, -freed);
         NodeMetrics.MessagesDropped.Add(gone);
     }
 }

@@ -18,7 +18,10 @@ internal sealed class PeerClock
     /// <summary>How far the clock was ahead of this process's wall clock at the last answer, in milliseconds; null if unknown.</summary>
     public long? AheadMs => Volatile.Read(ref _aheadMs) is var aheadMs and not Unknown ? aheadMs : null;
 
-    /// <summary>The clock as a <see cref="ClockReading.OriginMs"/> of this process; null if unknown.</summary>
+    /// <summary>
+    /// What the peer's wall clock showed when this process's monotonic clock was zero (see <see cref="ClockReading.OriginMs"/>); null if
+    /// unknown. Adding the monotonic time gives the peer's current time.
+    /// </summary>
     public long? OriginMs => Volatile.Read(ref _originMs) is var originMs and not Unknown ? originMs : null;
 
     /// <summary>A ping is sent.</summary>
@@ -32,13 +35,16 @@ internal sealed class PeerClock
             return;
         }
 
-        // This process's wall clock may have been set back meanwhile.
+        // The peer read its clock at some moment between the ping and the answer, which gives a lower and an upper bound for its lead. Min
+        // and Max are needed because this process's wall clock may have been set back in between.
         var theirsMs = (long)clockMs;
         var leastAheadMs = theirsMs - Math.Max(_pinged.WallMs, now.WallMs);
         var mostAheadMs = theirsMs - Math.Min(_pinged.WallMs, now.WallMs);
         Volatile.Write(ref _aheadMs, Math.Clamp(AheadMs ?? 0, leastAheadMs, mostAheadMs));
 
+        // The same estimate against this process's monotonic clock, which stays valid if the local wall clock is set.
         var earliestMs = theirsMs - Math.Max(_pinged.MonotonicMs, now.MonotonicMs);
-        Volatile.Write(ref _originMs, Math.Clamp(OriginMs ?? now.OriginMs, earliestMs, theirsMs - _pinged.MonotonicMs));
+        var latestMs = theirsMs - _pinged.MonotonicMs;
+        Volatile.Write(ref _originMs, Math.Clamp(OriginMs ?? now.OriginMs, earliestMs, latestMs));
     }
 }

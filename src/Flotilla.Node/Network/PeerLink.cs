@@ -4,7 +4,10 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>The connection to one other process, with or without an open stream. Thread-safe.</summary>
+/// <summary>
+/// What this process knows about one peer: its address, whether its process runs, and the open connection to it, called the stream, if
+/// there is one. The link lasts while streams come and go. Thread-safe.
+/// </summary>
 internal sealed class PeerLink(NodeId peer, bool isRouter)
 {
     private const int MaxComplaints = 8;
@@ -79,10 +82,11 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     {
         lock (_gate)
         {
-            // Each sign of life renews the time for which replicas wait.
+            // Present is reported even if it is no change, because each sign of life extends the time that replicas wait for the peer.
             if (presence == Presence.Present || (presence != _presence && Session is null))
             {
-                events.OnPresence(peer, _presence = presence);
+                _presence = presence;
+                events.OnPresence(peer, presence);
             }
         }
     }
@@ -119,27 +123,31 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     {
         while (true)
         {
-            var seen = Session;
-            if (Refusal(seen, session.Remote) is { } reason)
+            var current = Session;
+            if (Refusal(current, session.Remote) is { } reason)
             {
                 throw new HandshakeException(reason);
             }
 
-            if (!isRouter && seen is { Ended.IsCompleted: false } && seen.Remote.Name.Judge(session.Remote.Name) == Newcomer.CheckTheOther)
+            // Another process of the same data directory has connected meanwhile. The newcomer must try again, so that it is checked
+            // against that process.
+            if (!isRouter && current is { Ended.IsCompleted: false }
+                && current.Remote.Name.Judge(session.Remote.Name) == Newcomer.CheckTheOther)
             {
                 throw new NotYetException($"another process of node {peer} has just connected");
             }
 
-            if (seen is { IsPreferred: true, Ended.IsCompleted: false } && !session.IsPreferred
-                && (seen.Remote.Name, seen.Remote.BootNumber) == (session.Remote.Name, session.Remote.BootNumber))
+            // Both streams lead to the same process, so both sides have dialled at once.
+            if (current is { IsPreferred: true, Ended.IsCompleted: false } && !session.IsPreferred
+                && (current.Remote.Name, current.Remote.BootNumber) == (session.Remote.Name, session.Remote.BootNumber))
             {
                 return false;
             }
 
-            if (Interlocked.CompareExchange(ref _session, session, seen) == seen)
+            if (Interlocked.CompareExchange(ref _session, session, current) == current)
             {
                 _last = session.Remote;
-                seen?.Close();
+                current?.Close();
                 return true;
             }
         }
@@ -148,10 +156,10 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>Removes a stream that has ended. Returns false if a newer one is open.</summary>
     public bool Remove(PeerSession session) => Interlocked.CompareExchange(ref _session, null, session) == session;
 
-    private static string? Refusal(PeerSession? stands, Hello remote) =>
-        stands is null || stands.Remote.Name.Judge(remote.Name) != Newcomer.Refuse
+    private static string? Refusal(PeerSession? open, Hello remote) =>
+        open is null || open.Remote.Name.Judge(remote.Name) != Newcomer.Refuse
             ? null
             : $"another process is already running as {remote.Node}, from another data directory "
-                + $"({stands.Remote.Incarnation.Value:x16}; this one is {remote.Incarnation.Value:x16}): stop one of the two. "
+                + $"({open.Remote.Incarnation.Value:x16}; this one is {remote.Incarnation.Value:x16}): stop one of the two. "
                 + "The newer one is let in as soon as the older one is gone";
 }

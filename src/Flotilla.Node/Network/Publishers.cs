@@ -6,8 +6,10 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// Tracks the nodes whose clients publish messages, and how many messages of each have arrived here. Reports when a message may be missing.
-/// Not thread-safe.
+/// Detects lost pub/sub messages at the receiving node, by their sequence numbers. A Redis subscriber expects every message for as long as
+/// it stays connected, so the caller disconnects the subscribers that may have missed one. Not thread-safe.
+/// <para>A publisher is the current process of another node, which forwards what its clients publish. A stream is a connection to that
+/// process. To report a loss means to return a text with the reason; null means that nothing is missing.</para>
 /// </summary>
 /// <remarks>
 /// <para>Each process numbers its messages from 1. Invariants:</para>
@@ -69,6 +71,8 @@ internal sealed class Publishers
             return null;
         }
 
+        // This is a new process (rule 4). It causes no report if its predecessor ended gracefully, with no other process between them. If
+        // no predecessor is known here, Take decides when the first publication arrives.
         _known[from.Node] = new Publisher(from) { Streams = 1, HasUnknownPast = known is null && from.BootNumber > 1 };
         return known is null || (known.HasEnded && known.IsFollowedBy(from)) ? null : $"node {from.Node} was restarted";
     }
@@ -103,6 +107,8 @@ internal sealed class Publishers
         }
 
         var isMessage = publication.IsMessage;
+
+        // A message has the next number. Any other publication only repeats the number of the last message that the sender has published.
         var expected = known.Number + (isMessage ? 1UL : 0);
         if (publication.Number < expected)
         {
@@ -140,7 +146,10 @@ internal sealed class Publishers
         return null;
     }
 
-    /// <summary>Before subscribers see a message: finds nodes that are still away since this process lost all its streams.</summary>
+    /// <summary>
+    /// Applies rule 6; call it before a message is delivered. Reports the nodes that have not reconnected since this process lost all its
+    /// streams.
+    /// </summary>
     public string? FindUnreachable()
     {
         string? missing = null;
@@ -165,8 +174,10 @@ internal sealed class Publishers
         /// <summary>Up to this number, all messages have arrived here or were reported as missing.</summary>
         public ulong Number { get; set; }
 
+        /// <summary>The number of open streams to the process.</summary>
         public int Streams { get; set; }
 
+        /// <summary>When a stream to the process last ended. It matters only while no stream is open.</summary>
         public Instant AloneSince { get; set; }
 
         /// <summary>Whether the node's absence was already reported.</summary>

@@ -2,7 +2,10 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>Closes streams that are silent or no longer trusted, and gives up requests that get no answer. Thread-safe.</summary>
+/// <summary>
+/// The periodic checks of the connections to other nodes, which are called streams. It closes streams that are silent or no longer trusted,
+/// and gives up on forwarded requests that get no answer. Thread-safe.
+/// </summary>
 internal sealed class StreamMonitor : IAsyncDisposable
 {
     /// <summary>The interval of the checks while requests wait for answers, in milliseconds.</summary>
@@ -14,7 +17,7 @@ internal sealed class StreamMonitor : IAsyncDisposable
     private readonly TransportContext _context;
     private readonly PeriodicCheck _streams;
     private readonly PeriodicCheck _certificates;
-    private readonly Func<PeerSession, AwaitedReply, bool> _giveUp;
+    private readonly Func<PeerSession, AwaitedReply, bool> _shouldGiveUp;
     private volatile bool _isIdle;
     private Instant _checkedAt;
 
@@ -22,9 +25,9 @@ internal sealed class StreamMonitor : IAsyncDisposable
     public StreamMonitor(TransportContext context)
     {
         _context = context;
-        _giveUp = GiveUp;
+        _shouldGiveUp = ShouldGiveUp;
         _streams = new PeriodicCheck("the check of the connections to other nodes", CheckStreams);
-        _certificates = new PeriodicCheck("the check for new certificates", Renew);
+        _certificates = new PeriodicCheck("the check for new certificates", RenewCertificates);
     }
 
     /// <summary>Starts the checks.</summary>
@@ -58,13 +61,14 @@ internal sealed class StreamMonitor : IAsyncDisposable
     private double CheckStreams()
     {
         var now = NodeClock.Now;
-        if (now.MsSince(_checkedAt) is var passed and < BusyIntervalMs)
+        var passed = now.MsSince(_checkedAt);
+        if (passed < BusyIntervalMs)
         {
             return BusyIntervalMs - passed; // A new request woke this check from its idle interval.
         }
 
         _checkedAt = now;
-        var waits = false;
+        var hasWaitingRequests = false;
         foreach (var link in _context.Links.All)
         {
             if (link.Session is not { } session)
@@ -72,7 +76,7 @@ internal sealed class StreamMonitor : IAsyncDisposable
                 continue;
             }
 
-            waits |= session.HasForwards;
+            hasWaitingRequests |= session.HasForwards;
             if (_context.Options.IsPartitioned() || session.IsRevoked || _context.Guard.IsOtherBootstrap(session.Remote))
             {
                 session.Close();
@@ -86,26 +90,34 @@ internal sealed class StreamMonitor : IAsyncDisposable
             }
             else
             {
-                session.Sweep(_giveUp);
+                session.Sweep(_shouldGiveUp);
             }
         }
 
         // A request may have begun meanwhile and seen the old value of _isIdle, so check again after the barrier.
-        _isIdle = !waits;
+        _isIdle = !hasWaitingRequests;
         Interlocked.MemoryBarrier();
         _isIdle = _isIdle && !_context.Links.All.Any(static link => link.Session is { HasForwards: true });
         return _isIdle ? IdleIntervalMs : BusyIntervalMs;
     }
 
-    /// <summary>Reopens the streams, one at a time, after this process's certificate was replaced.</summary>
-    private double Renew()
+    /// <summary>
+    /// Closes one stream that was opened with an earlier certificate of this process, so that the streams are reopened one at a time.
+    /// Returns the milliseconds until the next check.
+    /// </summary>
+    private double RenewCertificates()
     {
         var certificate = _context.Credentials!.Set.Thumbprint;
-        _ = _context.Links.All.FirstOrDefault(link => link.Session is not null && link.Shown != certificate)?.Session?.Close();
+        var outdated = _context.Links.All.FirstOrDefault(link => link.Session is not null && link.Shown != certificate);
+        _ = outdated?.Session?.Close();
         return IdleIntervalMs;
     }
 
-    private bool GiveUp(PeerSession session, AwaitedReply call)
+    /// <summary>
+    /// Whether to stop waiting for the answer to a request: either its deadline has passed, or it was sent to a leader that has since been
+    /// replaced. Both cases have a grace period. This method also records in <c>DeposedAt</c> when it first saw another leader.
+    /// </summary>
+    private bool ShouldGiveUp(PeerSession session, AwaitedReply call)
     {
         var now = NodeClock.Now;
         if (now >= call.Deadline.PlusMs(_context.Options.AnswerGraceMs))

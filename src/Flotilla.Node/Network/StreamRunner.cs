@@ -4,7 +4,10 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>Runs a stream from the end of its handshake until it closes, whichever side has dialled. Thread-safe.</summary>
+/// <summary>
+/// Runs a stream, the connection to a peer, from the end of its handshake until it closes, whichever side has dialled. It installs the
+/// stream in the peer's link, and tells the rest of the node when the peer comes and goes. Thread-safe.
+/// </summary>
 internal sealed class StreamRunner(TransportContext context, StreamMonitor monitor, PortProbe ports)
 {
     /// <summary>Creates the session for a stream. If both sides dial at once, they prefer the stream from the lower name.</summary>
@@ -18,7 +21,7 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
     /// <exception cref="HandshakeException">Meanwhile another process has connected under the peer's name.</exception>
     public async Task RunAsync(PeerLink link, PeerSession session)
     {
-        await Task.Yield(); // The Hello has arrived on a loop, and the greeting waits for locks.
+        await Task.Yield(); // Leave the event loop on which the handshake has ended, because the code below may wait for locks.
         var isInstalled = false;
         try
         {
@@ -39,7 +42,7 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
 
         if (!link.IsRouter && !(await context.Self).IsRouter)
         {
-            // Before the first message of this stream is read.
+            // The replicas must know that the peer is present before the first message of this stream is read.
             link.Report(Presence.Present, context.Events);
             ports.ProbeMissingNodes();
         }
@@ -48,16 +51,17 @@ internal sealed class StreamRunner(TransportContext context, StreamMonitor monit
         link.Shown = context.Credentials?.Set.Thumbprint;
         context.Log.PeerUp(link.Peer, session.Remote.BootNumber);
         context.Events.OnUp(session);
-        // The level may have been raised since the handshake.
+
+        // Check the peer's release again, because the cluster's format level may have been raised since the handshake.
         if (context.Stopping.IsCancellationRequested || context.RefusalOfRelease(session.Remote) is not null)
         {
             session.Close();
         }
 
         var cause = await session.RunAsync();
-        var last = link.Remove(session);
+        var hasNoSuccessor = link.Remove(session);
         context.Events.OnDown(session);
-        if (last && !context.Stopping.IsCancellationRequested)
+        if (hasNoSuccessor && !context.Stopping.IsCancellationRequested)
         {
             context.Log.PeerDown(link.Peer, cause?.Message.TrimEnd('.') ?? "the other side closed it");
             if (!link.IsRouter)

@@ -7,8 +7,8 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Server.Console;
 
 /// <summary>
-/// Counts the records of the cluster, each once, by the reports of the nodes that answer. The number is unknown, not smaller,
-/// while all replicas of a shard are silent.
+/// Counts the records of the cluster for the web console, from the reports of the nodes that answer. Each shard counts once, with the
+/// numbers of its largest replica. If no replica of some shard has reported, the total is unknown instead of too small.
 /// </summary>
 /// <param name="status">The cluster as this process knows it, which tells the shards.</param>
 /// <param name="reports">The reports.</param>
@@ -24,9 +24,20 @@ internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport
         .ToLookup(static held => held.replica.Shard);
 
     /// <summary>The records and their bytes now; null if unknown.</summary>
-    public (long Keys, long Bytes)? Now => !Array.TrueForAll(_shards, _replicas.Contains) ? null : (
-        _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Keys)),
-        _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Bytes)));
+    public (long Keys, long Bytes)? Now
+    {
+        get
+        {
+            if (!Array.TrueForAll(_shards, _replicas.Contains))
+            {
+                return null;
+            }
+
+            var keys = _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Keys));
+            var bytes = _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Bytes));
+            return (keys, bytes);
+        }
+    }
 
     /// <summary>
     /// The average number of copies of a record on the given nodes, based on the current placement; null if they have no replica of some
@@ -34,19 +45,20 @@ internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport
     /// </summary>
     public double? CopiesOn(IReadOnlySet<NodeId> nodes)
     {
-        var (held, once) = (0.0, 0.0);
+        var copies = 0.0;
+        var distinctRecords = 0.0;
         foreach (var shard in _shards)
         {
-            var there = _replicas[shard].Where(held => nodes.Contains(held.Node)).ToArray();
-            if (there.Length == 0)
+            var replicasOnNodes = _replicas[shard].Where(held => nodes.Contains(held.Node)).ToArray();
+            if (replicasOnNodes.Length == 0)
             {
                 return null;
             }
 
-            held += there.Sum(static held => held.Replica.Keys + 1.0);
-            once += _replicas[shard].Max(static held => held.Replica.Keys + 1.0);
+            copies += replicasOnNodes.Sum(static held => held.Replica.Keys + 1.0);
+            distinctRecords += _replicas[shard].Max(static held => held.Replica.Keys + 1.0);
         }
 
-        return once == 0 ? null : held / once;
+        return distinctRecords == 0 ? null : copies / distinctRecords;
     }
 }

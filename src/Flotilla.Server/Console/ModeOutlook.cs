@@ -4,8 +4,8 @@ using Flotilla.Server.Status;
 namespace Flotilla.Server.Console;
 
 /// <summary>
-/// Says what a mode refuses, delays or may lose in a cluster as it is now, before a switch or while the mode is in use. A pure
-/// function, for the console and for <c>flotilla mode</c>.
+/// Explains to an operator what a replication mode (raft, sync, chain, quorum or async) would refuse, delay or lose, given the nodes that
+/// answer now. The console and <c>flotilla mode</c> show this before a switch, and while the mode is in use. Pure functions.
 /// </summary>
 internal static class ModeOutlook
 {
@@ -22,6 +22,8 @@ internal static class ModeOutlook
         var alive = config.Nodes.Where(static node => node.Alive).Select(static node => node.Id).ToHashSet(StringComparer.Ordinal);
         var all = config.Shards.Where(static shard => shard.State != "retired").ToArray();
         var chosen = all.Where(shard => only is null || shard.Id == only).ToArray();
+
+        // Shards with the same effect share one sentence. Each effect is a format string, in which {0} stands for the shards.
         var sentences = chosen.Select(shard => (shard.Id, Effect: EffectOn(shard, mode, force, alive)))
             .Where(static one => one.Effect is not null)
             .GroupBy(static one => one.Effect!, static one => one.Id, StringComparer.Ordinal)
@@ -64,8 +66,10 @@ internal static class ModeOutlook
     /// </summary>
     private static string? EffectOn(ShardDocument shard, string mode, bool force, HashSet<string> alive)
     {
-        var isInSync = mode is "sync" or "chain";
-        var needed = isInSync && shard.Mode is "sync" or "chain" ? shard.InSync : shard.Voters;
+        var needsAllInSync = mode is "sync" or "chain";
+
+        // In the modes sync and chain, a write needs every member of the in-sync set. A shard in another mode has no such set yet.
+        var needed = needsAllInSync && shard.Mode is "sync" or "chain" ? shard.InSync : shard.Voters;
         var silent = needed.Where(node => !alive.Contains(node)).ToArray();
         var (names, answer) = (ClusterProblems.Names(silent), silent.Length == 1 ? "answers" : "answer");
         if (silent.Length == 0)
@@ -80,16 +84,20 @@ internal static class ModeOutlook
                     + "With --force the switch does not wait, and those writes are lost.";
         }
 
-        if (mode != "async" && 2 * shard.Voters.Count(alive.Contains) <= shard.Voters.Count)
+        var lacksMajority = 2 * shard.Voters.Count(alive.Contains) <= shard.Voters.Count;
+        if (mode != "async" && lacksMajority)
         {
             var what = shard.Mode == mode ? "Writes to {0} are refused" : "The switch of {0} waits";
             return $"{what} until most of {ClusterProblems.Names(shard.Voters.Order(StringComparer.Ordinal))} answer.";
         }
 
-        return isInSync
-                ? $"Writes to {{0}} are refused until {names} {answer}, or {(silent.Length == 1 ? "is" : "are")} removed from the "
-                    + "in-sync set: after 10 s, unless --heal-after says otherwise."
-            : mode == "async" ? $"No way back from async for {{0}} until {names} {answer}, except with --force." : null;
+        if (needsAllInSync)
+        {
+            return $"Writes to {{0}} are refused until {names} {answer}, or {(silent.Length == 1 ? "is" : "are")} removed from the "
+                + "in-sync set: after 10 s, unless --heal-after says otherwise.";
+        }
+
+        return mode == "async" ? $"No way back from async for {{0}} until {names} {answer}, except with --force." : null;
     }
 
     private static string ShardsOf(int[] ids, int all) =>

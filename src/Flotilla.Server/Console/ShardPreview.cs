@@ -7,7 +7,11 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Server.Console;
 
-/// <summary>Predicts what adding or removing a shard would move, and whether the nodes have memory for it. Pure functions.</summary>
+/// <summary>
+/// Predicts for the web console how many slots and records would move if a shard were added or removed, and whether the nodes have the
+/// capacity for them. <see cref="RingPreview"/> computes the flows: what each shard would receive (<c>In</c>) and give away (<c>Out</c>).
+/// Pure functions.
+/// </summary>
 internal static class ShardPreview
 {
     /// <summary>The slots and records that a new shard would get.</summary>
@@ -27,26 +31,27 @@ internal static class ShardPreview
             : null;
 
     private static PreviewPart Of(
-        ClusterStatus status, IReadOnlyList<ProcessReport> reports, RingEdit edit, ShardId subject, string begin, string command)
+        ClusterStatus status, IReadOnlyList<ProcessReport> reports, RingEdit edit, ShardId subject, string sentenceStart, string command)
     {
         var shares = status.Shards.Select(shard => ShareOf(shard, reports)).ToArray();
         var flows = RingPreview.Of(shares, status.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Ring.Newest).Max(), edit);
         var moving = flows.Aggregate(default(Flow), static (sum, flow) => sum + flow.Out);
-        var tightest = TightestOf(status, reports, flows);
+        var fullNode = NodeWithoutCapacity(status, reports, flows);
         var amount = string.Create(
             CultureInfo.InvariantCulture,
-            $"{begin} {moving.Slots:N0} slots with about {moving.Records:N0} records ({Size(moving.Bytes)}).");
+            $"{sentenceStart} {moving.Slots:N0} slots with about {moving.Records:N0} records ({Size(moving.Bytes)}).");
         return new PreviewPart(
-            tightest is null
+            fullNode is null
                 ? amount
-                : $"{amount} That does not fit on {tightest}: give it a larger disk, or add a node.",
-            tightest is null, moving.Slots, moving.Records, moving.Bytes,
+                : $"{amount} That does not fit on {fullNode}: give it a larger disk, or add a node.",
+            fullNode is null, moving.Slots, moving.Records, moving.Bytes,
             [.. flows.Where(flow => flow.Shard != subject && flow.In.Slots + flow.Out.Slots > 0).Select(flow => edit is RingEdit.Add
                 ? new FlowPart(flow.Shard.Value, subject.Value, flow.Out.Slots, flow.Out.Records, flow.Out.Bytes)
                 : new FlowPart(subject.Value, flow.Shard.Value, flow.In.Slots, flow.In.Records, flow.In.Bytes))],
             command);
     }
 
+    // What a shard owns now: its slots, and the records and bytes of its largest replica.
     private static RingShare ShareOf(ShardStatus shard, IReadOnlyList<ProcessReport> reports)
     {
         var replicas = reports.SelectMany(static process => process.Report.Replicas)
@@ -65,17 +70,19 @@ internal static class ShardPreview
     /// The node that would run out of capacity; null if none would. The nodes of a new shard are not known yet, so the shard must fit on
     /// any node.
     /// </summary>
-    private static string? TightestOf(ClusterStatus status, IReadOnlyList<ProcessReport> reports, IReadOnlyList<ShardFlow> flows)
+    private static string? NodeWithoutCapacity(ClusterStatus status, IReadOnlyList<ProcessReport> reports, IReadOnlyList<ShardFlow> flows)
     {
         foreach (var process in reports.Where(static process => !process.IsRouter && process.Report.Latest.MemoryBudget > 0))
         {
             var latest = process.Report.Latest;
+
+            // For a node that reports no usable space, the capacity is what is left of 95% of its memory budget.
             var space = latest.UsableSpace > 0 ? latest.UsableSpace : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
-            var comes = flows
+            var incomingBytes = flows
                 .Where(flow => status.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known
                     || known.Voters.Contains(process.Name))
                 .Sum(static flow => flow.In.Bytes);
-            if (comes > space)
+            if (incomingBytes > space)
             {
                 return process.Name.ToString();
             }

@@ -24,6 +24,7 @@ internal static class BatchAnswers
     /// <param name="answers">The result of each command.</param>
     public static async Task Send(HttpExchange exchange, int maxBytes, BatchBody batch, Answer[] answers)
     {
+        // Replace the values that do not fit into the response by errors, and reserve memory for the copies that the response keeps.
         var types = BatchAnswerLimit.Share(answers, maxBytes, answer => !answer.HoldsValue
             || exchange.Permit.TryHold(exchange.Permit.Bytes + answer.Result.Value.Length));
         RecordAnswers.Name(exchange, Guarantees.Of(answers));
@@ -35,6 +36,9 @@ internal static class BatchAnswers
             writer.WriteStartObject();
             writer.WriteStartArray("results"u8);
             var sent = 0L;
+
+            // A null item of the request has no command and no answer, and gets a null result. So `index` counts the items, and `next` the
+            // answers.
             for (var (index, next) = (0, 0); index < batch.Count; index++)
             {
                 if (next < answers.Length && batch.Indexes[next] == index)

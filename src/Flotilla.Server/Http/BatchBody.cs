@@ -81,7 +81,7 @@ internal sealed class BatchBody(RequestLimits limits)
             return Problems.BadRequest;
         }
 
-        var given = false;
+        var hasCommands = false;
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             if (reader.ValueTextEquals("atomic"u8))
@@ -97,13 +97,13 @@ internal sealed class BatchBody(RequestLimits limits)
                 continue;
             }
 
-            if (given || !reader.ValueTextEquals("commands"u8))
+            if (hasCommands || !reader.ValueTextEquals("commands"u8))
             {
                 detail = $"Unknown property at byte {reader.TokenStartIndex + 1}. Known here: commands, atomic.";
                 return Problems.BadRequest;
             }
 
-            given = true;
+            hasCommands = true;
             reader.Read();
             if (reader.TokenType != JsonTokenType.StartArray)
             {
@@ -130,7 +130,7 @@ internal sealed class BatchBody(RequestLimits limits)
             }
         }
 
-        if (!given || reader.TokenType != JsonTokenType.EndObject)
+        if (!hasCommands || reader.TokenType != JsonTokenType.EndObject)
         {
             detail = "\"commands\" must be an array of commands: {\"commands\":[{\"op\":\"get\",\"key\":\"…\"}]}.";
             return Problems.BadRequest;
@@ -190,6 +190,7 @@ internal sealed class BatchBody(RequestLimits limits)
             }
         }
 
+        // A null field counts as missing, except for the ttlSeconds of an expire, where null removes the expiry.
         detail = Refusal(op, op is "expire" ? given | (nulls & Fields.TtlSeconds) : given, command);
         if (detail is not null)
         {
@@ -203,11 +204,7 @@ internal sealed class BatchBody(RequestLimits limits)
             return keyRefusal;
         }
 
-        Commands.Add(
-            command.Kind == CommandKind.Check ? command
-            : given.HasFlag(Fields.IfVersion) ? ConditionalWrite.Over(command, command.Expected)
-            : given.HasFlag(Fields.IfAbsent) ? ConditionalWrite.Over(command, null)
-            : command);
+        Commands.Add(WithCondition(command, given));
         Indexes.Add(Count);
         return null;
     }
@@ -272,6 +269,22 @@ internal sealed class BatchBody(RequestLimits limits)
         return detail is null ? null : Problems.BadRequest;
     }
 
+    /// <summary>Makes a write conditional if it has <c>ifVersion</c> or <c>ifAbsent</c>. A check is a condition already.</summary>
+    private static Command WithCondition(in Command command, Fields given)
+    {
+        if (command.Kind == CommandKind.Check)
+        {
+            return command;
+        }
+
+        if (given.HasFlag(Fields.IfVersion))
+        {
+            return ConditionalWrite.Over(command, command.Expected);
+        }
+
+        return given.HasFlag(Fields.IfAbsent) ? ConditionalWrite.Over(command, null) : command;
+    }
+
     /// <summary>Checks whether the fields of a command fit together. Returns the error, or null.</summary>
     private static string? Refusal(string? op, Fields given, in Command command)
     {
@@ -288,7 +301,7 @@ internal sealed class BatchBody(RequestLimits limits)
             return (given & keys) == keys ? "\"key\" and \"keyBase64\" exclude each other." : "The key is missing or empty.";
         }
 
-        var taken = op switch
+        var allowed = op switch
         {
             "put" => values | conditions | Fields.TtlSeconds | Fields.KeepExpiry,
             "delete" => Fields.IfVersion,
@@ -297,7 +310,8 @@ internal sealed class BatchBody(RequestLimits limits)
             "check" => conditions,
             _ => Fields.None,
         };
-        if ((given & ~(taken | keys | Fields.Op)) is not Fields.None and var others)
+        var others = given & ~(allowed | keys | Fields.Op);
+        if (others != Fields.None)
         {
             return $"\"{op}\" does not take {NameOf(others)}.";
         }
@@ -327,7 +341,8 @@ internal sealed class BatchBody(RequestLimits limits)
     /// <summary>The name of a field in the body; of several fields, the name of the first.</summary>
     private static string NameOf(Fields fields)
     {
-        var name = ((Fields)((int)fields & -(int)fields)).ToString();
+        var lowestBit = (int)fields & -(int)fields;
+        var name = ((Fields)lowestBit).ToString();
         return $"\"{char.ToLowerInvariant(name[0])}{name[1..]}\"";
     }
 

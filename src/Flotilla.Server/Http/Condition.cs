@@ -21,7 +21,10 @@ internal enum ConditionKind
     Checked,
 }
 
-/// <summary>The condition of a write, from its headers (RFC 9110, section 13.1).</summary>
+/// <summary>
+/// The precondition of a write, from the headers <c>If-Match</c> and <c>If-None-Match</c> (RFC 9110, section 13.1). The ETag of a record is
+/// its version in quotes. The two common conditions become a compare-and-swap or a put-if-absent; see <see cref="ConditionKind"/>.
+/// </summary>
 /// <param name="Kind">Its kind.</param>
 /// <param name="Version">The version for <see cref="ConditionKind.VersionIs"/>.</param>
 /// <param name="Match"><c>If-Match</c>.</param>
@@ -41,20 +44,30 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
             return true;
         }
 
-        if (!TryCount(match, out var strong, out var version) || !TryCount(noneMatch, out var others, out _))
+        if (!TryParseTags(match, out var matchTags, out var version) || !TryParseTags(noneMatch, out var noneMatchTags, out _))
         {
             problem = "If-Match and If-None-Match take * or ETags in quotes, as in a response: If-Match: \"1.0.42.3\".";
             return false;
         }
 
-        var kind = noneMatch.Count == 0 && strong <= 1 && version is not null ? ConditionKind.VersionIs
-            : match.Count == 0 && others == 1 && noneMatch[0].AsSpan().Trim() is Any ? ConditionKind.Absent
-            : ConditionKind.Checked;
+        var kind = ConditionKind.Checked;
+        if (noneMatch.Count == 0 && matchTags <= 1 && version is not null)
+        {
+            kind = ConditionKind.VersionIs;
+        }
+        else if (match.Count == 0 && noneMatchTags == 1 && noneMatch[0].AsSpan().Trim() is Any)
+        {
+            kind = ConditionKind.Absent;
+        }
+
         condition = new Condition(kind, version ?? default, match, noneMatch);
         return true;
     }
 
-    /// <summary>The put or delete under this condition, unless the condition is <see cref="ConditionKind.Checked"/>.</summary>
+    /// <summary>
+    /// Adds this condition to a put or delete. For <see cref="ConditionKind.Checked"/> the command stays unchanged, and the caller must
+    /// check <see cref="Holds"/>.
+    /// </summary>
     public Command On(in Command command) => Kind switch
     {
         ConditionKind.VersionIs => ConditionalWrite.Over(command, Version),
@@ -62,7 +75,9 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
         _ => command,
     };
 
-    /// <summary>Whether the condition holds for a record with this version; none if there is no record.</summary>
+    /// <summary>
+    /// Whether the condition holds for a record with this version. Pass <see cref="Version.None"/> if there is no record.
+    /// </summary>
     public bool Holds(Version version)
     {
         var etag = version.IsNone ? null : $"\"{version}\"";
@@ -83,7 +98,7 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
         foreach (var line in header)
         {
             var rest = line.AsSpan();
-            while (etag is not null && Next(ref rest, out var tag))
+            while (etag is not null && TryTakeTag(ref rest, out var tag))
             {
                 if (tag is Any || (weak && IsWeak(tag) ? tag[2..] : tag).SequenceEqual(etag))
                 {
@@ -95,18 +110,21 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
         return false;
     }
 
-    /// <summary>
-    /// Counts the elements of a list that can match strongly. False if one is invalid. The version is the one to compare if there
-    /// is at most one such element: <see cref="Version.Never"/> if it is no version. Null for <c>*</c>.
-    /// </summary>
-    private static bool TryCount(StringValues header, out int strong, out Version? version)
+    /// <summary>Validates the entity tags of a header. False if a tag is malformed, or if the header is present but empty.</summary>
+    /// <param name="header">The lines of the header.</param>
+    /// <param name="strong">The number of tags that are not weak, including <c>*</c>.</param>
+    /// <param name="version">
+    /// The version in the last of those tags; null if that tag is <c>*</c>. <see cref="Version.Never"/>, which no record has, if there is
+    /// no such tag or its text is not a version.
+    /// </param>
+    private static bool TryParseTags(StringValues header, out int strong, out Version? version)
     {
         (strong, version) = (0, Version.Never);
         var isEmpty = header.Count > 0;
         foreach (var line in header)
         {
             var rest = line.AsSpan();
-            while (Next(ref rest, out var tag))
+            while (TryTakeTag(ref rest, out var tag))
             {
                 isEmpty = false;
                 var isWeak = IsWeak(tag);
@@ -119,7 +137,7 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
                 if (!isWeak)
                 {
                     strong++;
-                    version = tag is Any ? null : Version.TryParse(opaque[1..^1], out var named) ? named : Version.Never;
+                    version = tag is Any ? null : VersionIn(opaque);
                 }
             }
         }
@@ -127,17 +145,36 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
         return !isEmpty;
     }
 
+    private static Version VersionIn(ReadOnlySpan<char> quoted) =>
+        Version.TryParse(quoted[1..^1], out var version) ? version : Version.Never;
+
     private static bool IsWeak(ReadOnlySpan<char> tag) => tag.StartsWith("W/", StringComparison.Ordinal);
 
     /// <summary>Takes the next element of a list. A tag may contain commas; empty elements are skipped (section 5.6.1).</summary>
-    private static bool Next(ref ReadOnlySpan<char> rest, out ReadOnlySpan<char> tag)
+    private static bool TryTakeTag(ref ReadOnlySpan<char> rest, out ReadOnlySpan<char> tag)
     {
         rest = rest.TrimStart(" \t,");
-        var open = IsWeak(rest) ? 2 : 0;
-        var close = rest.Length > open && rest[open] == '"' ? rest[(open + 1)..].IndexOf('"') : -1;
-        var end = close >= 0 ? open + close + 2 : rest.IndexOf(',') is >= 0 and var comma ? comma : rest.Length;
-        tag = rest[..end].Trim();
-        rest = rest[end..];
+        var length = LengthOfFirstTag(rest);
+        tag = rest[..length].Trim();
+        rest = rest[length..];
         return tag.Length > 0;
+    }
+
+    // A quoted tag ends with its closing quote. Anything else, such as *, ends before the next comma.
+    private static int LengthOfFirstTag(ReadOnlySpan<char> list)
+    {
+        var openingQuote = IsWeak(list) ? "W/".Length : 0;
+        if (list.Length > openingQuote && list[openingQuote] == '"')
+        {
+            var textStart = openingQuote + 1;
+            var textLength = list[textStart..].IndexOf('"');
+            if (textLength >= 0)
+            {
+                return textStart + textLength + 1;
+            }
+        }
+
+        var comma = list.IndexOf(',');
+        return comma >= 0 ? comma : list.Length;
     }
 }

@@ -41,6 +41,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
             : Send(exchange, key, query.Cursor.IsEmpty ? ElementPage.First : query.Cursor.ToString(), limit, call);
     }
 
+    // Converts an element of an ElementPage. Its last part is the value, and a part before that is a hash's field name or a score. A stream
+    // entry is its ID followed by pairs of names and values.
     private static ElementDocument DocumentOf(RecordType type, ReadOnlyMemory<byte>[] parts) => type switch
     {
         RecordType.Stream => new()
@@ -67,6 +69,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
 
     private async Task Send(HttpExchange exchange, byte[] key, string cursor, int limit, CallOptions call)
     {
+        // Only a few large reads may run at once. The permit is released before the response is sent, so that a slow client does not keep
+        // it.
         Task sent;
         using (var turn = await limits.Memory.BeginPageAsync())
         {
@@ -85,6 +89,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
     {
         var answer = await gateway.GetAsync(key, call);
         var (type, root) = (RecordTypes.Of(answer.Result.Value.Span), Root.Read(answer.Result.Value));
+
+        // A collection has a root record with its length. A small hash has no root, because it is stored as one value.
         if ((root?.Length ?? HashValue.Read(answer.Result.Value)?.Count) is not { } length)
         {
             return Failed($"The record has the type {RecordTypes.NameOf(type)}, which has no elements.");
@@ -95,18 +101,30 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
             return Failed("\"cursor\" must come from an earlier page of this record.");
         }
 
-        var fitting = limits.MaxPageBytes / Math.Max(1, (root?.Bytes ?? 0) / Math.Max(1, length));
+        var averageElementBytes = (root?.Bytes ?? 0) / Math.Max(1, length);
+        var fitting = limits.MaxPageBytes / Math.Max(1, averageElementBytes);
         var page = await ElementPage.ReadAsync(RequestAsync, type, key, cursor, (int)Math.Clamp(fitting, 1, limit));
-        return page.Error is { } error ? Failed(error.Text)
-            : (new(RecordTypes.NameOf(type), length, page.Elements.ConvertAll(parts => DocumentOf(type, parts)), page.Cursor), default);
+        if (page.Error is { } error)
+        {
+            return Failed(error.Text);
+        }
 
-        async Task<RespReply> RequestAsync(ReadOnlyMemory<byte>[] command) =>
-            answer.Result.Code == ResultCode.Ok
-            && (answer = await RedisRoute.ReadAsync(gateway, command, call)).Result.Code == ResultCode.Ok
+        return (new(RecordTypes.NameOf(type), length, page.Elements.ConvertAll(parts => DocumentOf(type, parts)), page.Cursor), default);
+
+        // Runs a Redis command. The first failure of the gateway stays in `answer`, and no further command is sent after it.
+        async Task<RespReply> RequestAsync(ReadOnlyMemory<byte>[] command)
+        {
+            if (answer.Result.Code == ResultCode.Ok)
+            {
+                answer = await RedisRoute.ReadAsync(gateway, command, call);
+            }
+
+            return answer.Result.Code == ResultCode.Ok
                 ? RespReplyReader.ReadAll(answer.Result.Value.Span)[0]
                 : new RespReply(RespReplyKind.Error);
+        }
 
-        // The gateway's own failure comes first.
+        // If the gateway has failed, or has found no record, the client gets that error instead of the detail.
         (ElementsResponse?, Answer) Failed(string detail) => (null, answer.Result.Code != ResultCode.Ok ? answer
             : answer with { Result = CommandResult.Of(ResultCode.BadRequest), Detail = detail });
     }

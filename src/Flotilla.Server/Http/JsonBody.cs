@@ -4,7 +4,10 @@ using System.Text.Json;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>A JSON body: a value to put, a number to add, or an expiry.</summary>
+/// <summary>
+/// The parsed JSON body of a write to one record: a value to put, a number to add, or a new expiry. A <c>TtlMs</c> of 0 means that the body
+/// gives no time to live.
+/// </summary>
 internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs, long Increment, bool KeepsExpiry)
 {
     /// <summary>The error for a <c>keepExpiry</c> of another type.</summary>
@@ -43,7 +46,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         var reader = body.IsSingleSegment ? new Utf8JsonReader(body.FirstSpan) : new Utf8JsonReader(body);
         try
         {
-            return Walk(ref reader, kind, maxValueBytes, out result, out detail);
+            return ReadObject(ref reader, kind, maxValueBytes, out result, out detail);
         }
         catch (JsonException e)
         {
@@ -72,7 +75,8 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
     public static string NoUnicode(long at) =>
         $"The text that begins at byte {at + 1} is not valid Unicode. Send bytes that are not UTF-8 as \"valueBase64\".";
 
-    private static ProblemKind? Walk(ref Utf8JsonReader reader, BodyKind kind, int maxValueBytes, out JsonBody result, out string? detail)
+    private static ProblemKind? ReadObject(
+        ref Utf8JsonReader reader, BodyKind kind, int maxValueBytes, out JsonBody result, out string? detail)
     {
         result = default;
         detail = null;
@@ -85,7 +89,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
 
         ReadOnlyMemory<byte>? value = null;
         long? ttlMs = null, delta = null;
-        var (keeps, namesTtl) = (false, false);
+        var (keepsExpiry, hasTtlProperty) = (false, false);
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             var name = NameAt(ref reader, ShapeOf(kind).Names);
@@ -96,7 +100,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
             }
 
             reader.Read();
-            namesTtl |= name is "ttlSeconds";
+            hasTtlProperty |= name is "ttlSeconds";
             if (reader.TokenType == JsonTokenType.Null)
             {
                 continue;
@@ -129,8 +133,12 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
             }
             else if (name is "keepExpiry")
             {
-                keeps = reader.TokenType == JsonTokenType.True;
-                (problem, detail) = keeps || reader.TokenType == JsonTokenType.False ? default : (Problems.BadRequest, BadKeepExpiry);
+                keepsExpiry = reader.TokenType == JsonTokenType.True;
+                if (!keepsExpiry && reader.TokenType != JsonTokenType.False)
+                {
+                    detail = BadKeepExpiry;
+                    return Problems.BadRequest;
+                }
             }
             else if (delta is not null || reader.TokenType != JsonTokenType.Number || !reader.TryGetInt64(out var number))
             {
@@ -150,13 +158,16 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
 
         // Read to the end: anything but white space there is invalid JSON.
         reader.Read();
-        if (kind == BodyKind.Expiry ? !namesTtl : delta is null && value is null)
+
+        // A change of the expiry needs only the property: its value may be null, which removes the expiry.
+        var isComplete = kind == BodyKind.Expiry ? hasTtlProperty : delta is not null || value is not null;
+        if (!isComplete)
         {
             detail = ShapeOf(kind).Incomplete;
             return Problems.BadRequest;
         }
 
-        result = new JsonBody(value ?? default, ttlMs ?? 0, delta ?? 0, keeps);
+        result = new JsonBody(value ?? default, ttlMs ?? 0, delta ?? 0, keepsExpiry);
         return null;
     }
 
@@ -230,5 +241,8 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         return detail is null ? null : Problems.TooLarge;
     }
 
+    /// <summary>
+    /// One kind of body: an example for error messages, the allowed properties, and the error if the required one is missing.
+    /// </summary>
     private sealed record Shape(string Example, string[] Names, string Incomplete);
 }

@@ -11,14 +11,15 @@ namespace Flotilla.Server.Http;
 internal static class ListCursor
 {
     private const byte Format = 1;
+    private const int HeaderBytes = sizeof(byte) + sizeof(ushort); // The format and the length of the prefix.
 
     /// <summary>The cursor for a page that begins at <paramref name="next"/>.</summary>
     public static string Encode(int prefixLength, ReadOnlySpan<byte> next)
     {
-        var bytes = new byte[3 + next.Length];
+        var bytes = new byte[HeaderBytes + next.Length];
         bytes[0] = Format;
         BinaryPrimitives.WriteUInt16BigEndian(bytes.AsSpan(1), checked((ushort)prefixLength));
-        next.CopyTo(bytes.AsSpan(3));
+        next.CopyTo(bytes.AsSpan(HeaderBytes));
         return Base64Url.EncodeToString(bytes);
     }
 
@@ -26,18 +27,18 @@ internal static class ListCursor
     public static bool TryDecode(ReadOnlySpan<char> text, out ReadOnlyMemory<byte> prefix, out ReadOnlyMemory<byte> next)
     {
         prefix = next = default;
-        if (!PercentEncoding.TryDecodeBase64(text, out var bytes) || bytes.Length < 4 || bytes[0] != Format)
+        if (!PercentEncoding.TryDecodeBase64(text, out var bytes) || bytes.Length <= HeaderBytes || bytes[0] != Format)
         {
             return false;
         }
 
         var length = BinaryPrimitives.ReadUInt16BigEndian(bytes.AsSpan(1));
-        if (length > bytes.Length - 3)
+        if (length > bytes.Length - HeaderBytes)
         {
             return false;
         }
 
-        next = bytes.AsMemory(3);
+        next = bytes.AsMemory(HeaderBytes);
         prefix = next[..length];
         return true;
     }

@@ -57,6 +57,9 @@ internal sealed class LongRecord
         writer.WriteStartObject();
         RecordAnswers.WriteKey(writer, key);
         writer.WriteString(isText ? "value"u8 : "valueBase64"u8, ""u8);
+
+        // The head is the JSON up to the opening quote of the value, so the closing quote of the empty string is dropped. The tail begins
+        // with the closing quote.
         var head = json.Written[..^1].ToArray();
         var type = value.Type is null ? "" : $",\"type\":\"{value.Type}\"";
         var expiry = expiresAtMs == 0 ? "" : $",\"expiresAtMs\":{expiresAtMs}";

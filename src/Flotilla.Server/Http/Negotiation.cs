@@ -9,6 +9,15 @@ internal static class Negotiation
     private const string Bytes = "application/octet-stream";
     private const string Json = "application/json";
 
+    /// <summary>How closely an entry of <c>Accept</c> names a media type, in ascending order.</summary>
+    private enum Specificity
+    {
+        NoMatch,
+        AnyType,
+        AnySubtype,
+        Exact,
+    }
+
     /// <summary>
     /// True if the client prefers the bytes. Of two types with the same quality, the one that is named first wins; JSON if neither is
     /// named, or if the client accepts neither.
@@ -30,31 +39,43 @@ internal static class Negotiation
     }
 
     /// <summary>
-    /// The quality of a type by the most specific range, and the place of that range, which is the last one if it has a wildcard.
+    /// Finds the entry of <c>Accept</c> that matches a media type most specifically. Returns the entry's quality (<c>q</c>), or 0 if no
+    /// entry matches, and its position in the header, which breaks ties. An entry with a wildcard counts as being in the last position.
     /// </summary>
     private static (double Value, int Index) QualityOf(string type, StringValues accept)
     {
-        var (found, quality, index, at) = (0, 0.0, int.MaxValue, 0);
+        var best = Specificity.NoMatch;
+        var quality = 0.0;
+        var bestPosition = int.MaxValue;
+        var position = 0;
         foreach (var line in accept)
         {
             foreach (var part in line.AsSpan().Split(','))
             {
-                at++;
-                var range = line.AsSpan()[part];
-                var end = range.IndexOf(';');
-                var name = (end < 0 ? range : range[..end]).Trim();
-                var rank = name.Equals(type, StringComparison.OrdinalIgnoreCase) ? 3
-                    : name.Equals("application/*", StringComparison.OrdinalIgnoreCase) ? 2
-                    : name is "*/*" ? 1 : 0;
-                if (rank > found)
+                position++;
+                var entry = line.AsSpan()[part];
+                var semicolon = entry.IndexOf(';');
+                var name = (semicolon < 0 ? entry : entry[..semicolon]).Trim();
+                var specificity = SpecificityOf(name, type);
+                if (specificity > best)
                 {
-                    (found, quality, index) = (rank, end < 0 ? 1 : WeightIn(range[end..]), rank == 3 ? at : int.MaxValue);
+                    best = specificity;
+                    quality = semicolon < 0 ? 1 : WeightIn(entry[semicolon..]);
+                    bestPosition = specificity == Specificity.Exact ? position : int.MaxValue;
                 }
             }
         }
 
-        return (quality, index);
+        return (quality, bestPosition);
     }
+
+    private static Specificity SpecificityOf(ReadOnlySpan<char> name, string type) => name switch
+    {
+        _ when name.Equals(type, StringComparison.OrdinalIgnoreCase) => Specificity.Exact,
+        _ when name.Equals("application/*", StringComparison.OrdinalIgnoreCase) => Specificity.AnySubtype,
+        "*/*" => Specificity.AnyType,
+        _ => Specificity.NoMatch,
+    };
 
     /// <summary>The parameter <c>q</c>; 1 without a valid one.</summary>
     private static double WeightIn(ReadOnlySpan<char> parameters)

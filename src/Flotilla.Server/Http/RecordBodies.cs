@@ -41,11 +41,17 @@ internal sealed partial class RecordRoutes
     /// <summary>
     /// Why a body can't be taken as it is; null if it can. A part of a value must not replace the whole one (RFC 9110, section 14.5).
     /// </summary>
-    public static string? RefusalOfBody(IHeaderDictionary headers) =>
-        headers.ContentRange.Count != 0 ? "A value is written whole. Leave out Content-Range, and send all of it. Nothing was written."
-        : headers.ContentEncoding is { Count: not 0 } coding && !coding.ToString().Equals("identity", StringComparison.OrdinalIgnoreCase)
-            ? "Bodies with a Content-Encoding are not supported. Send the body uncompressed."
-        : null;
+    public static string? RefusalOfBody(IHeaderDictionary headers)
+    {
+        if (headers.ContentRange.Count != 0)
+        {
+            return "A value is written whole. Leave out Content-Range, and send all of it. Nothing was written.";
+        }
+
+        var coding = headers.ContentEncoding;
+        var isEncoded = coding.Count != 0 && !coding.ToString().Equals("identity", StringComparison.OrdinalIgnoreCase);
+        return isEncoded ? "Bodies with a Content-Encoding are not supported. Send the body uncompressed." : null;
+    }
 
     private Task ReadBody(HttpExchange exchange, in PendingWrite write)
     {
@@ -76,12 +82,16 @@ internal sealed partial class RecordRoutes
         Task answered;
         while (!TryAnswer(exchange, write, await exchange.Body.ReadAsync(), out answered))
         {
+            // The body is still incomplete, so read again.
         }
 
         await answered;
     }
 
-    /// <summary>Checks the data so far. False if it is valid but incomplete.</summary>
+    /// <summary>
+    /// Handles the part of the body that has arrived. Returns false if more must be read. Otherwise the write has been started or refused,
+    /// and <paramref name="answered"/> completes when the response has been sent.
+    /// </summary>
     private bool TryAnswer(HttpExchange exchange, in PendingWrite write, in ReadResult read, out Task answered)
     {
         var isTooLarge = read.Buffer.Length > MaxBody(write.Body);

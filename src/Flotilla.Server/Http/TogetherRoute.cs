@@ -5,7 +5,7 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /kv?keys=a,b</c>: reads several records at one moment.</summary>
+/// <summary><c>GET /kv?keys=a,b</c>: reads several records as one consistent snapshot.</summary>
 internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
 {
     /// <summary>Answers with the records that exist, and with the keys of the missing ones.</summary>
@@ -23,6 +23,8 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
 
     private async Task Read(HttpExchange exchange, List<ReadOnlyMemory<byte>> keys, CallOptions call)
     {
+        // Only a few large reads may run at once. The permit is released as soon as the records are copied into the response, so that a
+        // slow client does not keep it while the response is sent.
         Task sent;
         using (var page = await limits.Memory.BeginPageAsync())
         {
@@ -34,6 +36,7 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
         await sent;
     }
 
+    // Parses the query. Returns null, or the error for the client.
     private string? TryRead(HttpExchange exchange, ReadOnlySpan<char> text, out List<ReadOnlyMemory<byte>> keys, out CallOptions call)
     {
         const Parameters known = Parameters.Keys | Parameters.Forward | Parameters.Consistency;

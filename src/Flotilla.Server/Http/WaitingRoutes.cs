@@ -48,9 +48,12 @@ internal sealed class WaitingRoutes(
             return pending.Answer(exchange);
         }
 
-        return reason() is not { } why ? AnswerLaterAsync(exchange)
-            : path is RoutePaths.Readyz ? StatusRoutes.NotReady(exchange, why)
-            : exchange.Fail(Problems.NotJoined, NotJoined(why));
+        if (reason() is not { } why)
+        {
+            return AnswerLaterAsync(exchange); // The node is about to serve, so the request waits instead of failing.
+        }
+
+        return path is RoutePaths.Readyz ? StatusRoutes.NotReady(exchange, why) : exchange.Fail(Problems.NotJoined, NotJoined(why));
     }
 
     /// <inheritdoc/>

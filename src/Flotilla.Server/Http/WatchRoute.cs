@@ -25,6 +25,9 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     /// <summary>Bytes to write before a flush. Nothing more is written while the client does not read.</summary>
     private const int FlushBytes = 32 << 10;
 
+    /// <summary>About how many bytes the name, the field names and the line ends add to an event.</summary>
+    private const int EventOverheadBytes = 32;
+
     /// <summary>
     /// True if the client is a browser's <c>EventSource</c>. It gives up for good on any status but 200, and connects again after
     /// a stream that ends (HTML standard, section 9.2).
@@ -52,6 +55,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             ? exchange.Fail(Problems.BadRequest, problem)
             : Stream(exchange, request, form);
 
+    // Parses the query. Like TryForm, it returns null, or the error for the client.
     private string? TryRequest(HttpExchange exchange, RequestTarget target, out WatchRequest request, out Form form)
     {
         const Parameters known = Parameters.Key | Parameters.KeyBase64 | Parameters.Prefix | Parameters.From | Parameters.Forward
@@ -64,14 +68,19 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             return problem;
         }
 
-        if ((query.Has(Parameters.Key) ? 1 : 0) + (query.Has(Parameters.KeyBase64) ? 1 : 0) + (query.Has(Parameters.Prefix) ? 1 : 0) > 1)
+        var filters = (query.Has(Parameters.Key) ? 1 : 0) + (query.Has(Parameters.KeyBase64) ? 1 : 0)
+            + (query.Has(Parameters.Prefix) ? 1 : 0);
+        if (filters > 1)
         {
             return "Only one of key, keyBase64 and prefix can be watched.";
         }
 
-        byte[]? bytes = [];
-        if (query.Has(Parameters.KeyBase64) ? !PercentEncoding.TryDecodeBase64(query.KeyBase64, out bytes) : !PercentEncoding.TryDecode(
-            query.Has(Parameters.Key) ? query.Key : query.Prefix, plusIsSpace: true, out bytes))
+        byte[] bytes;
+        var percentEncoded = query.Has(Parameters.Key) ? query.Key : query.Prefix;
+        var isDecoded = query.Has(Parameters.KeyBase64)
+            ? PercentEncoding.TryDecodeBase64(query.KeyBase64, out bytes)
+            : PercentEncoding.TryDecode(percentEncoded, plusIsSpace: true, out bytes);
+        if (!isDecoded)
         {
             return "The key or prefix is not encoded as it should be: a % must be followed by two hex digits, and keyBase64 "
                 + "must be base64.";
@@ -142,7 +151,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             output.Write("retry: 500\n"u8);
             if (await Send(exchange, stream, form, output, ended.Token) && !exchange.ClientIsGone)
             {
-                Last(output, stream);
+                WriteLastEvent(output, stream);
                 await output.FlushAsync(exchange.Gone);
             }
         }
@@ -174,9 +183,12 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         {
             if (stream.TryTake() is { } first)
             {
+                // Write the events that are ready, until there are enough bytes for a flush.
                 var written = 0L;
                 for (var next = first; next is not null; next = written < FlushBytes ? stream.TryTake() : null)
                 {
+                    // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so a long one
+                    // needs reserved memory.
                     var value = ShownValue.Of(next.Value);
                     var isLong = form.HasValues && value.Bytes.Length > RequestMemory.Small;
                     if (isLong && value.Type is not null && !exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true))
@@ -245,7 +257,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 kind, opening.Detail, kind == Problems.NotLeader ? new LeaderHint(opening.Leader.Value, opening.LeaderHttp) : null));
     }
 
-    // Only a put has a value.
+    // Writes an event with a long value in chunks, at the speed of the client. The event is a put, because only puts have values.
     private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
     {
         BeginEvent(output, read.Cursor, "put"u8);
@@ -305,19 +317,19 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         Write(output, stream.Cursor, "heartbeat"u8, json);
     }
 
-    private void Last(PipeWriter output, IWatchStream stream)
+    private void WriteLastEvent(PipeWriter output, IWatchStream stream)
     {
         if (stream.End == WatchEnd.Mode)
         {
-            Mode(output, stream);
+            WriteModeEvent(output, stream);
         }
         else
         {
-            Cut(output, stream);
+            WriteCutEvent(output, stream);
         }
     }
 
-    private void Mode(PipeWriter output, IWatchStream stream)
+    private void WriteModeEvent(PipeWriter output, IWatchStream stream)
     {
         var json = JsonScratch.Begin(out var writer);
         writer.WriteStartObject();
@@ -332,7 +344,8 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         LogCut(logger, "mode");
     }
 
-    private void Cut(PipeWriter output, IWatchStream stream)
+    // The event "cut" tells the client why the server has ended the watch, and how to continue.
+    private void WriteCutEvent(PipeWriter output, IWatchStream stream)
     {
         var (reason, detail) = stream.End switch
         {
@@ -362,7 +375,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         BeginEvent(output, cursor, name);
         output.Write(data);
         output.Write("\n\n"u8);
-        return cursor.Length + data.Length + 32;
+        return cursor.Length + data.Length + EventOverheadBytes;
     }
 
     private static void BeginEvent(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name)

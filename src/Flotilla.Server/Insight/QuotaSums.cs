@@ -7,11 +7,14 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>What the leader of a shard says of one quota. The members are those of <c>QuotaUse</c>.</summary>
+/// <summary>What the leader of a shard reports about the shard's share of one quota. The members are those of <c>QuotaUse</c>.</summary>
 internal sealed record QuotaShare(
     int Shard, string Prefix, long Keys, long Bytes, long ShareBytes, long LimitBytes, bool IsCounting, long Refused, long Evicted);
 
-/// <summary>Adds up the shares of quotas.</summary>
+/// <summary>
+/// Builds the cluster-wide report on quotas. A quota limits the bytes of the records under a key prefix. It is divided among the shards,
+/// and each shard counts and enforces only its own part, called its share. This class adds up what the shards' leaders report.
+/// </summary>
 internal static class QuotaSums
 {
     /// <summary>The shares of the shards that a node leads.</summary>
@@ -23,7 +26,9 @@ internal static class QuotaSums
                 one.IsCounting, one.Refused, one.Evicted))),
     ];
 
-    /// <summary>Whether a shard may have keys of a quota.</summary>
+    /// <summary>
+    /// Whether a shard may have keys of a quota. If the prefix contains a hash tag, all its keys are in one slot, and so in one shard.
+    /// </summary>
     public static bool HasShare(ShardStatus shard, Quota quota)
     {
         var prefix = Encoding.UTF8.GetBytes(quota.Prefix);
@@ -31,16 +36,26 @@ internal static class QuotaSums
         return shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last));
     }
 
+    /// <summary>Adds up the shares of each quota, with warnings if shards are missing or still counting their records.</summary>
     public static QuotasDocument Of(List<Quota> quotas, List<ShardStatus> shards, List<QuotaShare> shares)
     {
         var byPrefix = shares.ToLookup(static share => share.Prefix, StringComparer.Ordinal);
         var missing = new SortedSet<int>();
         var documents = quotas.ConvertAll(quota =>
         {
-            var expected = shards.Where(shard => HasShare(shard, quota)).Select(static shard => shard.Shard.Value).ToHashSet();
-            var reported = byPrefix[quota.Prefix].Where(share => expected.Remove(share.Shard)).ToList();
-            missing.UnionWith(expected);
-            return Sum(quota, reported) with { Counted = expected.Count == 0 && !reported.Exists(static share => share.IsCounting) };
+            var unreported = shards.Where(shard => HasShare(shard, quota)).Select(static shard => shard.Shard.Value).ToHashSet();
+            var reported = new List<QuotaShare>();
+            foreach (var share in byPrefix[quota.Prefix])
+            {
+                // Only the first report of each shard counts: during a change of leader, two nodes may report the same shard.
+                if (unreported.Remove(share.Shard))
+                {
+                    reported.Add(share);
+                }
+            }
+
+            missing.UnionWith(unreported);
+            return Sum(quota, reported) with { Counted = unreported.Count == 0 && !reported.Exists(static share => share.IsCounting) };
         });
         List<string> warnings = [];
         if (missing.Count > 0)

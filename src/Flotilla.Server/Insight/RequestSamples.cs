@@ -9,7 +9,11 @@ namespace Flotilla.Server.Insight;
 /// </summary>
 internal readonly record struct Sample(byte[] Key, bool IsWrite, ClientDocument Client, ulong Lot);
 
-/// <summary>A uniform sample of the requests of the last minute (Wegman's adaptive sampling). Thread-safe.</summary>
+/// <summary>
+/// A uniform sample of the requests of the last minute, from which hot keys and busy clients are estimated. Thread-safe.
+/// <para>It uses Wegman's adaptive sampling, with one bucket for each second. Each request draws a pseudo-random number, its lot. A bucket
+/// keeps one in N requests, and N is called its stride.</para>
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Each second keeps the requests whose lot is a multiple of its stride, so each sample represents that many requests.</item>
@@ -25,6 +29,9 @@ internal sealed class RequestSamples
     private const int Seconds = 60;
     private const long SecondNs = 1_000_000_000;
 
+    // 2^64 divided by the golden ratio. Multiplying by it spreads consecutive numbers over all 64 bits.
+    private const ulong GoldenRatio = 0x9E3779B97F4A7C15;
+
     private readonly Lock _gate = new();
     private readonly Queue<Second> _seconds = [];
     private volatile Second _present = new(long.MinValue);
@@ -36,7 +43,7 @@ internal sealed class RequestSamples
     public bool Wants(long now, uint number, out ulong lot)
     {
         var present = _present;
-        lot = StableHash.Mix((ulong)now + (number * 0x9E3779B97F4A7C15));
+        lot = StableHash.Mix((ulong)now + (number * GoldenRatio));
         return present.Keeps(lot) || now >= present.Ends;
     }
 
@@ -48,7 +55,8 @@ internal sealed class RequestSamples
             if (now >= _present.Ends)
             {
                 Forget(now);
-                _seconds.Enqueue(_present = new Second(now + SecondNs));
+                _present = new Second(now + SecondNs);
+                _seconds.Enqueue(_present);
             }
 
             _present.Add(sample);
@@ -85,6 +93,7 @@ internal sealed class RequestSamples
 
         public IEnumerable<(Sample, long)> Weighted => _samples.Select(sample => (sample, (long)_stride));
 
+        // Whether the lot is a multiple of the stride, which is a power of two.
         public bool Keeps(ulong lot) => (lot & (_stride - 1)) == 0;
 
         public void Add(Sample sample)

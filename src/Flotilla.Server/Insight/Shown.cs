@@ -7,7 +7,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>Bounds what is kept of the keys and names that clients choose.</summary>
+/// <summary>
+/// Prepares keys and client names for diagnostic reports, such as the slow log and the hot keys. Clients choose these texts, so long ones
+/// are truncated to bound the memory of the reports.
+/// </summary>
 internal static class Shown
 {
     /// <summary>The bytes of a key that are kept.</summary>
@@ -25,14 +28,29 @@ internal static class Shown
 
         var hash = new StableHash(0);
         hash.Add(key);
-        _ = Rune.DecodeLastFromUtf8(key[..(KeyBytes + 1)], out _, out var lastBytes);
-        return [.. key[..(KeyBytes + 1 - lastBytes)], .. Encoding.UTF8.GetBytes($"…{(uint)hash.Value:x8}")];
+
+        // Cut before the character that contains the first excess byte, so that a UTF-8 key stays valid UTF-8.
+        var withExcessByte = key[..(KeyBytes + 1)];
+        _ = Rune.DecodeLastFromUtf8(withExcessByte, out _, out var lastCharacterBytes);
+        return [.. withExcessByte[..^lastCharacterBytes], .. Encoding.UTF8.GetBytes($"…{(uint)hash.Value:x8}")];
     }
 
     /// <summary>The beginning of a name; null for none.</summary>
-    public static string? Name(string? name) => string.IsNullOrEmpty(name) ? null
-        : name.Length <= NameChars ? name
-        : $"{name.AsSpan(0, char.IsLowSurrogate(name[NameChars]) ? NameChars - 1 : NameChars)}…";
+    public static string? Name(string? name)
+    {
+        if (string.IsNullOrEmpty(name))
+        {
+            return null;
+        }
+
+        if (name.Length <= NameChars)
+        {
+            return name;
+        }
+
+        var splitsSurrogatePair = char.IsLowSurrogate(name[NameChars]);
+        return $"{name.AsSpan(0, splitsSurrogatePair ? NameChars - 1 : NameChars)}…";
+    }
 
     /// <summary>A key as text; null if it is empty or not UTF-8.</summary>
     public static string? Text(ReadOnlySpan<byte> key) => !key.IsEmpty && Utf8.IsValid(key) ? Encoding.UTF8.GetString(key) : null;

@@ -11,7 +11,10 @@ namespace Flotilla.Server.Insight;
 /// </summary>
 internal sealed record SizeQuestion(int Shard, byte[] Prefix, byte[] From, int Depth, int Limit);
 
-/// <summary>The sizes of a range of a shard's records, and the key at which the next range begins (null after the last range).</summary>
+/// <summary>
+/// One page of the report on what uses the space (<c>GET /sizes</c>). For a range of a shard's keys, it has the totals, the largest
+/// prefixes and the largest records. <c>Next</c> is the key at which the next page begins; null after the last page.
+/// </summary>
 internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 {
     /// <summary>The most prefixes that a page, or a sum of pages, keeps.</summary>
@@ -22,7 +25,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 
     // Reading a page pins a disk snapshot and the changes in memory, so a page must be finished quickly.
     private const int PageBytes = 64 << 20;
-    private const int RecordCost = 128;
+    private const int RecordCost = 128; // Counted for each record in addition to its bytes, so that tiny records also fill a page.
 
     /// <summary>Reads a page. It may block.</summary>
     public static SizePage Read(IRecordView records, SlotSet slots, SizeQuestion question, int pageBytes = PageBytes)
@@ -83,17 +86,34 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 
         private static T[] RowsOf<T>(PriorityQueue<T, long> largest) => [.. largest.UnorderedItems.Select(static row => row.Element)];
 
-        private static bool MakeRoom<T>(PriorityQueue<T, long> largest, int most, long bytes) =>
-            largest.Count < most || (largest.TryPeek(out _, out var least) && least < bytes && largest.TryDequeue(out _, out _));
+        // Each queue is a min-heap of the largest rows so far. Returns whether a row of this size belongs in the queue, and in that case
+        // removes the smallest row if the queue is full.
+        private static bool MakeRoom<T>(PriorityQueue<T, long> largest, int capacity, long bytes)
+        {
+            if (largest.Count < capacity)
+            {
+                return true;
+            }
+
+            if (!largest.TryPeek(out _, out var smallestBytes) || smallestBytes >= bytes)
+            {
+                return false;
+            }
+
+            _ = largest.Dequeue();
+            return true;
+        }
 
         private void Count(ReadOnlySpan<byte> key, RecordType type, long bytes)
         {
-            if (PrefixOf(key) is var prefix && !prefix.SequenceEqual(_group.Prefix))
+            var prefix = PrefixOf(key);
+            if (!prefix.SequenceEqual(_group.Prefix))
             {
                 BeginGroup(prefix);
             }
 
-            (_group.Keys, _group.Bytes) = (_group.Keys + 1, _group.Bytes + bytes);
+            _group.Keys++;
+            _group.Bytes += bytes;
             if (MakeRoom(_largest, question.Limit, bytes))
             {
                 var cut = Shown.Cut(key);
@@ -101,16 +121,27 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
             }
         }
 
-        // Empty if the key has no further part.
-        private readonly ReadOnlySpan<byte> PrefixOf(ReadOnlySpan<byte> key) =>
-            RedisDatabase.PrefixLength(key) is var database && database > question.Depth ? key[..database]
-            : key[question.Depth..].IndexOfAny(":/"u8) is >= 0 and var at ? key[..(question.Depth + at + 1)]
-            : [];
+        // The prefix under which a key is counted: that of its Redis database, or else the key up to the first separator after Depth.
+        // Empty if there is no such separator. The key then counts towards the total, but towards no prefix.
+        private readonly ReadOnlySpan<byte> PrefixOf(ReadOnlySpan<byte> key)
+        {
+            var databaseBytes = RedisDatabase.PrefixLength(key);
+            if (databaseBytes > question.Depth)
+            {
+                return key[..databaseBytes];
+            }
 
+            var separator = key[question.Depth..].IndexOfAny(":/"u8);
+            return separator >= 0 ? key[..(question.Depth + separator + 1)] : [];
+        }
+
+        // Adds the current group, a run of keys with one prefix, to the totals and the rows. Then begins a group for the next prefix.
         private void BeginGroup(ReadOnlySpan<byte> next)
         {
             var (prefix, keys, bytes) = _group;
-            _total = (_total.Keys + keys, _total.Bytes + bytes, _total.Prefixes + Math.Sign(prefix.Length));
+            _total.Keys += keys;
+            _total.Bytes += bytes;
+            _total.Prefixes += prefix.Length > 0 ? 1 : 0;
             _group = (next.ToArray(), 0, 0);
             if (prefix.Length > 0 && MakeRoom(_prefixes, MaxPrefixes, bytes))
             {

@@ -2,7 +2,10 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>What a process knows of the requests of its own clients. Forwarded ones count where they came in. Thread-safe.</summary>
+/// <summary>
+/// Reports the hot keys, the busiest clients and the slow requests of one process, and merges such reports for the cluster. A request that
+/// is forwarded to another node counts only at the process that received it from the client. Thread-safe.
+/// </summary>
 internal sealed class Traffic
 {
     /// <summary>The most rows of a list.</summary>
@@ -30,6 +33,7 @@ internal sealed class Traffic
     /// </summary>
     public TrafficDocument Report(string node, VisiblePrefixes visible, int limit)
     {
+        // The weight of a sample is the number of requests that it stands for.
         var seen = Samples.Read(Machine.Current.GetTimestamp()).FindAll(one => visible.Counts(one.Sample.Key, one.Sample.Client));
         var keys = seen.Where(static one => one.Sample.Key.Length > 0).Select(static one =>
             new HotKey(Shown.Text(one.Sample.Key), Shown.Base64(one.Sample.Key), one.Weight, one.Sample.IsWrite ? one.Weight : 0, 1));
@@ -42,6 +46,7 @@ internal sealed class Traffic
         return new(seen.Sum(static one => one.Weight), isEstimate, hottest, busiest, [.. slow], []);
     }
 
+    // A key is listed if it was sampled often enough, or if its count is exact because each sample stands for one request.
     private static bool IsSignificant(HotKey key) => key.Samples >= LeastSamples || key.Samples == key.Requests;
 
     private static IEnumerable<HotKey> Rank(IEnumerable<HotKey> keys) => keys

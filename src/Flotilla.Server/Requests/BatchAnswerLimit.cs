@@ -7,7 +7,7 @@ namespace Flotilla.Server.Requests;
 /// <summary>Decides which values fit into the answer to a batch. Used by HTTP and gRPC.</summary>
 internal static class BatchAnswerLimit
 {
-    private const string None = "The value did not fit into the answer. Read it in a request of its own, or in another batch.";
+    private const string DoesNotFit = "The value did not fit into the answer. Read it in a request of its own, or in another batch.";
 
     // Values up to this length are always sent. The result of an increment must be sent: an error would tell the client that
     // nothing was added.
@@ -27,12 +27,12 @@ internal static class BatchAnswerLimit
     {
         string?[]? types = null;
         var bytes = 0L;
-        var takesJson = true;
+        var convertsToJson = true;
         for (var at = 0; at < answers.Length; at++)
         {
             ref var answer = ref answers[at];
             var isString = RecordTypes.Of(answer.Result.Value.Span) == RecordType.String;
-            if (!isString && takesJson)
+            if (!isString && convertsToJson)
             {
                 var shown = ShownValue.Of(answer.Result.Value);
                 answer = answer with { Result = answer.Result with { Value = shown.Bytes }, HoldsValue = true };
@@ -40,12 +40,17 @@ internal static class BatchAnswerLimit
             }
 
             var length = answer.Result.Value.Length;
-            if ((!isString && !takesJson) || (length > LongestNumber && ((bytes > 0 && bytes + length > maxBytes) || !tryHold(answer))))
+            var isUnconverted = !isString && !convertsToJson;
+            var isAlwaysSent = length <= LongestNumber;
+            var exceedsLimit = bytes > 0 && bytes + length > maxBytes;
+            var fits = !isUnconverted && (isAlwaysSent || (!exceedsLimit && tryHold(answer)));
+            if (!fits)
             {
-                answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = None };
+                answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = DoesNotFit };
 
-                // Stop converting values, or a batch could generate gigabytes of JSON only to find that it does not fit.
-                takesJson &= isString;
+                // Once a hash or collection has not fit, refuse all later ones without converting them. Otherwise a batch could generate
+                // gigabytes of JSON only to find that it does not fit.
+                convertsToJson &= isString;
             }
             else
             {

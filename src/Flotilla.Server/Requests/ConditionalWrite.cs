@@ -15,13 +15,12 @@ internal static class ConditionalWrite
     /// <summary>Makes a put or delete conditional on the record's version.</summary>
     /// <param name="command">A put or a delete.</param>
     /// <param name="version">The required version; null to put only if there is no record.</param>
-    public static Command Over(in Command command, Version? version) => command with
+    public static Command Over(in Command command, Version? version)
     {
-        Kind = command.Kind == CommandKind.Delete ? CommandKind.CompareAndDelete
-            : version is null ? CommandKind.PutIfAbsent
-            : CommandKind.CompareAndSwap,
-        Expected = version.GetValueOrDefault(),
-    };
+        var conditionalPut = version is null ? CommandKind.PutIfAbsent : CommandKind.CompareAndSwap;
+        var kind = command.Kind == CommandKind.Delete ? CommandKind.CompareAndDelete : conditionalPut;
+        return command with { Kind = kind, Expected = version.GetValueOrDefault() };
+    }
 
     /// <summary>
     /// Executes a write under a condition that no command has, such as <c>If-Match: *</c>. It reads the record's version, checks the
@@ -44,7 +43,8 @@ internal static class ConditionalWrite
                 return read;
             }
 
-            // In mode async the write is refused, whatever was read.
+            // Only mode async answers this read with a stale record. That mode refuses the conditional write below, so the client gets that
+            // refusal instead of a mismatch that may be wrong.
             var version = read.Result.Version;
             if (!read.IsStale && !holds(version))
             {

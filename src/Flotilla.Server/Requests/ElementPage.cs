@@ -9,8 +9,14 @@ namespace Flotilla.Server.Requests;
 /// <summary>Sends a command to a Redis, a cluster or a backup. The reply has the shape of RESP2.</summary>
 internal delegate Task<RespReply> RedisCall(ReadOnlyMemory<byte>[] command);
 
-/// <summary>Some elements of a collection, as Redis commands read them.</summary>
-/// <param name="Elements">Each as the arguments that add it: an item or member; name and value; score and member; id and fields.</param>
+/// <summary>
+/// One page of the elements of a Redis collection (list, set, sorted set, hash or stream), read with ordinary Redis commands. The cursor is
+/// a rank for lists and sorted sets, an entry ID for streams, and the cursor of <c>SSCAN</c> or <c>HSCAN</c> for sets and hashes.
+/// </summary>
+/// <param name="Elements">
+/// Each element as the arguments of the command that would add it: a list's item, a set's member, a hash's field name and value, a sorted
+/// set's score and member, or a stream entry's ID and fields.
+/// </param>
 /// <param name="Cursor">Where the next page begins; null after the last.</param>
 /// <param name="Error">The reply if it was an error.</param>
 internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string? Cursor, RespReply? Error = null)
@@ -29,12 +35,28 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     public static ReadOnlyMemory<byte>[] Words(string text) =>
         [.. text.Split(' ', StringSplitOptions.RemoveEmptyEntries).Select(Encoding.ASCII.GetBytes)];
 
-    /// <summary>The id of a stream's entry as one number; null if it is none.</summary>
-    public static UInt128? IdOf(string text) =>
-        text.Split('-') is [var ms, var sequence] && (NumberOf(ms), NumberOf(sequence)) is ({ } high, { } low) ? new(high, low) : null;
+    /// <summary>Parses a stream ID, <c>milliseconds-sequence</c>, into one number that sorts like the ID. Null if it is invalid.</summary>
+    public static UInt128? IdOf(string text)
+    {
+        if (text.Split('-') is [var ms, var sequence] && NumberOf(ms) is { } upperHalf && NumberOf(sequence) is { } lowerHalf)
+        {
+            return new UInt128(upperHalf, lowerHalf);
+        }
 
-    /// <summary>The id that follows another; null after the highest.</summary>
-    public static string? IdAfter(string id) => IdOf(id) + 1 is { } next && next != 0 ? $"{next >> 64}-{(ulong)next}" : null;
+        return null;
+    }
+
+    /// <summary>The stream ID that follows another; null after the highest possible ID.</summary>
+    public static string? IdAfter(string id)
+    {
+        if (IdOf(id) is not { } number || number == UInt128.MaxValue)
+        {
+            return null;
+        }
+
+        var next = number + 1;
+        return $"{next >> 64}-{(ulong)next}";
+    }
 
     /// <summary>Whether a text is a valid cursor for a collection of this type.</summary>
     public static bool IsCursor(RecordType type, string text) => type switch
@@ -57,6 +79,7 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
         });
         if (reply.Kind == RespReplyKind.Error)
         {
+            // The reply may have been too large, so try a smaller page. Only an error for a single element is final.
             return count > 1 ? await ReadAsync(send, type, key, cursor, Math.Max(1, count / 8)) : new([], null, reply);
         }
 
@@ -68,13 +91,15 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
             RecordType.Stream => items.Select(static entry => BytesOf([entry.Items[0], .. entry.Items[1].Items])),
             _ => items[1].Items.Chunk(type == RecordType.Set ? 1 : 2).Select(BytesOf),
         }).ToList();
-        return new(elements, type switch
+        var nextCursor = type switch
         {
-            RecordType.Set or RecordType.Hash => items[0].Text is not First and var next ? next : null,
+            // SSCAN and HSCAN reply with the next cursor and the elements. After the last page, the cursor is that of the first page.
+            RecordType.Set or RecordType.Hash => items[0].Text is First ? null : items[0].Text,
             _ when elements.Count < count => null,
             RecordType.Stream => IdAfter(items[^1].Items[0].Text),
             _ => $"{end}",
-        });
+        };
+        return new(elements, nextCursor);
     }
 
     private static ulong? NumberOf(string text) =>
@@ -82,7 +107,8 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
 
     private static ReadOnlyMemory<byte>[] BytesOf(RespReply[] strings) => Array.ConvertAll(strings, static one => one.Bytes);
 
-    // Releases of Redis print the same number with different digits, and only some keep the sign of a zero.
+    // Normalizes a score, so that equal scores have equal bytes. Releases of Redis print the same number with different digits, and only
+    // some keep the sign of a zero.
     private static ReadOnlyMemory<byte> ScoreOf(RespReply reply)
     {
         var score = reply.Kind == RespReplyKind.Double ? reply.Double

@@ -109,6 +109,7 @@ internal static class IdempotencyHeader
     private const long MaxLifeSeconds = 3_153_600_000;
     private const long MaxUntilMs = long.MaxValue / 2;
 
+    // Removes the key, bare or in quotes, from the start of the text, and returns it without escapes. Null if a quoted key is malformed.
     private static byte[]? TakeKey(ref ReadOnlySpan<char> rest)
     {
         if (!rest.StartsWith("\""))
@@ -144,17 +145,20 @@ internal static class IdempotencyHeader
     }
 
     /// <summary>
-    /// Removes <c>;name=NUMBER</c> from the front and returns the number, from 1; 0 if the text does not begin so. False if the
-    /// number is invalid.
+    /// Parses the optional parameter <c>;name=NUMBER</c> at the start of the text, and removes it. If the parameter is absent, the number
+    /// is 0 and the result is true. False if the number is not between 1 and <paramref name="max"/>.
     /// </summary>
     private static bool TryTake(ref ReadOnlySpan<char> rest, string name, long max, out long number)
     {
         number = 0;
         rest = rest.TrimStart();
-        if (rest.IsEmpty
-            || rest[0] != ';'
-            || rest[1..].TrimStart() is var named
-                && !(named.StartsWith(name, StringComparison.Ordinal) && named[name.Length..].StartsWith("=")))
+        if (rest.IsEmpty || rest[0] != ';')
+        {
+            return true;
+        }
+
+        var named = rest[1..].TrimStart();
+        if (!named.StartsWith(name, StringComparison.Ordinal) || !named[name.Length..].StartsWith("="))
         {
             return true;
         }

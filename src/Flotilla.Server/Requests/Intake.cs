@@ -1,6 +1,9 @@
 namespace Flotilla.Server.Requests;
 
-/// <summary>Counts the requests of a listener that are under way, so that nothing waits without bound. Thread-safe.</summary>
+/// <summary>
+/// Admission control for one listener. It counts the requests in flight and reserves memory for them, so that the listener can refuse
+/// requests under overload instead of queueing them without bound. Thread-safe.
+/// </summary>
 internal sealed class Intake(RequestLimits limits)
 {
     private int _inFlight;
@@ -29,7 +32,7 @@ internal sealed class Intake(RequestLimits limits)
     /// </summary>
     internal struct Permit(Intake intake) : IDisposable
     {
-        /// <summary>The number of requests under way is within the limit, including this one.</summary>
+        /// <summary>Whether this request may run: the number of requests in flight, including this one, is within the limit.</summary>
         public readonly bool IsFree => intake.InFlight <= intake.Limits.MaxInFlight;
 
         /// <summary>The reserved bytes.</summary>

@@ -38,7 +38,8 @@ internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictiona
             return new(shard.Id, shortfall, TooFewVoters: true);
         }
 
-        // The documents name only one of the two sets of voters. A change whose voters are healthy ends within a few messages.
+        // During joint consensus a shard needs a majority of both its old and its new voters, but the documents name only one of these
+        // sets. Refusing costs little: if the voters are healthy, the change ends within a few messages.
         if (latest.Values.Any(node => ReplicaOf(node, shard) is { Role: "leader", JointConsensus: true }))
         {
             return new(shard.Id, "it is changing its voters", TooFewVoters: false);

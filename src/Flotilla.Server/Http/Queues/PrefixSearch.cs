@@ -30,7 +30,8 @@ internal sealed class PrefixSearch(QueueReader reader, string under, CallOptions
             var page = await ReadAsync(start, _under, KeysPerPage);
             from = QueueReader.NextOf(page, _under);
 
-            // The page has all keys of its segments, except for the last segment.
+            // The page has shown all keys of its segments, except for the last segment, which may continue. Instead of reading the rest of
+            // that segment, look only where its queues would be, and then skip it.
             if (from is not null && SegmentOf(page.Records[^1].Key.Span) is { } segment)
             {
                 await ProbeAsync(Encoding.UTF8.GetString(segment));
@@ -41,14 +42,19 @@ internal sealed class PrefixSearch(QueueReader reader, string under, CallOptions
         return new QueuePrefixesDocument([.. _found]);
     }
 
-    private byte[]? SegmentOf(ReadOnlySpan<byte> key) =>
-        key[_under.Length..].IndexOfAny((byte)'/', (byte)':') is >= 0 and var end ? key[..(_under.Length + end + 1)].ToArray() : null;
+    // The key up to and including the first separator after the searched prefix; null if there is no separator.
+    private byte[]? SegmentOf(ReadOnlySpan<byte> key)
+    {
+        var separator = key[_under.Length..].IndexOfAny((byte)'/', (byte)':');
+        return separator >= 0 ? key[..(_under.Length + separator + 1)].ToArray() : null;
+    }
 
+    // Reads the first queue key of an application with this prefix, if there is one. ReadAsync then adds the prefix to the result.
     private Task ProbeAsync(string prefix) => QueueKeys.PrefixRefusal(prefix) is null
         ? ReadAsync(from: default, Encoding.UTF8.GetBytes(QueueKeys.RootOf(prefix)), limit: 1)
         : Task.CompletedTask;
 
-    // Notes the queues among the keys that it reads.
+    // Reads a page of keys. For each key that belongs to a queue, adds the prefix of its application to the result.
     private async Task<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, byte[] prefix, int limit)
     {
         var page = await reader.ScanAsync(new ScanRequest(from, prefix, limit, MaxBytes: 64 << 10) { OmitsValues = true }, call);

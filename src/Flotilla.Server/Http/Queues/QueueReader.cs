@@ -7,7 +7,11 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http.Queues;
 
-/// <summary>Reads job queues for operators, with the permissions of the caller. Throws <see cref="QueueException"/>.</summary>
+/// <summary>
+/// Reads job queues for operators, with the permissions of the caller. Throws <see cref="QueueException"/>.
+/// <para>Jobs are ordinary records (see <see cref="QueueKeys"/>). The keys of a queue share a prefix, called its folder, and each state of
+/// a job has a folder within it. So listing or counting jobs is a prefix scan. The depth of a state is its number of jobs.</para>
+/// </summary>
 internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
 {
     private const int QueuesPerPage = 100;
@@ -106,7 +110,7 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
             }
             else
             {
-                from = (byte[])[.. first.Key.Span, 0];
+                from = (byte[])[.. first.Key.Span, 0]; // The smallest key after this one, which belongs to no queue.
             }
         }
 

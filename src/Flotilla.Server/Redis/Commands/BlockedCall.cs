@@ -24,10 +24,14 @@ internal enum Unblocking
 }
 
 /// <summary>
-/// A blocking command on its client's node. It asks the shard's leader for a turn, and then runs the command as an ordinary sub-batch,
-/// called the pop. The leader's side is in <c>Shards/Admission/Blocking/Waiters.cs</c>.
+/// Runs one blocking Redis command, such as <c>BLPOP</c> or <c>XREAD BLOCK</c>, on the node that the client is connected to.
+/// <para>The shard's leader keeps a queue of the waiting clients (<c>Shards/Admission/Blocking/Waiters.cs</c>). This class enters that
+/// queue, and then long-polls the leader until the leader gives the client a turn, which means that an element is available. It then sends
+/// the command as an ordinary request that does not block, called the pop. If the pop finds nothing, because another client was faster, the
+/// wait begins again.</para>
 /// </summary>
 /// <remarks>
+/// Invariants:
 /// <list type="number">
 /// <item>A wait ends for exactly one reason. If that is a turn, neither a timeout nor <c>CLIENT UNBLOCK</c> can drop the pop's
 /// reply.</item>
@@ -43,17 +47,22 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     /// </summary>
     private const int RequestMs = 20_000;
 
-    private const int PauseMs = 100;
+    private const int PauseMs = 100; // The pause before a retry after a transient error.
 
-    private readonly long _ticket = client.Server.NewTicket();
+    private readonly long _ticket = client.Server.NewTicket(); // Identifies this waiter in the leader's queue.
     private readonly long _began = Machine.Current.GetTimestamp();
+
+    // Completes with the reason why the current wait has ended. It is replaced for the next wait if a pop returns no element.
     private volatile TaskCompletionSource<Unblocking> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    // The blocking command. The leader may send back a copy in which it has replaced the $ of an XREAD with an ID.
     private Command _batch = RedisBatch.Of([arguments], [], client.State.HeadOf(BatchForm.SubBatch));
-    private Task<Answer>? _request; // The most recent long-running request.
+    private Task<Answer>? _request; // The most recent long poll; null if the current wait has sent none.
     private long _place; // The client's position in the leader's queue.
     private bool _hasFoundNothing; // The shard has reported that it has no element, so a timeout may reply with null.
     private bool _isServed; // A pop has returned an element.
 
+    // The time until the command's timeout. As in Redis, a timeout of 0 means that the command waits forever.
     private double LeftMs => timeoutMs == 0 ? double.MaxValue : timeoutMs - Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
 
     /// <summary>Ends the wait. False if it has already ended. Any thread may call this.</summary>
@@ -65,6 +74,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     {
         try
         {
+            // Each round handles one answer of the leader. The loop ends once WaitAsync or TryFinishAsync has written the reply.
             while (await WaitAsync() is { } answer && !await TryFinishAsync(answer))
             {
                 client.Blocking.IsBlocked = _hasFoundNothing;
@@ -84,7 +94,8 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private static bool LacksLeader(in Answer answer) =>
         answer.Result.Code is ResultCode.NoQuorum or ResultCode.NotLeader or ResultCode.SlotMoving or ResultCode.ReplicaUnavailable;
 
-    // Returns the leader's next answer; null if the wait has ended otherwise, and the reply is written.
+    // Returns the leader's next answer. Returns null if a timeout, CLIENT UNBLOCK or a disconnect has ended the wait first; the client's
+    // reply, if there is one, has then been written.
     private async ValueTask<Answer?> WaitAsync()
     {
         if (!HasEnded() && !_hasFoundNothing)
@@ -92,6 +103,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
             return await RequestAsync(WaitStep.Enter, requestMs: 0);
         }
 
+        // Send one long poll, and attend to the connection until the leader answers it or the wait ends.
         for (_request = null; !HasEnded();)
         {
             if ((_request ??= RequestAsync(WaitStep.Stay, RequestMs).AsTask()).IsCompleted)
@@ -99,6 +111,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
                 return await _request;
             }
 
+            // A distant timeout needs no timer yet, because the poll returns long before it.
             using var timer = LeftMs > 2 * RequestMs ? null
                 : Machine.Current.After(TimeSpan.FromMilliseconds(Math.Max(1, Math.Ceiling(LeftMs))), () => TryEnd(Unblocking.Timeout));
             await ListenAsync(_request);
@@ -131,6 +144,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         }
     }
 
+    // Whether the wait has ended. This call also ends the wait if the client has disconnected, or if the timeout is due (invariant 4).
     private bool HasEnded() => _end.Task.IsCompleted || (client.HasEnded && TryEnd(Unblocking.HangUp))
         || (_hasFoundNothing && LeftMs <= 0 && TryEnd(Unblocking.Timeout));
 
@@ -138,12 +152,14 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         new WaitMessage(step, _place, _batch.Value).ToRequest(_batch.Key, _ticket),
         client.State.Options with { TimeoutMs = requestMs, FailsFast = !_hasFoundNothing });
 
-    // TryFinishAsync, TryPopAsync and TryFailAsync return true if they have written the reply.
+    // Acts on an answer of the leader. Like TryPopAsync and TryFailAsync, it returns true if it has written the client's reply, and false
+    // if the client must go on waiting.
     private async ValueTask<bool> TryFinishAsync(Answer answer)
     {
         if (answer.Result.Code != ResultCode.Ok)
         {
-            // A replica's mode may be stale. Only the refusal of a pop is certain.
+            // A replica that says that the shard's replication mode has no blocking commands may be out of date. So try the pop, whose
+            // refusal is certain.
             return answer.Result.Code == ResultCode.UnsupportedInMode ? await TryPopAsync()
                 : await TryFailAsync(answer, LacksLeader(in answer) || (_hasFoundNothing && answer.Result.Code == ResultCode.Overloaded));
         }
@@ -170,9 +186,10 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
             return _isServed = true;
         }
 
+        // No element was returned, so a new wait begins. An empty reply means that the pop has failed; any other that it found nothing.
         client.Memory.Release();
         _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        _hasFoundNothing |= !reply.IsEmpty && !_batch.IsRead; // The leader has yet to fix the ids of an XREAD.
+        _hasFoundNothing |= !reply.IsEmpty && !_batch.IsRead; // An XREAD must enter again, so that the leader replaces its $ with an ID.
         return reply.IsEmpty && await TryFailAsync(answer, LacksLeader(in answer));
     }
 
@@ -205,6 +222,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
             : BatchSender.NoMemory;
     }
 
+    // The pop, with a limit on the bytes of its reply. Delta carries the ticket, which tells the leader whose turn is being used.
     private Command PopWith(int space) =>
         RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.State.HeadOf(BatchForm.SubBatch, space)) with
         {
@@ -218,7 +236,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         _ = await gateway.ExecuteAsync(leave, CallOptions.Default);
         if (late && StepOf(await _request!) is WaitStep.Stay or WaitStep.Turn)
         {
-            _ = await gateway.ExecuteAsync(leave, CallOptions.Default); // The request may have reached a new leader afterwards.
+            _ = await gateway.ExecuteAsync(leave, CallOptions.Default); // The poll may have entered the queue of a new leader.
         }
     }
 }

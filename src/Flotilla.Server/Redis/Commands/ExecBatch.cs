@@ -10,7 +10,12 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary>Sends the data commands of one <c>EXEC</c> as a batch, with the retries of <see cref="PipelineRetryPolicy"/>.</summary>
+/// <summary>
+/// Sends the data commands of one <c>EXEC</c>, those that access records, to their shards as one atomic batch.
+/// <para>There are up to three attempts, as <see cref="PipelineRetryPolicy"/> decides. The first reserves memory only for the expected
+/// replies. If that was too little, or the leader lacks a script, the second allows the largest reply and includes the texts of the
+/// scripts. The third wraps commands that list a large database in scripts.</para>
+/// </summary>
 /// <param name="client">The client that sent <c>EXEC</c>.</param>
 /// <param name="slot">The slot of all keys; null if the keys are in several slots.</param>
 /// <param name="data">The transaction's data commands. There may be none if it watches keys.</param>
@@ -78,6 +83,7 @@ internal readonly struct ExecBatch(
             return client.State.HeadOf(BatchForm.Transaction) with { Permissions = ScriptRequests.PermissionsOf(client.State) };
         }
 
+        // During a rolling upgrade, a shard may understand only the batch format of earlier releases.
         var needsEarlierForm = client.State.Database is null && data.Length <= RedisBatch.MaxCommands
             && slot is { } only && !CapabilitiesOf(only).AcceptsSubBatches;
         return client.State.HeadOf(needsEarlierForm ? BatchForm.Earlier : BatchForm.Transaction);

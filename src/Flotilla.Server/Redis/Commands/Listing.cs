@@ -8,8 +8,12 @@ using Flotilla.Topology;
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// Lists the records that a client can see under a prefix, page by page in key order: the records of one database for which the client has
-/// permission. On the cluster port, only this node's slots are listed, because cluster clients query every master and combine the results.
+/// Lists the keys that a Redis client can see under a prefix, page by page in key order, for commands such as <c>SCAN</c> and <c>KEYS</c>.
+/// It shows the records of one database for which the client has permission. On the cluster port, only this node's slots are listed,
+/// because cluster clients query every master and combine the results.
+/// <para>All databases share one key space. The sharded database uses its keys as they are. Every other database
+/// (<see cref="RedisDatabase"/>) puts its own prefix before each key, so a listing of the sharded database must skip the keys with such
+/// prefixes.</para>
 /// </summary>
 internal sealed class Listing
 {
@@ -31,7 +35,7 @@ internal sealed class Listing
     private readonly RedisClient _client;
     private readonly ReadOnlyMemory<byte> _database; // The database's key prefix; empty for the sharded database.
     private readonly bool _isInDatabase; // Also true if a pattern in the sharded database spells out another database's prefix.
-    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // Sorted; none is a prefix of another.
+    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // The permitted key ranges. Sorted; none is a prefix of another.
 
     /// <summary>Lists what the client may read in its database.</summary>
     public Listing(RedisClient client, ReadOnlyMemory<byte> prefix = default)
@@ -73,11 +77,7 @@ internal sealed class Listing
     /// <summary>Reads a page. Values may be omitted, except for their type. A page may be empty although more pages follow.</summary>
     public async ValueTask<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, int count)
     {
-        var at = 0;
-        while (at < _prefixes.Count - 1 && from.Span.SequenceCompareTo(_prefixes[at].Span) > 0 && !from.Span.StartsWith(_prefixes[at].Span))
-        {
-            at++;
-        }
+        var at = IndexOfPrefixFor(from.Span);
 
         await Task.Yield(); // Merging a page and matching its keys take too long for an event loop.
         using var turn = await _client.Server.Options.Memory.BeginPageAsync();
@@ -87,16 +87,16 @@ internal sealed class Listing
         }
 
         // A page that begins after a database starts at a key that ends with '~' (RedisDatabase.Behind).
-        count = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~'
-            ? Math.Min(count, RecordsBehindDatabase) : count;
+        var beginsAfterDatabase = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~';
+        count = beginsAfterDatabase ? Math.Min(count, RecordsBehindDatabase) : count;
         var page = await _client.Served.Gateway.ScanAsync(
             new ScanRequest(from, _prefixes[at], count, PageBytes) { OmitsValues = true }, _client.State.Options with { Slots = Slots });
+        if (page.Code == ResultCode.Ok)
+        {
+            page = RestrictToDatabase(page);
+        }
 
-        // Only now is the node sure to know the shards and their format level.
-        page = page.Code != ResultCode.Ok ? page
-            : !_client.State.HasDatabases ? (_database.IsEmpty ? page : NeedsUpgrade)
-            : _isInDatabase ? page
-            : WithoutDatabases(page);
+        // At the end of one permitted prefix, the listing continues with the next one.
         return page is { Code: ResultCode.Ok, Next: null } && at + 1 < _prefixes.Count ? page with { Next = _prefixes[at + 1] } : page;
     }
 
@@ -115,7 +115,8 @@ internal sealed class Listing
     }
 
     /// <summary>
-    /// Asks each shard for its current position (<c>ShardMoment</c>). Shards in a register mode, or of an earlier release, report none.
+    /// Asks each shard how far its history has got (<c>ShardMoment</c>), with a scan that begins after the listed keys. Shards in the modes
+    /// quorum and async, or of an earlier release, do not report it.
     /// </summary>
     public ValueTask<ScanAnswer> ReadMomentsAsync() =>
         _client.Served.Gateway.ScanAsync(
@@ -152,6 +153,35 @@ internal sealed class Listing
         }
 
         return null;
+    }
+
+    /// <summary>The first permitted prefix that contains the key or sorts after it; the last prefix if there is none.</summary>
+    private int IndexOfPrefixFor(ReadOnlySpan<byte> key)
+    {
+        for (var i = 0; i < _prefixes.Count - 1; i++)
+        {
+            var prefix = _prefixes[i].Span;
+            if (key.SequenceCompareTo(prefix) <= 0 || key.StartsWith(prefix))
+            {
+                return i;
+            }
+        }
+
+        return Math.Max(0, _prefixes.Count - 1);
+    }
+
+    /// <summary>
+    /// Removes the records of other databases from a page. Call it only after the scan: before, this node may not know the shards, and so
+    /// whether their format level supports databases.
+    /// </summary>
+    private ScanAnswer RestrictToDatabase(ScanAnswer page)
+    {
+        if (!_client.State.HasDatabases)
+        {
+            return _database.IsEmpty ? page : NeedsUpgrade;
+        }
+
+        return _isInDatabase ? page : WithoutDatabases(page);
     }
 
     /// <summary>Drops the records of databases. If the page ends within a database, the next page begins after that database.</summary>

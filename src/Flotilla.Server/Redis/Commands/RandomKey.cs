@@ -4,8 +4,9 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// <c>RANDOMKEY</c>. Keys are stored in order and can't be accessed by rank, so the search treats them as a prefix tree, and takes a random
-/// branch at each fork until few keys are left. Any key can be returned, but a key in a small branch is more likely.
+/// <c>RANDOMKEY</c>. Keys are stored in order and can't be accessed by rank, so the search treats them as a prefix tree. A fork is a prefix
+/// after which the keys differ, and a branch is all keys that continue a fork with the same byte. The search takes a random branch at each
+/// fork until few keys are left. Any key can be returned, but a key in a small branch is more likely.
 /// </summary>
 internal sealed class RandomKey(RedisClient client)
 {
@@ -15,20 +16,20 @@ internal sealed class RandomKey(RedisClient client)
     /// <summary>The maximum number of branches that are examined at one fork, because each branch costs a scan.</summary>
     private const int MaxBranches = 16;
 
-    private string? _problem;
+    private string? _error;
 
     /// <summary>Executes <c>RANDOMKEY</c>.</summary>
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
         var search = new RandomKey(client);
         var key = await search.FindAsync();
-        if (search._problem is null && key is null)
+        if (search._error is null && key is null)
         {
             client.Reply.WriteNull();
             return;
         }
 
-        await (search._problem is { } problem ? client.Fail(problem) : client.ReplyWith(key));
+        await (search._error is { } problem ? client.Fail(problem) : client.ReplyWith(key));
     }
 
     private static T AnyOf<T>(List<T> items) => items[Machine.Current.Random.Next(items.Count)];
@@ -59,21 +60,23 @@ internal sealed class RandomKey(RedisClient client)
     // Finds the longest prefix that is shared by all keys that start with `prefix`. `keys` are the first of those keys.
     private async Task<byte[]> FindForkAsync(byte[] prefix, List<byte[]> keys)
     {
-        var shared = prefix.Length;
-        for (var most = keys[0].AsSpan().CommonPrefixLength(keys[^1]); shared < most;)
+        // A binary search for the length. A candidate is shared by all keys if no key sorts after the keys that begin with the candidate.
+        var sharedLength = prefix.Length;
+        var maxLength = keys[0].AsSpan().CommonPrefixLength(keys[^1]);
+        while (sharedLength < maxLength)
         {
-            var middle = (shared + most + 1) / 2;
+            var middle = (sharedLength + maxLength + 1) / 2;
             if (await NextBranchAsync(prefix, keys[0][..middle]) is null)
             {
-                shared = middle;
+                sharedLength = middle;
             }
             else
             {
-                most = middle - 1;
+                maxLength = middle - 1;
             }
         }
 
-        return keys[0][..shared];
+        return keys[0][..sharedLength];
     }
 
     // Returns the first key of several neighbouring branches, starting at a random branch.
@@ -86,8 +89,9 @@ internal sealed class RandomKey(RedisClient client)
             var next = branches[^1].Length == fork.Length
                 ? await FirstAsync(fork, from: [.. fork, 0])
                 : await NextBranchAsync(fork, branches[^1][..(fork.Length + 1)]);
-            next ??= first;
-            if (next.Take(fork.Length + 1).SequenceEqual(branches[0].Take(fork.Length + 1)))
+            next ??= first; // After the last branch, wrap around to the first one.
+            var isBackAtStart = next.Take(fork.Length + 1).SequenceEqual(branches[0].Take(fork.Length + 1));
+            if (isBackAtStart)
             {
                 break;
             }
@@ -109,7 +113,7 @@ internal sealed class RandomKey(RedisClient client)
     {
         var listing = new Listing(client, prefix);
         var keys = new List<byte[]>();
-        _problem ??= await listing.ForEachPageAsync(Take, () => keys.Count >= count, listing.RecordKeyOf(from), count);
+        _error ??= await listing.ForEachPageAsync(Take, () => keys.Count >= count, listing.RecordKeyOf(from), count);
         return (keys, keys.Count >= count);
 
         ValueTask<string?> Take(IReadOnlyList<Record> records)

@@ -12,6 +12,7 @@ internal sealed class ScanCursors
     /// <summary>How long to wait for a cursor from another node, because the client may arrive before the broadcast does.</summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
+    // The note that announces a cursor to all nodes consists of the new cursor, the previous cursor of the same scan, and the key.
     private const int HeadBytes = 2 * sizeof(long);
 
     // The largest integer that JavaScript represents exactly.
@@ -66,7 +67,8 @@ internal sealed class ScanCursors
     /// <summary>The key of a cursor; null if it is unknown.</summary>
     public async ValueTask<byte[]?> FindAsync(long cursor)
     {
-        for (Task? late = null; ;)
+        Task? deadline = null;
+        while (true)
         {
             Task added;
             lock (_gate)
@@ -79,8 +81,9 @@ internal sealed class ScanCursors
                 added = (_nextAdded ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             }
 
-            await Waits.Any(late ??= Machine.Current.Delay(Timeout), added);
-            if (late.IsCompleted)
+            deadline ??= Machine.Current.Delay(Timeout);
+            await Waits.Any(deadline, added);
+            if (deadline.IsCompleted)
             {
                 return null;
             }

@@ -15,13 +15,17 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// A client's commands between <c>MULTI</c> and <c>EXEC</c>, and the versions of the records that it watches. The data commands form one
-/// log entry, or one transaction: they run in order with nothing between them, and none runs if a watched record has changed.
+/// The Redis transaction of one connection: the commands that are queued between <c>MULTI</c> and <c>EXEC</c>, and the versions of the
+/// records that the client watches with <c>WATCH</c> (optimistic locking).
+/// <para>Data commands are those that access records, and so run on the replicas. <c>EXEC</c> sends them as one log entry, or as one
+/// distributed transaction if several shards are involved. They run in order with nothing between them, and none runs if a watched record
+/// has changed. The other commands, such as <c>PING</c>, are called local: this node answers them afterwards.</para>
 /// </summary>
 /// <remarks>
-/// A single Redis server never fails to watch or read a key, so libraries do not check those replies. Such an error therefore makes
-/// <c>EXEC</c> fail. Because <c>EXEC</c> ends the watch, it must then not return an error after which a library resends the transaction by
-/// itself.
+/// <para>A single Redis server never fails to watch or read a key, so client libraries do not check those replies. In a cluster these
+/// commands can fail, and the client may then queue writes that are based on a failed read. So such an error makes <c>EXEC</c> fail.</para>
+/// <para><c>EXEC</c> ends the watch. After a <c>WATCH</c> it must therefore not return an error that makes a library resend the transaction
+/// by itself, because the second attempt would run without the watch.</para>
 /// </remarks>
 internal sealed class Transaction
 {
@@ -45,7 +49,7 @@ internal sealed class Transaction
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isWatchBroken; // It is not known whether a watched record has changed, so EXEC answers as if one had.
-    private BitArray? _movedSlots; // The watch is broken only for these slots, for which the client has got MOVED.
+    private BitArray? _movedSlots; // The slots for which the client has got MOVED. The watch is broken only if EXEC uses one of them.
     private string? _limitError; // The error of a command that was refused because the transaction is too large.
     private int _localCommands; // The queued commands that this node answers itself.
     private int _bytes;
@@ -85,6 +89,8 @@ internal sealed class Transaction
     /// <summary>Queues a command. Returns the error if that is not possible.</summary>
     public string? Add(RedisClient client, RedisCommand entry, RespCommand command)
     {
+        // Null for a local command. A command that lists keys, such as KEYS, can be a data command only if the client uses a database that
+        // lies in one slot. Otherwise it is refused, as is a SELECT of another database.
         var data = entry.Data ?? (client.State.Database is null ? null : DataCommand.Find(command[0].Span));
         var isRefused = (entry.IsListing && data is null)
             || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.State.DatabaseNumber);
@@ -111,7 +117,10 @@ internal sealed class Transaction
         return null;
     }
 
-    /// <summary>Records that a command was refused, so that <c>EXEC</c> will refuse the whole transaction. Returns the error.</summary>
+    /// <summary>
+    /// Records that a command was refused, so that <c>EXEC</c> will refuse the whole transaction. If the refused command is <c>EXEC</c>
+    /// itself, the transaction ends now. Returns the error for the client.
+    /// </summary>
     public string Refuse(RespCommand command, string refusal)
     {
         _isAborted |= IsOpen;
@@ -125,7 +134,9 @@ internal sealed class Transaction
     }
 
     /// <summary>
-    /// Records that a command has failed, which may invalidate the watch. <c>word</c> is the code at the start of the error.
+    /// Records that a command has failed. If that command was <c>WATCH</c>, or may have been a read of a watched key, the next <c>EXEC</c>
+    /// must not run. <c>word</c> is the code at the start of the error, such as <c>MOVED</c>. A redirect reads <c>MOVED slot host:port</c>,
+    /// and affects only transactions that use that slot.
     /// </summary>
     public void NoteError(CommandEntry? entry, string word, string error)
     {
@@ -222,7 +233,8 @@ internal sealed class Transaction
         var missing = Version.None;
         if (client.State.Database is not null && !client.IsLoading)
         {
-            // The version that a read returns marks the point in time since which a missing key must stay missing.
+            // A missing key has no version to watch. Instead, this read returns a version that marks the present point in time, and EXEC
+            // requires that the key has stayed missing since then.
             var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.SubBatch, client.State.Prefix));
             var moment = await client.Served.Gateway.ExecuteAsync(read, client.State.Options);
             if (moment.Result.Code != ResultCode.Ok)
@@ -266,7 +278,8 @@ internal sealed class Transaction
         transaction.End();
         if (isAborted)
         {
-            // After the usual text, ioredis follows the MOVED or TRYAGAIN of the queued commands, and sends them again without WATCH.
+            // A broken watch gets a text of its own. If ioredis sees the usual text of Redis, it follows the MOVED or TRYAGAIN of the
+            // queued commands, and sends them again without WATCH.
             client.Reply.WriteError(isWatchBroken ? "EXECABORT Transaction discarded because of: a command has failed since WATCH"
                 : "EXECABORT Transaction discarded because of previous errors.");
             return;
@@ -293,6 +306,7 @@ internal sealed class Transaction
             return;
         }
 
+        // The transaction spans slots unless it has no slot at all, or exactly one that is not null (see SlotsOf).
         var spans = slots is not ([] or [not null]);
         if ((spans && !client.State.SpansSlots) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.State.Prefix.Span)))
         {
@@ -322,6 +336,7 @@ internal sealed class Transaction
             replies = RedisBatch.RepliesOf(answer.Result);
         }
 
+        // Reply in the order of the queue. Each data command takes the next reply of the replicas, and local commands run only now.
         client.Reply.WriteArrayHeader(commands.Length);
         var next = 0;
         transaction.IsRunning = true;
@@ -346,8 +361,9 @@ internal sealed class Transaction
         transaction.IsRunning = false;
     }
 
-    // As in Redis, a script that is unknown or wrong gets its error, and the other commands run without it. Returns the error of a
-    // script that Redis would have run, which refuses the transaction.
+    // Looks up the script of each script command, and stores it in `commands`. As in Redis, a script that is unknown or invalid gets its
+    // own error, and the other commands run without it. But a script that hits a limit or a transient error would have run in Redis, so the
+    // whole transaction is refused: that error is returned. Otherwise the result is null.
     private static async ValueTask<string?> AdmitScriptsAsync(RedisClient client, TransactionCommand[] commands)
     {
         for (var i = 0; i < commands.Length; i++)
@@ -386,6 +402,7 @@ internal sealed class Transaction
         data.Length > RedisBatch.MaxTransactionCommands || data.Sum(static one => one.Command.Count) > RedisBatch.MaxArguments
         || data.Sum(static one => one.Command.Bytes) > RedisBatch.MaxBytes;
 
+    // Turns an error into an EXECABORT error, by replacing its first word, which is the error code.
     private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
     // Writes the reply to an EXEC whose commands have not run, or may not have.

@@ -11,8 +11,13 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Connection;
 
 /// <summary>
-/// The socket of one client. It receives commands into <see cref="Commands"/>, sends replies, and bounds the memory of both. An idle
+/// The socket of one Redis client. It receives commands into <see cref="Commands"/>, sends replies, and bounds the memory of both. An idle
 /// connection holds no buffer. Not thread-safe, except where a member says otherwise.
+/// <para>Buffers beyond a small allowance must be reserved in <see cref="RequestMemory"/>, the budget that all clients share. To "hold"
+/// bytes means to have them reserved there. A "place" is one of a few permits (<see cref="BulkPlaces"/>) that let a connection collect a
+/// long pipeline from several reads, so that the commands are committed together.</para>
+/// <para>Usually the stream reads straight into <see cref="Commands"/>. While the connection waits for something else, such as a send or a
+/// blocking command, a background read receives into a buffer of its own. At most one read is pending at any time.</para>
 /// </summary>
 /// <param name="socket">The connection.</param>
 /// <param name="stream">The socket, or TLS over it.</param>
@@ -25,7 +30,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private const int ReadBytes = 16 << 10;
 
     /// <summary>The memory per connection that is not accounted for, because the connection limit already bounds the total.</summary>
-    private const int FreeBytes = 8 << 10;
+    private const int UnreservedBytes = 8 << 10;
 
     /// <summary>
     /// The maximum size of the commands that are buffered while the client reads no replies. A quarter of the request memory is a second
@@ -71,19 +76,23 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     private long WaitingBytes => Commands.Waiting + KeptBytes;
 
-    // A buffer doubles when it grows.
-    private long PartBytes => (2L * Commands.Waiting) + KeptBytes;
+    // The memory to reserve for commands that have not run yet. Received bytes count twice, because their buffer doubles when it grows.
+    private long BufferedBytes => (2L * Commands.Waiting) + KeptBytes;
 
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
     public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _backgroundRead ??= ReadInBackgroundAsync();
 
     /// <summary>
-    /// Where possible, waits for data, so that <see cref="ReceiveAsync"/> completes synchronously and allocates no task. The result is 0.
+    /// An optimization to await before <see cref="ReceiveAsync"/>: waits until the socket has data, so that the receive completes
+    /// synchronously and allocates no task. Returns at once with TLS, and whenever the receive has more to do than a plain read. The result
+    /// is always 0.
     /// </summary>
-    public ValueTask<int> WaitAsync() =>
-        _hasUnread || _hasEnded || _heldBytes > 0 || _backgroundRead is not null || stream != socket
-            ? default
-            : socket.ReadAsync(default);
+    public ValueTask<int> WaitAsync()
+    {
+        var usesTls = stream != socket;
+        var isIdle = !_hasUnread && !_hasEnded && _heldBytes == 0 && _backgroundRead is null;
+        return isIdle && !usesTls ? socket.ReadAsync(default) : default;
+    }
 
     /// <summary>Waits for more bytes. False if the client sends no more.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -99,8 +108,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
             }
             else
             {
+                // A read of zero bytes waits for data without occupying a buffer.
                 _ = await stream.ReadAsync(Memory<byte>.Empty);
-                Took(await stream.ReadAsync(Commands.FreeSpace(ReadBytes)));
+                RecordReceived(await stream.ReadAsync(Commands.FreeSpace(ReadBytes)));
             }
         }
 
@@ -161,8 +171,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task ReceiveAheadAsync(Task[] others)
     {
-        Release(); // The commands before the blocking one are answered.
-        var hasCapacity = Commands.Waiting < FreeBytes / 2 || MayReceiveAhead(0);
+        Release(); // The commands before the blocking one have been answered, so their memory is no longer needed.
+        var hasCapacity = Commands.Waiting < UnreservedBytes / 2 || TryHoldReadAhead(replyBytes: 0);
         await Waits.Any(hasCapacity ? [_backgroundRead ??= ReadInBackgroundAsync(), .. others] : others);
         if (_backgroundRead is { IsCompleted: true })
         {
@@ -176,8 +186,12 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <param name="replies">The replies.</param>
     /// <param name="isPromised">The memory was reserved before the commands ran, so a lack of memory never aborts the connection.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
-    public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isPromised = false) =>
-        WriteAsync(replies, replies.Length > FreeBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0, isPromised);
+    public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isPromised = false)
+    {
+        // The size of a pooled buffer is a power of two.
+        var replyBytes = replies.Length > UnreservedBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0;
+        return WriteAsync(replies, replyBytes, isPromised);
+    }
 
     /// <summary>Sends a bulk string without a copy. The value is in a record, or its memory is reserved already.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -191,13 +205,13 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <summary>
     /// Reserves memory for the received bytes that have not been executed, until <see cref="Release"/>. False if there is none.
     /// </summary>
-    public bool TryHold() => TryHold(PartBytes);
+    public bool TryHold() => TryHold(BufferedBytes);
 
     /// <summary>Releases memory once all complete commands are answered. Only a large, partly received command keeps its memory.</summary>
     public void Release()
     {
         ReturnPlace();
-        ReleaseAbove(PartBytes > FreeBytes ? PartBytes : 0);
+        ReleaseAbove(BufferedBytes > UnreservedBytes ? BufferedBytes : 0);
     }
 
     /// <summary>Tells the client that no more replies follow.</summary>
@@ -234,26 +248,27 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         Commands.Dispose();
     }
 
-    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long cost, bool isPromised = false)
+    // replyBytes is the memory to reserve if the send has to wait for the client; 0 if the bytes need no reservation.
+    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long replyBytes, bool isPromised = false)
     {
         metrics.CountSent(bytes.Length);
         var sent = stream.WriteAsync(bytes);
-        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), cost, isPromised);
+        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), replyBytes, isPromised);
     }
 
     /// <summary>
     /// Waits for a send to finish, and keeps receiving meanwhile. Many libraries read no reply until they have sent a whole pipeline, so
     /// the two sides would otherwise deadlock.
     /// </summary>
-    private async ValueTask WaitForClientAsync(Task sending, long cost, bool isPromised)
+    private async ValueTask WaitForClientAsync(Task sending, long replyBytes, bool isPromised)
     {
         ReturnPlace();
         if (isPromised)
         {
-            cost = Math.Max(0, cost - ReservedBytes());
-            memory.Take(cost);
+            replyBytes = Math.Max(0, replyBytes - ReservedBytes());
+            memory.Take(replyBytes);
         }
-        else if (cost > 0 && !memory.TryTakeForAnswer(cost))
+        else if (replyBytes > 0 && !memory.TryTakeForAnswer(replyBytes))
         {
             // Throw without waiting for the send to fail, because other clients would need more buffers in the meantime.
             Abort();
@@ -262,8 +277,11 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
         try
         {
-            using var unread = isPromised ? null : memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort, IsSpared);
-            while (MayReceiveAhead(cost))
+            // Register as a slow reader, which may be disconnected if other clients need its memory.
+            using var unread = isPromised
+                ? null
+                : memory.AwaitClient(() => replyBytes + _heldBytes + ReservedBytes(), Abort, IsSpared);
+            while (TryHoldReadAhead(replyBytes))
             {
                 await Waits.Any(sending, _backgroundRead ??= ReadInBackgroundAsync());
                 if (sending.IsCompleted || !_backgroundRead.IsCompletedSuccessfully)
@@ -278,28 +296,34 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
         finally
         {
-            memory.Return(cost);
+            memory.Return(replyBytes);
         }
     }
 
-    private bool MayReceiveAhead(long cost) =>
-        !_hasEnded && Commands.Waiting + cost < Math.Min(MaxAheadBytes, memory.MaxBytes / 4)
+    // Reserves memory for one more read while the connection can't execute commands. False if it has buffered too much, or the client has
+    // stopped sending.
+    private bool TryHoldReadAhead(long replyBytes) =>
+        !_hasEnded && Commands.Waiting + replyBytes < Math.Min(MaxAheadBytes, memory.MaxBytes / 4)
         && TryHold(WaitingBytes + ReadBytes);
 
-    // A command is in memory twice: as received, and in its sub-batch. Half of the memory stays free for requests that can't run without
-    // it.
+    // Takes a place and reserves memory to extend a pipeline by one more read. Each command counts twice: once as it was received, and once
+    // in the request to its shard. Longer pipelines are only an optimization, so they must leave half of the memory free.
     private bool TryHoldAnotherRead()
     {
         var bytes = (2 * (_arrivedBytes + ReadBytes)) + KeptBytes;
-        return memory.Held + bytes - _heldBytes <= memory.MaxBytes / 2 && TryTakePlace() && TryHold(bytes);
+        var heldByAllClients = memory.Held + bytes - _heldBytes;
+        return heldByAllClients <= memory.MaxBytes / 2 && TryTakePlace() && TryHold(bytes);
     }
 
+    // Raises this connection's reservation to a total of so many bytes. False if the memory is not available.
     private bool TryHold(long bytes)
     {
-        if (bytes > Math.Max(FreeBytes, _heldBytes))
+        if (bytes > Math.Max(UnreservedBytes, _heldBytes))
         {
             // Long commands leave a quarter of the memory to short ones and to replies.
-            if (!memory.TryTake(bytes - _heldBytes, bytes > 2 * RequestMemory.Small ? memory.MaxBytes / 4 * 3 : memory.MaxBytes))
+            var isLong = bytes > 2 * RequestMemory.Small;
+            var limit = isLong ? memory.MaxBytes / 4 * 3 : memory.MaxBytes;
+            if (!memory.TryTake(bytes - _heldBytes, limit))
             {
                 return false;
             }
@@ -337,6 +361,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return buffer.Memory[..count].ToArray();
     }
 
+    // Returns whether bytes have arrived since the last call, and clears that flag.
     private bool TakeUnread()
     {
         var hadUnread = _hasUnread;
@@ -359,10 +384,11 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         _backgroundRead = null;
         bytes.CopyTo(Commands.FreeSpace(Math.Max(1, bytes.Length)));
-        Took(bytes.Length);
+        RecordReceived(bytes.Length);
     }
 
-    private void Took(int count)
+    // Records a read that has put its bytes into the buffer of Commands. A count of 0 means that the client has stopped sending.
+    private void RecordReceived(int count)
     {
         Commands.Took(count);
         metrics.CountReceived(count);

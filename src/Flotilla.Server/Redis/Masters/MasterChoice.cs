@@ -70,8 +70,10 @@ internal sealed class MasterChoice(Slot? database)
         var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
         var slot = database?.Value;
         var needed = status.Shards.Where(shard => shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last)));
-        return needed.Average(shard => (double?)(IsReached(shard) ? 1 : 0)) >= 0.5;
+        var reachedFraction = needed.Average(shard => (double?)(IsReached(shard) ? 1 : 0)); // Null if no shard is known yet.
+        return reachedFraction >= 0.5;
 
+        // Mode async serves with any one voter. The other modes need a majority.
         bool IsReached(ShardStatus shard) => shard.Voters.Count(alive.Contains) > (shard.Mode == "async" ? 0 : shard.Voters.Count / 2);
     }
 
@@ -84,7 +86,8 @@ internal sealed class MasterChoice(Slot? database)
         return voting.Count > 0 ? voting : nodes;
     }
 
-    // A node that was lost earlier than the others has probably failed, whereas the last ones were lost to the partition.
+    // Guesses the master when there is no candidate (rule 4). It keeps the previous master if possible, and otherwise takes the node that
+    // was available most recently: a node that was lost earlier has probably failed, whereas the last ones were lost to the partition.
     private NodeStatus? MostLikely(List<NodeStatus> order)
     {
         var unreachable = order.FindAll(static node => !node.Alive && !node.IsShuttingDown);

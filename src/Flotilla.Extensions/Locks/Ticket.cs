@@ -3,7 +3,10 @@ using Flotilla.Client;
 
 namespace Flotilla.Extensions.Locks;
 
-/// <summary>What a caller waits for.</summary>
+/// <summary>
+/// The kind of access that a caller waits for, and whose tickets it must let go first (see <see cref="Ticket"/>). The prefix <c>wait-r</c>
+/// matches the tickets of both readers and writers, so a writer waits for both, and a reader only for writers.
+/// </summary>
 /// <param name="Kind">The kind of lock, as metrics name it.</param>
 /// <param name="Tickets">The name prefix of this caller's tickets.</param>
 /// <param name="Rivals">The name prefix of the tickets that this caller must not overtake.</param>
@@ -25,14 +28,18 @@ internal sealed record Claim(string Kind, string Tickets, string Rivals)
         || (claim is not null && part.StartsWith(claim.Rivals, StringComparison.Ordinal));
 }
 
-/// <summary>A record in a lock's folder that tells other processes the place of the first waiter here. For one caller at a time.</summary>
+/// <summary>
+/// Makes a distributed lock fair, as in a ticket lock. A waiter draws a place in the order of arrival, and publishes it in a short-lived
+/// record, its ticket, so that waiters in other processes do not overtake it. The ticket is stored in the lock's folder, the key prefix
+/// that all records of one lock share. Only the first waiter of this process writes it, so the class is for one caller at a time.
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A place is the version of a write to the lock's slot. So places have the order of arrival, whatever the clocks show.</item>
 /// <item>Nobody tries to take a lock while a rival's ticket has an earlier place.</item>
-/// <item>A ticket that gets another place also gets another key, since only a record that goes wakes the others.</item>
-/// <item>Tickets decide only the order, never who holds. So they can be short-lived: a waiter that was paused comes back with its
-/// place.</item>
+/// <item>A ticket that gets another place also gets another key, because only the deletion of a record wakes the other waiters.</item>
+/// <item>Tickets decide only the order, never who holds the lock. So they can expire quickly: a waiter that was paused writes its ticket
+/// again, with the same place.</item>
 /// </list>
 /// </remarks>
 internal sealed class Ticket(LockStore store, string folder, Claim claim)
@@ -47,15 +54,20 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
     /// <summary>The time until the ticket must be renewed.</summary>
     public TimeSpan UntilRenewal => TimeSpan.FromTicks(Math.Max(0, ((store.TicketLife / 3) - store.Time.GetElapsedTime(_shownAt)).Ticks));
 
-    /// <summary>Returns a place behind all earlier ones. Leaves no record. Thread-safe.</summary>
+    /// <summary>
+    /// Returns a place after all earlier ones: the version of a commit that writes a record and deletes it again. Thread-safe.
+    /// </summary>
     public async Task<RecordVersion> DrawAsync(CancellationToken cancel) =>
         (await store.Database.CommitAsync(new AtomicBatch().Put(folder + "place", "").Delete(folder + "place"), cancel)).Version;
 
-    /// <summary>Whether no rival is ahead of a place, or for null whether none waits.</summary>
+    /// <summary>
+    /// Whether no rival has an earlier place. A caller without a place passes null, and is first only if no rival waits at all.
+    /// </summary>
     public async Task<bool> IsFirstAsync(RecordVersion? place, CancellationToken cancel) =>
         !await store.Database.ScanAsync(folder + claim.Rivals, cancel).AnyAsync(
             other => other.Key.ToString() != _key
-                && RecordVersion.TryParse(other.Value.ToString(), out var its) && (place is not { } own || its < own),
+                && RecordVersion.TryParse(other.Value.ToString(), out var rivalPlace)
+                && (place is not { } own || rivalPlace < own),
             cancel);
 
     /// <summary>

@@ -3,7 +3,10 @@ using Flotilla.Client;
 namespace Flotilla.Extensions.Locks;
 
 /// <summary>
-/// The callers in this process that wait for a lock. They share one watch, which begins when the first one waits. Thread-safe.
+/// Makes the callers in this process wait for distributed locks without polling. Thread-safe.
+/// <para>The records of one lock share a key prefix, its folder. One watch over all locks, which starts when the first caller has to wait,
+/// wakes the waiters of a folder when a record in it is deleted or expires. Within this process, callers queue for a turn. Among processes,
+/// a <see cref="Ticket"/> with each waiter's place keeps the order of arrival.</para>
 /// </summary>
 internal sealed class Waiters : IDisposable
 {
@@ -15,7 +18,7 @@ internal sealed class Waiters : IDisposable
     public Waiters(LockStore store)
     {
         _store = store;
-        Watch = new EndlessWatch(store.Database, store.Prefix, Take, WakeAll, () => store.Logger) { Time = store.Time };
+        Watch = new EndlessWatch(store.Database, store.Prefix, OnChange, WakeAll, () => store.Logger) { Time = store.Time };
     }
 
     /// <summary>The watch of all locks.</summary>
@@ -38,13 +41,18 @@ internal sealed class Waiters : IDisposable
         using var limit = new CancellationTokenSource(timeout, Watch.Time);
         using var waitTimeout = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, limit.Token);
         var queue = Enter(folder, claim);
-        var (ticket, turn) = (queue.Ticket, queue.Turn.Wait(0, CancellationToken.None) ? null : queue.Turn.WaitAsync(waitTimeout.Token));
+        var ticket = queue.Ticket;
+        var isFirstHere = queue.Turn.Wait(0, CancellationToken.None);
+        var turn = isFirstHere ? null : queue.Turn.WaitAsync(waitTimeout.Token);
         try
         {
+            // A caller behind others in this process draws its place now, so that the place reflects its arrival. The first caller draws
+            // one only if its first attempt fails.
             RecordVersion? place = turn is null ? null : await ticket!.DrawAsync(waitTimeout.Token);
             await (turn ?? Task.CompletedTask);
             while (true)
             {
+                // Take the signal before the attempt, so that a release during the attempt is not missed.
                 var freed = queue.Freed;
                 if ((ticket is null || await ticket.IsFirstAsync(place, cancel)) && await attempt())
                 {
@@ -53,8 +61,15 @@ internal sealed class Waiters : IDisposable
 
                 Watch.Start();
                 waitTimeout.Token.ThrowIfCancellationRequested();
-                await (ticket is null ? freed.WaitAsync(waitTimeout.Token)
-                    : KeepPlaceAsync(ticket, place ??= await ticket.DrawAsync(waitTimeout.Token), freed, waitTimeout.Token));
+                if (ticket is null)
+                {
+                    await freed.WaitAsync(waitTimeout.Token);
+                }
+                else
+                {
+                    place ??= await ticket.DrawAsync(waitTimeout.Token);
+                    await KeepPlaceAsync(ticket, place.Value, freed, waitTimeout.Token);
+                }
             }
         }
         catch (OperationCanceledException)
@@ -88,6 +103,7 @@ internal sealed class Waiters : IDisposable
         }
     }
 
+    // Writes and renews the ticket until the lock may have become free.
     private async Task KeepPlaceAsync(Ticket ticket, RecordVersion place, Task freed, CancellationToken cancel)
     {
         do
@@ -139,7 +155,7 @@ internal sealed class Waiters : IDisposable
         await (queue.Ticket?.WithdrawAsync() ?? Task.CompletedTask);
     }
 
-    private void Take(FlotillaChange change)
+    private void OnChange(FlotillaChange change)
     {
         if (change.Kind == FlotillaChangeKind.Put)
         {

@@ -6,7 +6,12 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>A change of users and permissions that is being built. Each page that it touches is replaced as a whole.</summary>
+/// <summary>
+/// Builds one change to the users, their permissions and the cluster-wide settings that are stored with them.
+/// <para>This data is divided into JSON documents, called pages, so that a change need not rewrite all of it. A user belongs to the page
+/// that its name selects. Page 0 also has the settings, and the users that were stored before the format level allowed several pages; such
+/// a user moves to its own page when it is changed. Each page that a change touches is replaced as a whole.</para>
+/// </summary>
 /// <param name="rules">The version that the change is based on.</param>
 /// <param name="hasPages">See <see cref="IAccess.HasPages"/>.</param>
 internal sealed class AccessEdit(AccessRules rules, bool hasPages)
@@ -15,7 +20,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     public const int MaxBytes = 2 << 20;
 
     private readonly SortedDictionary<int, AccessDocument> _changed = [];
-    private bool _needsSpace = true;
+    private bool _checksCapacity = true; // False for changes that must succeed even if the users fill their space.
 
     /// <summary>Whether the format level allows tokens that expire and the revocation of certificates.</summary>
     public bool HasPages => hasPages;
@@ -76,14 +81,14 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         var revoked = new Dictionary<string, long>(this[page].Revoked ?? FrozenDictionary<string, long>.Empty, StringComparer.Ordinal);
         revoked[identity] = isNow ? untilMs : Math.Max(untilMs, revoked.GetValueOrDefault(identity));
         this[page] = this[page] with { Revoked = revoked };
-        _needsSpace = false; // A stolen key must not stay valid for lack of space.
+        _checksCapacity = false; // A stolen key must not stay valid for lack of space.
     }
 
     /// <summary>Changes what the first page says of the whole cluster: its backups, settings and quotas.</summary>
     public void NoteOfCluster(Func<AccessDocument, AccessDocument> change)
     {
         this[0] = change(this[0]);
-        _needsSpace = false;
+        _checksCapacity = false;
     }
 
     /// <summary>Serializes the change for the log. Returns null if nothing has changed.</summary>
@@ -108,22 +113,27 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
                 ChangeCode.Refused, [],
                 "This is the last user with the admin permission, which is needed to manage users. Grant it to another user first.");
         }
-        else if (Array.Exists(pages, page => page.Content.Length > MostInPage) || (_needsSpace && !HasCapacity(pages)))
+        else if (Array.Exists(pages, page => page.Content.Length > MaxPageBytes) || (_checksCapacity && !HasCapacity(pages)))
         {
             refusal = new ChangeAnswer(
                 ChangeCode.Refused, [],
-                $"All users and their permissions together may take {Most >> 10} KiB, including space for a "
+                $"All users and their permissions together may take {MaxTotalBytes >> 10} KiB, including space for a "
                     + $"second token of each. Nothing was changed: remove users or permissions first"
                     + (hasPages ? "." : ", or finish the upgrade."));
         }
 
-        return !hasPages ? pages[0].Content : AccessPages.Write(
+        if (!hasPages)
+        {
+            return pages[0].Content;
+        }
+
+        return AccessPages.Write(
             [.. pages.Select(page => AccessPage.Of(page.Number, (rules.State.Pages[page.Number]?.Version ?? 0) + 1, page.Content))]);
     }
 
-    private int Most => hasPages ? MaxBytes : DescriptorCodec.MaxAccess;
+    private int MaxTotalBytes => hasPages ? MaxBytes : DescriptorCodec.MaxAccess;
 
-    private int MostInPage => hasPages ? AccessPage.MaxContentBytes : DescriptorCodec.MaxAccess;
+    private int MaxPageBytes => hasPages ? AccessPage.MaxContentBytes : DescriptorCodec.MaxAccess;
 
     private bool HasAdmin =>
         _changed.Values.Any(static page => page.Users.Any(static user => user.Rights.Contains("admin", StringComparer.Ordinal)))
@@ -136,7 +146,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         foreach (var (number, content) in pages)
         {
             var (had, needs) = (rules[number].NeededBytes, UserPage.NeededBytesOf(this[number], content.Length));
-            if (needs > had && needs > MostInPage)
+            if (needs > had && needs > MaxPageBytes)
             {
                 return false;
             }
@@ -144,9 +154,16 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
             (before, after) = (before + had, after + needs);
         }
 
-        return after <= before || Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].NeededBytes) - before + after <= Most;
+        if (after <= before)
+        {
+            return true;
+        }
+
+        var totalBefore = Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].NeededBytes);
+        return totalBefore - before + after <= MaxTotalBytes;
     }
 
+    // A page as this change has left it so far. Setting a page marks it as changed.
     private AccessDocument this[int page]
     {
         get => _changed.GetValueOrDefault(page) ?? rules[page].Document;

@@ -9,14 +9,16 @@ using Flotilla.Topology.Access;
 namespace Flotilla.Node.Access;
 
 /// <summary>
-/// One version of the users and their permissions, parsed for lookups. Everything about a name is in the page for that name; what was
-/// stored before format level 6 stays in page 0 until it changes. Immutable and thread-safe.
+/// One version of the users and their permissions, parsed for lookups. Immutable and thread-safe.
+/// <para>The data is divided into JSON documents, called pages (<see cref="UserPage"/>). Everything about a user or node is in the page
+/// that its name selects. Page 0 also has the cluster-wide settings, such as quotas, and whatever was stored before format level 6 and has
+/// not changed since. That is why lookups fall back to page 0.</para>
 /// </summary>
 internal sealed class AccessRules
 {
-    // A change replaces one page of many. All others are read once in the life of the process.
-    private static readonly ConditionalWeakTable<AccessPage, UserPage> ReadPages = [];
-    private static readonly ConditionalWeakTable<AccessState, AccessRules> Made = [];
+    // Caches of parsed pages and versions. A change replaces only a few pages, so the others need not be parsed again.
+    private static readonly ConditionalWeakTable<AccessPage, UserPage> ParsedPages = [];
+    private static readonly ConditionalWeakTable<AccessState, AccessRules> ParsedVersions = [];
 
     private readonly UserPage[] _pages;
 
@@ -27,7 +29,7 @@ internal sealed class AccessRules
         Array.Fill(_pages, UserPage.Empty);
         foreach (var page in state.Pages.Present)
         {
-            _pages[page.Number] = ReadPages.GetValue(page, static page => UserPage.Of(page.Content));
+            _pages[page.Number] = ParsedPages.GetValue(page, static page => UserPage.Of(page.Content));
         }
 
         if (state.Version == 0)
@@ -76,7 +78,7 @@ internal sealed class AccessRules
     public QuotaTable Quotas => field ??= _pages[0].Document.Quotas?.ToTable() ?? QuotaTable.Empty;
 
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>
-    public static AccessRules Of(AccessState state) => Made.GetValue(state, static state => new AccessRules(state));
+    public static AccessRules Of(AccessState state) => ParsedVersions.GetValue(state, static state => new AccessRules(state));
 
     /// <summary>A page; empty if it does not exist.</summary>
     public UserPage this[int number] => _pages[number];

@@ -17,11 +17,15 @@ internal sealed class PortProbe(TransportContext context)
     public async Task ProbeAsync(PeerLink link)
     {
         var found = await Task.WhenAll(AddressesOf(link).Select(ConnectAsync));
-        link.Report(
-            found.Contains(Presence.Present) ? Presence.Present
-                : found.Length == 0 || found.Contains(Presence.Doubtful) ? Presence.Doubtful
-                : Presence.Absent,
-            context.Events);
+        if (found.Contains(Presence.Present))
+        {
+            link.Report(Presence.Present, context.Events);
+            return;
+        }
+
+        // The node is absent only if it is absent at every address.
+        var isUncertain = found.Length == 0 || found.Contains(Presence.Doubtful);
+        link.Report(isUncertain ? Presence.Doubtful : Presence.Absent, context.Events);
     }
 
     /// <summary>

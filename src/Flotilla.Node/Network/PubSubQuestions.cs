@@ -4,8 +4,10 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// The questions of this node that wait for answers of other nodes. Decides when to stop waiting for a node; the order of messages does
-/// not depend on that moment (<see cref="PubSubBroadcast"/>). Not thread-safe.
+/// Tracks the scatter-gather requests of pub/sub, called questions. A question goes to the other nodes, for example to deliver a
+/// <c>PUBLISH</c> and count its receivers, and is complete when each of them has answered or has been given up. Not thread-safe.
+/// <para>This class decides when to give up on a node. The order of messages does not depend on that moment
+/// (<see cref="PubSubBroadcast"/>). Methods with a parameter <c>done</c> add the questions that they complete to that list.</para>
 /// </summary>
 internal sealed class PubSubQuestions
 {
@@ -71,7 +73,11 @@ internal sealed class PubSubQuestions
         }
 
         respondent.Checks = 0;
-        respondent.IsBehind &= number != respondent.LastRequested;
+        if (number == respondent.LastRequested)
+        {
+            respondent.IsBehind = false;
+        }
+
         if (respondent.Open.Remove(number, out var question))
         {
             if (!bytes.IsEmpty)
@@ -96,7 +102,7 @@ internal sealed class PubSubQuestions
         }
     }
 
-    /// <summary>A stream has ended.</summary>
+    /// <summary>Stops waiting for a node whose stream has ended, and forgets the node.</summary>
     public void Part(IPublicationStream stream, List<Question> done)
     {
         if (_respondents.Remove(stream, out var respondent))

@@ -52,14 +52,14 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
     {
         while (keys.Count > 0)
         {
-            var work = await _disk.Run(() => Task.FromResult(ReadValues(keys)));
+            var workBytes = await _disk.Run(() => Task.FromResult(ReadValues(keys)));
             if (AbortsWithoutPermissions())
             {
                 return;
             }
 
             output.Write(_block.WrittenSpan);
-            if (!await TryFlushAsync(work))
+            if (!await TryFlushAsync(workBytes))
             {
                 return;
             }
@@ -69,21 +69,23 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
     /// <inheritdoc/>
     public void Dispose() => _disk.Dispose();
 
+    // Fills the block with the values of the next keys, each preceded by its length. Returns the cost for the rate limit, in bytes.
     private int ReadValues(Queue<ReadOnlyMemory<byte>> keys)
     {
-        var work = 0;
-        while (work < ImageWriter.MaxBlockBytes && keys.TryDequeue(out var key))
+        var workBytes = 0;
+        while (workBytes < ImageWriter.MaxBlockBytes && keys.TryDequeue(out var key))
         {
             var value = image.Records.TryGet(key.Span, out var record) ? record.Value.Span : [];
             BinaryPrimitives.WriteInt32LittleEndian(_block.GetSpan(sizeof(int)), value.Length);
             _block.Advance(sizeof(int));
             _block.Write(value);
-            work += LookupBytes + value.Length;
+            workBytes += LookupBytes + value.Length;
         }
 
-        return work;
+        return workBytes;
     }
 
+    // Aborts the response, and returns true, if the client's permissions have expired or were revoked since the request began.
     private bool AbortsWithoutPermissions()
     {
         var hasLostPermissions = exchange.HasLostPermissions();
@@ -95,7 +97,8 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
         return hasLostPermissions;
     }
 
-    private async Task<bool> TryFlushAsync(int work)
+    // Sends what was written, and then waits as long as the rate limit demands for this much work. False if the client is gone.
+    private async Task<bool> TryFlushAsync(int workBytes)
     {
         _block.ResetWrittenCount();
         if ((await output.FlushAsync()).IsCompleted || exchange.ClientIsGone)
@@ -103,7 +106,7 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
             return false;
         }
 
-        await backups.ThrottleAsync(work);
+        await backups.ThrottleAsync(workBytes);
         return true;
     }
 }

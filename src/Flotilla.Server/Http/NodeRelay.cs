@@ -52,9 +52,19 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         }
 
         var known = current.Nodes.FirstOrDefault(one => one.Node.ToString() == name);
-        answered = known is null ? exchange.Fail(Problems.BadRequest, $"There is no node {name} in this cluster: /status lists them.")
-            : known.Http is null ? exchange.Fail(Problems.ReplicaUnavailable, $"The HTTP address of node {name} is not known here.")
-            : PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
+        if (known is null)
+        {
+            answered = exchange.Fail(Problems.BadRequest, $"There is no node {name} in this cluster: /status lists them.");
+        }
+        else if (known.Http is null)
+        {
+            answered = exchange.Fail(Problems.ReplicaUnavailable, $"The HTTP address of node {name} is not known here.");
+        }
+        else
+        {
+            answered = PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
+        }
+
         return true;
     }
 
@@ -98,6 +108,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         }
         catch (HttpRequestException e) when (exchange.Status == 0)
         {
+            // A status of 0 means that no response has begun, so the client can still get an error.
             await exchange.Fail(Problems.ReplicaUnavailable, $"Node {node} can't be reached from here: {e.Message}.");
         }
         catch (OperationCanceledException) when (exchange.Status == 0 && !exchange.Gone.IsCancellationRequested)

@@ -8,22 +8,23 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>
-/// Checks whether the process can serve. On a node, each replica must be admitted, be checked for a rollback, and know a leader. Each
-/// voter must also have caught up, because a rolling restart stops the next node as soon as this one is ready. On a router, and on a node
-/// without replicas, the topology and a leader of each shard must be known. A node with a warning, such as a nearly full disk, is ready,
-/// because it still serves reads and forwards writes.
-/// </summary>
+/// <summary>The readiness probe, <c>GET /readyz</c>: checks whether the process can serve requests.</summary>
 /// <remarks>
-/// All checks must pass once. Afterwards a shard without a leader is only a warning. Otherwise every node would fail the probe,
-/// and none would be left to serve the other shards. Then only a cause in this process makes it unready: it stops, was removed,
-/// has unusable data, makes no progress, or is partitioned from the majority.
+/// <para>On a node, each replica must know a leader, and must be admitted, which means that it may vote. Other nodes, its witnesses, must
+/// have confirmed that its data directory was not rolled back to an older state. Each voter must also have caught up, because a rolling
+/// restart stops the next node as soon as this one is ready. A router, or a node without replicas, must know the owner of each slot and a
+/// leader of each shard. A node with a warning, such as a nearly full disk, is ready, because it still serves reads and forwards
+/// writes.</para>
+/// <para>All checks must pass once. Afterwards a shard without a leader is only a warning: otherwise every node would fail the probe, and
+/// none would be left to serve the other shards. From then on the process is unready only if it is stopping, was removed, has unusable
+/// data, makes no progress, or is partitioned from the majority.</para>
 /// </remarks>
 internal static class Readiness
 {
     private static int SlotsOf(ClusterStatus status) =>
         status.Shards.Sum(static shard => shard.Ranges.Sum(static range => range.Last - range.First + 1));
 
+    // Whether this process reaches no majority of the nodes, counting itself, and also knows no leader of any shard that it needs.
     private static bool IsPartitioned(ClusterStatus status, ReplicaStatus[] members)
     {
         var others = status.Nodes.Where(node => node.Node != status.Node).ToArray();
@@ -96,10 +97,10 @@ internal static class Readiness
     {
         var text = new StringBuilder("[+]ping ok\n");
         var ready = true;
-        Say(!stopping, "shutdown", "the process is stopping");
+        AddCheck(!stopping, "shutdown", "the process is stopping");
         if (status.StalledBecause is { } stall)
         {
-            Say(false, "progress", stall);
+            AddCheck(false, "progress", stall);
         }
 
         var members = status.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
@@ -109,7 +110,7 @@ internal static class Readiness
         if (members.Length == 0 && (status.IsDrained || (status.Local.Count > 0 && !hasZone)))
         {
             var rpc = status.Nodes.FirstOrDefault(node => node.Node == status.Node)?.Rpc ?? "HOST:RPC";
-            Say(
+            AddCheck(
                 false, "membership",
                 "this node was removed from every shard and only forwards requests. Stop it, or add it again: "
                 + ShellLine.Of("flotilla add-node", status.Node.Value, rpc));
@@ -117,7 +118,7 @@ internal static class Readiness
         else if (members.Length == 0)
         {
             // It only forwards requests: a router, or a node that has joined and has no replicas yet.
-            Say(
+            AddCheck(
                 SlotsOf(status) >= Slot.Count, "topology",
                 status.Shards.Count == 0
                     ? "no shard is known yet: no node has answered"
@@ -125,7 +126,7 @@ internal static class Readiness
                 wasReady);
             foreach (var shard in status.Shards)
             {
-                Say(!shard.Leader.IsNone, $"shard-{shard.Shard}-leader", "no leader known", wasReady);
+                AddCheck(!shard.Leader.IsNone, $"shard-{shard.Shard}-leader", "no leader known", wasReady);
             }
         }
         else
@@ -133,17 +134,17 @@ internal static class Readiness
             foreach (var replica in members)
             {
                 var isUsable = !replica.IsRolledBack && !replica.MembershipIsTaken;
-                Say(replica.Admitted, $"shard-{replica.Shard}-admitted", NotAdmitted(replica, status), wasReady && isUsable);
+                AddCheck(replica.Admitted, $"shard-{replica.Shard}-admitted", NotAdmitted(replica, status), wasReady && isUsable);
                 if (replica.AwaitedWitnesses is { Count: > 0 } witnesses)
                 {
-                    Say(
+                    AddCheck(
                         false, $"shard-{replica.Shard}-checked",
                         $"waiting for node {string.Join(", ", witnesses)} to confirm that this data directory is up to date. "
                         + "A starting node answers once it has loaded its data; stop it if it hangs",
                         wasReady);
                 }
 
-                Say(!replica.Leader.IsNone, $"shard-{replica.Shard}-leader", "no leader known", wasReady);
+                AddCheck(!replica.Leader.IsNone, $"shard-{replica.Shard}-leader", "no leader known", wasReady);
             }
         }
 
@@ -151,13 +152,13 @@ internal static class Readiness
         {
             if (!wasReady && NotCaughtUp(status, shard) is { } lag)
             {
-                Say(false, $"shard-{shard.Shard}-caught-up", lag);
+                AddCheck(false, $"shard-{shard.Shard}-caught-up", lag);
             }
         }
 
         if (wasReady && IsPartitioned(status, members))
         {
-            Say(false, "cluster", "no majority of the nodes answers, and no shard has a leader");
+            AddCheck(false, "cluster", "no majority of the nodes answers, and no shard has a leader");
         }
 
         foreach (var problem in problems)
@@ -169,7 +170,7 @@ internal static class Readiness
         report = text.ToString();
         return ready;
 
-        void Say(bool passed, string name, string reason, bool onlyWarns = false)
+        void AddCheck(bool passed, string name, string reason, bool onlyWarns = false)
         {
             ready &= passed || onlyWarns;
             if (passed)

@@ -12,11 +12,13 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// <c>POST /redis</c>: the commands with which <c>restore</c> and <c>copy-redis</c> build and compare collections, also at nodes without a
-/// Redis port. Body and answer are RESP. <c>If-Match</c> is about the first key.
+/// <c>POST /redis</c>: runs the Redis commands with which <c>restore</c> and <c>copy-redis</c> build and compare collections, so that these
+/// tools also work at nodes without a Redis port. The body and the response are in RESP, the protocol of Redis. <c>If-Match</c> makes the
+/// writes conditional on the version of the first command's first key.
 /// </summary>
 internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
 {
+    // The bytes of the arguments, plus 12 bytes of RESP framing for each.
     private const int MaxBodyBytes = RedisBatch.MaxBytes + (12 * RedisBatch.MaxArguments);
     private const int WriteReplyBytes = 64 << 10;
 
@@ -69,7 +71,8 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         _ => answer with { Result = answer.Result with { Value = replies } },
     };
 
-    // Patterns are not allowed, because matching one could hold up the replica.
+    // Whether a command has one of these names and a valid number of arguments. A scan with a MATCH pattern is refused, because matching
+    // could hold up the replica. Its options begin after the name, the key and the cursor.
     private static bool IsAmong(string[] names, ReadOnlyMemory<byte>[] command) =>
         DataCommand.Find(command[0].Span) is { } known && names.Contains(known.Name, StringComparer.Ordinal)
         && known.Accepts(command.Length)
@@ -78,23 +81,34 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     private static Task Send(HttpExchange exchange, in Answer answer)
     {
         var (code, _, replies) = answer.Result;
-        return code != ResultCode.Ok ? RecordAnswers.Failed(exchange, answer)
-            : replies.Length <= Math.Max(WriteReplyBytes, RequestMemory.Small) || exchange.Permit.TryHold(2L * replies.Length)
-                ? exchange.Send(200, "application/octet-stream", replies.Span)
-                : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers);
+        if (code != ResultCode.Ok)
+        {
+            return RecordAnswers.Failed(exchange, answer);
+        }
+
+        var isShort = replies.Length <= Math.Max(WriteReplyBytes, RequestMemory.Small);
+        return isShort || exchange.Permit.TryHold(2L * replies.Length)
+            ? exchange.Send(200, "application/octet-stream", replies.Span)
+            : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers);
     }
 
+    // Parses the body into `commands` as it arrives. Returns null, or why the request is refused.
     private static async Task<ProblemKind?> ReadBody(HttpExchange exchange, List<ReadOnlyMemory<byte>[]> commands)
     {
         using var reader = new RespReader(Limits);
-        for (var (bytes, arguments, isWhole) = (0L, 0, false); !isWhole;)
+        var bytes = 0L;
+        var arguments = 0;
+        var isWhole = false;
+        while (!isWhole)
         {
             var read = await exchange.Body.ReadAsync();
-            (var length, isWhole) = ((int)read.Buffer.Length, read.IsCompleted);
+            var length = (int)read.Buffer.Length;
+            isWhole = read.IsCompleted;
             read.Buffer.CopyTo(reader.FreeSpace(length + 1).Span);
             reader.Took(length);
             exchange.Body.AdvanceTo(read.Buffer.End);
-            if ((bytes += length) > MaxBodyBytes || !exchange.Permit.TryHold(2 * bytes))
+            bytes += length;
+            if (bytes > MaxBodyBytes || !exchange.Permit.TryHold(2 * bytes))
             {
                 return bytes > MaxBodyBytes ? Problems.TooLarge : Problems.Overloaded;
             }
@@ -102,7 +116,8 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
             while (reader.TryRead(out var command))
             {
                 commands.Add(RespArguments.Of(command));
-                if (commands.Count > RedisBatch.MaxCommands || (arguments += command.Count) > RedisBatch.MaxArguments)
+                arguments += command.Count;
+                if (commands.Count > RedisBatch.MaxCommands || arguments > RedisBatch.MaxArguments)
                 {
                     return Problems.BadRequest;
                 }
@@ -116,10 +131,22 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     {
         var commands = new List<ReadOnlyMemory<byte>[]>();
         var problem = await ReadBody(exchange, commands);
-        await (problem is not null ? exchange.Fail(problem, problem == Problems.BadRequest ? Expected : null)
-            : commands is [var one] && condition.Kind == ConditionKind.None && IsAmong(Reads, one) ? Read(exchange, one, call)
-            : commands.TrueForAll(static command => IsAmong(Writes, command)) ? Write(exchange, commands, condition, call)
-            : exchange.Fail(Problems.BadRequest, Expected));
+        if (problem is not null)
+        {
+            await exchange.Fail(problem, problem == Problems.BadRequest ? Expected : null);
+        }
+        else if (commands is [var one] && condition.Kind == ConditionKind.None && IsAmong(Reads, one))
+        {
+            await Read(exchange, one, call);
+        }
+        else if (commands.TrueForAll(static command => IsAmong(Writes, command)))
+        {
+            await Write(exchange, commands, condition, call);
+        }
+        else
+        {
+            await exchange.Fail(Problems.BadRequest, Expected);
+        }
     }
 
     private async Task Read(HttpExchange exchange, ReadOnlyMemory<byte>[] command, CallOptions call)

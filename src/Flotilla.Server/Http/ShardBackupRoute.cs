@@ -10,12 +10,16 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// <c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup. POST returns some of its values (docs/internals/backups.md).
+/// <c>GET /backup?shard=N</c> streams the state of one shard as the frames of a backup (docs/internals/backups.md). With <c>salt</c>, each
+/// record has a fingerprint instead of its value. <c>POST</c> returns only the values of the keys in its body.
+/// <para><c>view</c> names a backup snapshot, a state that the shard has kept so that the backups of all shards are consistent with each
+/// other. With <c>view=none</c>, or without the parameter, the shard's current state is taken; only without it does the shard wait for
+/// transactions. <c>node</c> forwards the request to another node.</para>
 /// </summary>
 internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
     /// <summary>Limits concurrent backups, because each keeps old records on disk and takes CPU time from clients.</summary>
-    private const int MaxAtOnce = 2;
+    private const int MaxConcurrentBackups = 2;
 
     private const string ContentType = "application/vnd.flotilla.backup";
 
@@ -78,11 +82,11 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
             return answered;
         }
 
-        return backups is null ? Elsewhere(exchange, request.Shard) : Stream(exchange, backups, request);
+        return backups is null ? RedirectToLeader(exchange, request.Shard) : Stream(exchange, backups, request);
     }
 
     /// <summary>A router has no replicas, but it can name a node that has one.</summary>
-    private Task Elsewhere(HttpExchange exchange, ShardId shard)
+    private Task RedirectToLeader(HttpExchange exchange, ShardId shard)
     {
         var status = gateway.Status;
         if (status.Shards.FirstOrDefault(s => s.Shard == shard) is not { } known)
@@ -102,11 +106,12 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
     private async Task Stream(HttpExchange exchange, IBackups from, Request request)
     {
         var (shard, _, snapshotId, salt) = request;
-        if (Interlocked.Increment(ref _underWay) > MaxAtOnce)
+        if (Interlocked.Increment(ref _underWay) > MaxConcurrentBackups)
         {
             Interlocked.Decrement(ref _underWay);
             await exchange.Fail(
-                Problems.Overloaded, $"{MaxAtOnce} shards are being backed up from here. Try again later, or ask another node.");
+                Problems.Overloaded,
+                $"{MaxConcurrentBackups} shards are being backed up from here. Try again later, or ask another node.");
             return;
         }
 

@@ -9,8 +9,9 @@ using Flotilla.Topology;
 namespace Flotilla.Server.Insight;
 
 /// <summary>
-/// Gathers the traffic of all processes, and the sizes and quotas of all shards. Also answers these queries from other processes.
-/// Thread-safe.
+/// Builds three diagnostic reports for the whole cluster: traffic (hot keys, busy clients and slow requests), sizes (what uses the space)
+/// and the use of quotas. It sends an <see cref="Inquiry"/> to each process that has a part of the answer and merges the responses, and it
+/// answers the inquiries of other processes. Thread-safe.
 /// </summary>
 internal sealed class ClusterInsight
 {
@@ -48,7 +49,8 @@ internal sealed class ClusterInsight
     /// <summary>The traffic of all nodes and routers that answer within a time. The slowest one is often the one that matters.</summary>
     public async Task<TrafficDocument> TrafficAsync(VisiblePrefixes visible, int limit, int waitMs)
     {
-        // Only nodes reach all routers.
+        // A router is not connected to the other routers, so it lets a node gather the whole report. That node gets three quarters of the
+        // time, so that its answer arrives before this process gives up.
         var (status, question) = (Status, new TrafficQuestion(visible, limit, IsOfAll: false));
         foreach (var helper in status.Nodes.Where(node => status.IsRouter && node.Alive))
         {
@@ -61,7 +63,10 @@ internal sealed class ClusterInsight
 
         var processes = status.Nodes.Select(static node => node.Node).Union([status.Node, .. _others?.Connected ?? []]).Order();
         var parts = new List<TrafficDocument>();
-        foreach (var (process, requested) in processes.Select(process => (process, InsistAsync(process, new(question), waitMs))).ToList())
+
+        // ToList starts all queries before the first is awaited. A process that does not answer is listed as missing.
+        var queries = processes.Select(process => (process, QueryWithRetriesAsync(process, new(question), waitMs))).ToList();
+        foreach (var (process, requested) in queries)
         {
             parts.Add((await requested).Traffic ?? new(0, false, [], [], [], [process.Value]));
         }
@@ -90,8 +95,8 @@ internal sealed class ClusterInsight
             }
         }
 
-        // The warnings of the pages concern only the rows.
-        warnings.AddRange(DoubtsAbout(shards));
+        // Only the warnings in this list make the total inexact. Those of the pages, in sum.Warnings, concern only the rows.
+        warnings.AddRange(WarningsAboutAccuracy(shards));
         return sum with
         {
             Prefixes = [.. sum.Prefixes.Take(limit)],
@@ -132,7 +137,7 @@ internal sealed class ClusterInsight
         return QuotaSums.Of(quotas, shards, [.. responses.SelectMany(static response => response.Quotas ?? [])]);
     }
 
-    private IEnumerable<string> DoubtsAbout(List<ShardStatus> before)
+    private IEnumerable<string> WarningsAboutAccuracy(List<ShardStatus> before)
     {
         if (before.Exists(static shard => shard.IsOpen))
         {
@@ -147,7 +152,7 @@ internal sealed class ClusterInsight
         }
     }
 
-    // A voter that does not answer is not asked again.
+    // Asks the first voter in the queue. A voter that does not answer is removed from the queue, so that later pages skip it.
     private async Task<SizePage?> ReadPageAsync(Queue<NodeId> voters, SizeQuestion question)
     {
         for (; voters.TryPeek(out var voter); voters.Dequeue())
@@ -164,7 +169,7 @@ internal sealed class ClusterInsight
     /// <summary>
     /// Like <see cref="QueryAsync"/>, but retries on the next stream if the process is so slow that the current stream breaks.
     /// </summary>
-    private async Task<InquiryResponse> InsistAsync(NodeId process, Inquiry inquiry, int timeoutMs)
+    private async Task<InquiryResponse> QueryWithRetriesAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         var beganMs = Machine.Current.NowMs;
         var endMs = beganMs + timeoutMs;

@@ -2,12 +2,20 @@ using System.Text;
 
 namespace Flotilla.Server.Metrics;
 
-/// <summary>One line of a metric, or the lines of a histogram for one set of tags. Recording takes no lock.</summary>
+/// <summary>
+/// One Prometheus time series: the value of a metric for one set of labels, or the buckets of a histogram. Recording takes no lock.
+/// </summary>
+/// <param name="labels">The labels, formatted as they appear between the braces; empty for none.</param>
+/// <param name="bounds">The upper bounds of a histogram's buckets; null if the metric is not a histogram.</param>
+/// <param name="adds">True if a measurement is added to the value, false if it replaces the value.</param>
 internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
 {
     private readonly long[] _buckets = bounds is null ? [] : new long[bounds.Length + 1];
-    private long _whole;
-    private double _part;
+
+    // Integer and floating-point measurements are kept apart, so that large counters stay exact. The value of the series is their sum. A
+    // histogram keeps the sum of its measurements in _doubleValue.
+    private long _integerValue;
+    private double _doubleValue;
     private volatile bool _touched;
 
     /// <summary>True if anything was recorded.</summary>
@@ -27,11 +35,11 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
 
         if (adds)
         {
-            Interlocked.Add(ref _whole, value);
+            Interlocked.Add(ref _integerValue, value);
         }
         else
         {
-            Interlocked.Exchange(ref _whole, value);
+            Interlocked.Exchange(ref _integerValue, value);
         }
 
         Touch(generation);
@@ -50,7 +58,7 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         }
         else
         {
-            Interlocked.Exchange(ref _part, value);
+            Interlocked.Exchange(ref _doubleValue, value);
         }
 
         Touch(generation);
@@ -77,9 +85,9 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         {
             Line(text, name, "", null)
                 .Append(' ')
-                .Append(_part == 0
-                    ? Interlocked.Read(ref _whole).ToString()
-                    : PrometheusExporter.Number(Volatile.Read(ref _part) + Interlocked.Read(ref _whole)))
+                .Append(_doubleValue == 0
+                    ? Interlocked.Read(ref _integerValue).ToString()
+                    : PrometheusExporter.Number(Volatile.Read(ref _doubleValue) + Interlocked.Read(ref _integerValue)))
                 .Append('\n');
             return;
         }
@@ -94,7 +102,7 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
                 .Append('\n');
         }
 
-        Line(text, name, "_sum", null).Append(' ').Append(PrometheusExporter.Number(Volatile.Read(ref _part))).Append('\n');
+        Line(text, name, "_sum", null).Append(' ').Append(PrometheusExporter.Number(Volatile.Read(ref _doubleValue))).Append('\n');
         Line(text, name, "_count", null).Append(' ').Append(count).Append('\n');
     }
 
@@ -117,10 +125,10 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
 
     private void Add(double value)
     {
-        var seen = Volatile.Read(ref _part);
+        var seen = Volatile.Read(ref _doubleValue);
         while (true)
         {
-            var before = Interlocked.CompareExchange(ref _part, seen + value, seen);
+            var before = Interlocked.CompareExchange(ref _doubleValue, seen + value, seen);
             if (before.Equals(seen))
             {
                 return;

@@ -4,13 +4,19 @@ using ZiggyCreatures.Caching.Fusion;
 
 namespace Flotilla.Extensions.Caching.Hybrid;
 
-/// <summary>Reads and writes of a hybrid cache that fail fast. Writes then become <see cref="PendingWrites"/>. Thread-safe.</summary>
+/// <summary>
+/// Keeps the hybrid cache usable while the cluster is down. Reads and writes of the shared cache go through a circuit breaker, so that they
+/// fail at once instead of waiting for timeouts. A write that fails for that reason is kept in <see cref="PendingWrites"/>, and is repeated
+/// later. The hybrid cache is built on the library FusionCache, which makes these calls. Thread-safe.
+/// </summary>
 internal sealed partial class Outage(
     CircuitBreaker breaker, FlotillaBackplane backplane, PendingWrites pending, FusionCacheOptions options, ILogger logger)
 {
     private readonly LogThrottle _throttle = new(backplane.Watch.Time);
 
-    /// <summary>Reads an entry. A pending write counts as done.</summary>
+    /// <summary>
+    /// Reads an entry. If a write of its key is pending, the caller sees the value of that write, as if it had been done.
+    /// </summary>
     public async Task<byte[]?> ReadAsync(string key, Func<CancellationToken, Task<byte[]?>> read, CancellationToken cancel)
     {
         var isPending = pending.TryRead(key, out var own) || (pending.HasOverflowed && !backplane.IsTag(key));

@@ -1,8 +1,10 @@
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// Finds deleted records for which no process has said whether fail-safe may keep the copies. A deletion and its reason may be in
-/// different shards, so they arrive in any order. Thread-safe.
+/// Finds the cache records that were deleted without an explanation. Thread-safe.
+/// <para>FusionCache's fail-safe may serve an outdated local copy when no fresh value can be computed. Whether it may keep a copy depends
+/// on why the record was deleted, so a process that deletes a record also publishes its reason. The deletion and the reason may be in
+/// different shards, and arrive in any order. This class pairs them, and reports the deletions whose reason does not arrive in time.</para>
 /// </summary>
 /// <param name="nowMs">A clock that never goes back.</param>
 internal sealed class UnexplainedDeletions(Func<long> nowMs)

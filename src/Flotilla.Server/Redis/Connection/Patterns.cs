@@ -17,15 +17,7 @@ internal static class Patterns
     /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        // The patterns are at the arguments first, first + step and so on. A step of 2 means options, which come in pairs of a name and a
-        // value. A step of 0 means that the command has no pattern.
-        var (first, step) = entry.Data is { } data ? (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0) : entry.Name switch
-        {
-            "keys" or "psubscribe" => (1, 1),
-            "pubsub" when RespArguments.Is(command[1], "channels") || RespArguments.Is(command[1], "shardchannels") => (2, 1),
-            "scan" => (3, 2),
-            _ => default,
-        };
+        var (first, step) = PatternPositions(entry, command);
         for (var i = first; step > 0 && i < command.Count; i += step)
         {
             if (step == 2 && !RespArguments.Is(command[i - 1], "match"))
@@ -46,5 +38,23 @@ internal static class Patterns
         }
 
         return null;
+    }
+
+    // The patterns are at the arguments First, First + Step and so on. A step of 2 means options, which come in pairs of a name and a
+    // value: only the value after MATCH is a pattern. A step of 0 means that the command has no pattern.
+    private static (int First, int Step) PatternPositions(RedisCommand entry, RespCommand command)
+    {
+        if (entry.Data is { } data)
+        {
+            return (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0);
+        }
+
+        return entry.Name switch
+        {
+            "keys" or "psubscribe" => (1, 1),
+            "pubsub" when RespArguments.Is(command[1], "channels") || RespArguments.Is(command[1], "shardchannels") => (2, 1),
+            "scan" => (3, 2),
+            _ => default,
+        };
     }
 }

@@ -9,8 +9,9 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Connection;
 
 /// <summary>
-/// Writes the replies of a <see cref="CommandPipeline"/> in the order of its commands. The replies to the parts of a command that was split
-/// are joined into one reply. Not thread-safe.
+/// Writes the replies of a <see cref="CommandPipeline"/> in the order of its commands. A command with several keys, such as <c>MGET</c> or
+/// <c>DEL</c>, may have been split into one part for each key. The replies to these parts are joined into the one reply that the client
+/// expects. Not thread-safe.
 /// </summary>
 internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeline)
 {
@@ -51,7 +52,12 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
     /// <summary>Starts again at the first command, after the pipeline has been cleared.</summary>
     public void Reset() => _written = 0;
 
+    // The number of parts of a command: 1 if it was not split (SplitAt is 0), and otherwise one for each key.
     private static int PartsOf(in QueuedCommand first) => first.SplitAt == 0 ? 1 : (first.Command.Count - 1) / first.Entry.KeyStep;
+
+    // The number in an integer reply, which has the form ":123\r\n". Any other reply counts as 1.
+    private static long CountIn(in QueuedCommand part) =>
+        !part.IsValue && part.Reply.Span is [(byte)':', .. var digits, _, _] && RespInteger.TryParse(digits, out var count) ? count : 1;
 
     // Writes the joined reply of a command, or its array header. True if the reply of each part must follow.
     private bool BeginReply(ReadOnlySpan<QueuedCommand> parts)
@@ -61,18 +67,26 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
             return true;
         }
 
-        var (sum, hasChanged, error, remark) = (0L, false, (string?)null, (string?)null);
+        var sum = 0L;
+        var hasChanged = false;
+        string? error = null; // The first error of a part whose request has failed.
+        string? commandError = null; // The first error of a part whose request has succeeded. It is used only if no request has failed.
         foreach (ref readonly var part in parts)
         {
-            var count = !part.IsValue && part.Reply.Span is [(byte)':', .. var digits, _, _] && RespInteger.TryParse(digits, out var n)
-                ? n
-                : 1;
+            var count = CountIn(in part);
             sum += count;
             hasChanged |= part.Data.IsWrite && count > 0 && part.Code.MayHaveWritten();
-            (error, remark) = part.Code == ResultCode.Ok ? (error, remark ?? part.Error) : (error ?? part.Error, remark);
+            if (part.Code == ResultCode.Ok)
+            {
+                commandError ??= part.Error;
+            }
+            else
+            {
+                error ??= part.Error;
+            }
         }
 
-        if ((error ?? remark) is { } text)
+        if ((error ?? commandError) is { } text)
         {
             // An error that says "nothing was written" would make clients repeat what was done.
             client.Reply.WriteError(error is not null && hasChanged && parts.Length > 1 ? Partly + text : text);
@@ -108,11 +122,11 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
 
         // Check the permission again, because a client can take any time to read large values.
         var state = client.State;
-        return (command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small)
+        var mayBeLate = command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small;
+        var hasLostPermission = mayBeLate
             && client.Served.Authorizer is { Mode: AuthMode.On } authorizer
-            && authorizer.Check(state.Caller, isWrite: false, RedisDatabase.KeyOf(state.Prefix, command[1]).Span, "get") is not null
-                ? EndConnectionAsync()
-                : client.Replies.SendValueAsync(command.Reply);
+            && authorizer.Check(state.Caller, isWrite: false, RedisDatabase.KeyOf(state.Prefix, command[1]).Span, "get") is not null;
+        return hasLostPermission ? EndConnectionAsync() : client.Replies.SendValueAsync(command.Reply);
     }
 
     private async ValueTask EndConnectionAsync()

@@ -47,12 +47,14 @@ internal sealed class MasterMap
         foreach (var shard in status.Shards)
         {
             var voters = shard.Voters.Order().ToArray();
-            var turn = Math.Max(0, Array.IndexOf(voters, shard.Preferred));
-            var order = voters[turn..].Concat(voters[..turn]).Select(masters.GetValueOrDefault).OfType<Master>().Concat(All);
+            var preferred = Math.Max(0, Array.IndexOf(voters, shard.Preferred));
+            var votersFromPreferred = voters[preferred..].Concat(voters[..preferred]);
+            var ranking = votersFromPreferred.Select(masters.GetValueOrDefault).OfType<Master>().Concat(All);
 
-            // A partitioned node must not claim all slots, or the clients that ask it would stay with it.
+            // If the shard seems to be down, this node may be the partitioned one. It then names the first of the ranking even if that node
+            // does not respond. Otherwise it would claim all slots, and the clients that ask it would stay with it.
             var serves = !shard.Leader.IsNone || voters.Count(alive.Contains) > voters.Length / 2;
-            var master = (ushort)Array.IndexOf(all, order.First(one => one.IsAlive || !serves));
+            var master = (ushort)Array.IndexOf(all, ranking.First(one => one.IsAlive || !serves));
             foreach (var (first, last) in shard.Ranges)
             {
                 _bySlot.AsSpan(first..(last + 1)).Fill(master);
@@ -60,9 +62,11 @@ internal sealed class MasterMap
             }
         }
 
-        // Clients refuse a map with gaps, and a slot may have no known owner while it moves.
-        for (var (first, next) = (0, 1); first < Slot.Count; first = next++)
+        // Collect the ranges of each master. Clients refuse a map with gaps, but a slot may have no known owner while it moves. Such a slot
+        // joins the range before it, or goes to this node if there is none.
+        for (var first = 0; first < Slot.Count;)
         {
+            var next = first + 1;
             var master = _bySlot[first] == None ? (ushort)Array.IndexOf(all, Self) : _bySlot[first];
             while (next < Slot.Count && (_bySlot[next] == master || _bySlot[next] == None))
             {
@@ -71,6 +75,7 @@ internal sealed class MasterMap
 
             _bySlot.AsSpan(first..next).Fill(master);
             all[master].Ranges.Add((first, next - 1));
+            first = next;
         }
 
         Own = SlotSet.Where(slot => Of(slot).IsSelf);

@@ -45,7 +45,7 @@ public sealed class BackupSnapshotTests
     }
 
     // The router reaches only followers, so its holds have no effect.
-    [SimulatedFact(Seeds = "1"), Trait("Hazard", "84")]
+    [SimulatedFact(Seeds = "1..6"), Trait("Hazard", "84")]
     public async Task A_backup_snapshot_is_whole_or_refused_if_transactions_do_not_pause()
     {
         var cluster = await StartAsync();

@@ -54,7 +54,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     private ImmutableSortedDictionary<NodeId, NodeAddresses> _nodes = ImmutableSortedDictionary<NodeId, NodeAddresses>.Empty;
     private ImmutableHashSet<NodeId> _avoidingLeadership = [];
     private ImmutableHashSet<NodeId> _shuttingDown = [];
-    private ImmutableHashSet<NodeId> _single = [];
+    private ImmutableHashSet<NodeId> _singleShardNodes = [];
     private ImmutableDictionary<NodeId, NodeLoad> _loads = ImmutableDictionary<NodeId, NodeLoad>.Empty;
     private ImmutableDictionary<NodeId, NodeTraits> _traits = ImmutableDictionary<NodeId, NodeTraits>.Empty;
     private ImmutableList<string> _routers = [];
@@ -160,9 +160,9 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         gossiper.Announce(addresses, AvoidsLeadershipHere, LoadOf(Self), TraitsOf(Self) ?? default, IsShuttingDown(Self));
 
     /// <summary>Adds or removes a reason for this node to avoid leadership. Other nodes learn of it within a second.</summary>
-    public void SetAvoidsLeadership(AvoidanceReason why, bool isSo)
+    public void SetAvoidsLeadership(AvoidanceReason why, bool applies)
     {
-        if (isSo)
+        if (applies)
         {
             Interlocked.Or(ref _ownAvoidanceReasons, (int)why);
         }
@@ -191,8 +191,8 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         ImmutableInterlocked.Update(ref _avoidingLeadership, (seen, node) => avoidsLeadership ? seen.Add(node) : seen.Remove(node), node);
 
     /// <summary>Stores whether another node is shutting down.</summary>
-    public void LearnShutdown(NodeId node, bool isSo) =>
-        ImmutableInterlocked.Update(ref _shuttingDown, (seen, node) => isSo ? seen.Add(node) : seen.Remove(node), node);
+    public void LearnShutdown(NodeId node, bool applies) =>
+        ImmutableInterlocked.Update(ref _shuttingDown, (seen, node) => applies ? seen.Add(node) : seen.Remove(node), node);
 
     /// <summary>Whether this or another node has begun a graceful shutdown. Releases before 1.10.0 do not say.</summary>
     public bool IsShuttingDown(NodeId node) => node == Self
@@ -201,10 +201,10 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     /// <summary>Stores whether another node's process is for one shard only.</summary>
     public void LearnSingle(NodeId node, bool isSingle) =>
-        ImmutableInterlocked.Update(ref _single, (seen, node) => isSingle ? seen.Add(node) : seen.Remove(node), node);
+        ImmutableInterlocked.Update(ref _singleShardNodes, (seen, node) => isSingle ? seen.Add(node) : seen.Remove(node), node);
 
     /// <summary>The node has said that it hosts one shard only. It may be down now.</summary>
-    public bool IsSingle(NodeId node) => Volatile.Read(ref _single).Contains(node);
+    public bool IsSingle(NodeId node) => Volatile.Read(ref _singleShardNodes).Contains(node);
 
     /// <summary>Stores a node's load. Other nodes hear of this node's load within a second.</summary>
     public void LearnLoad(NodeId node, NodeLoad load) =>

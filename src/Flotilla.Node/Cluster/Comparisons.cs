@@ -36,19 +36,19 @@ internal sealed class Comparisons(ClusterState cluster, PeerTransport transport,
         var began = NodeClock.Now;
         for (var polls = 0; NodeClock.Now.MsSince(began) < TimeoutMs; polls++)
         {
-            var open = transport.Links
+            var uncompared = transport.Links
                 .Where(link => !link.IsRouter && transport.IsAlive(link.Peer) && !IsCompared(link.Peer))
                 .Select(static link => link.Session)
                 .OfType<PeerSession>()
                 .ToList();
-            if (open.Count == 0)
+            if (uncompared.Count == 0)
             {
                 break;
             }
 
             if (polls % PollsPerExchange == 0)
             {
-                open.ForEach(exchange);
+                uncompared.ForEach(exchange);
             }
 
             await Machine.Current.Delay(PollMs);

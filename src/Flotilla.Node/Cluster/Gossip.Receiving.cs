@@ -26,10 +26,11 @@ internal sealed partial class Gossip
         }
     }
 
-    private static int CostOf(ReadOnlyMemory<byte> message) => message.Length + 64;
+    private static int CostOf(ReadOnlyMemory<byte> message) => message.Length + 64; // With the overhead of a queue entry.
 
     private void HandleArrived()
     {
+        // Messages that arrive meanwhile wait for the next call, so that the worker gets to its other work.
         for (var left = _arrived.Count; left > 0 && _arrived.TryDequeue(out var next); left--)
         {
             Interlocked.Add(ref _arrivedBytes, -CostOf(next.Bytes));

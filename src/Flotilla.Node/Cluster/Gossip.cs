@@ -36,7 +36,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     private readonly Topology _topology;
     private readonly Gossiper _gossiper;
     private readonly UnconfirmedShards _unconfirmed;
-    private readonly ConcurrentQueue<AppliedShard> _news = new();
+    private readonly ConcurrentQueue<AppliedShard> _appliedShards = new();
     private readonly ConcurrentQueue<(ShardKey Shard, bool IsMember)> _memberships = new();
     private readonly Dictionary<ShardKey, ShardDescriptor> _published = [];
     private readonly PeriodicCheck _work;
@@ -156,7 +156,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     /// <summary>A replica here has applied news about its shard. Called by the loops; never waits.</summary>
     public void Applied(AppliedShard shard)
     {
-        _news.Enqueue(shard);
+        _appliedShards.Enqueue(shard);
         _work.Wake();
     }
 
@@ -214,7 +214,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     private void Publish()
     {
         var led = new SortedDictionary<ShardKey, AppliedShard>();
-        while (_news.TryDequeue(out var shard))
+        while (_appliedShards.TryDequeue(out var shard))
         {
             var descriptor = shard.Describe(_cluster.Self, _cluster.Nodes, _topology.RingDigest);
             _topology.Know(descriptor);
@@ -259,8 +259,8 @@ internal sealed partial class Gossip : IAsyncDisposable
         var all = _cluster.Table.Shards.SelectMany(static route => route.Voters, static (_, node) => node.Value);
         List<string> voters = IsCompared ? [] : [.. reachable.Intersect(all, StringComparer.Ordinal)];
         HandleOutput(_gossiper.Exchange(RandomNumber(), voters.Count > 0 ? voters : reachable));
-        TellRingsThatChanged();
-        TellMoves();
+        RepublishOldRings();
+        RepublishProgress();
     }
 
     private void AnnounceThisNode()
@@ -272,7 +272,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     }
 
     /// <summary>Republishes shards that expect slots but name an old ring. A source moves slots only to shards with its own ring.</summary>
-    private void TellRingsThatChanged()
+    private void RepublishOldRings()
     {
         foreach (var (key, descriptor) in _published)
         {
@@ -284,7 +284,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     }
 
     /// <summary>Publishes the progress of moves and snapshots once a second, because they may have no log entry for a while.</summary>
-    private void TellMoves()
+    private void RepublishProgress()
     {
         foreach (var (key, descriptor) in _published)
         {
@@ -377,19 +377,19 @@ internal sealed partial class Gossip : IAsyncDisposable
                 _saver?.Wake();
             }
 
-            TellRingsThatChanged();
+            RepublishOldRings();
         }
     }
 
     private bool Learn(IEnumerable<NodeItem> nodes)
     {
-        var news = false;
+        var hasNewAddress = false;
         foreach (var record in nodes.Select(static item => item.Record))
         {
             var node = new NodeId(record.Node);
             if (node != _cluster.Self)
             {
-                news |= _cluster.Learn(node, NodeAddresses.Of(record));
+                hasNewAddress |= _cluster.Learn(node, NodeAddresses.Of(record));
                 _cluster.LearnShutdown(node, record.IsShuttingDown);
                 _cluster.LearnAvoidsLeadership(node, record.AvoidsLeadership);
                 _cluster.LearnLoad(node, record.Load);
@@ -399,7 +399,7 @@ internal sealed partial class Gossip : IAsyncDisposable
             }
         }
 
-        return news;
+        return hasNewAddress;
     }
 
     /// <summary>A broadcast goes to all open streams, also to routers and to nodes that have no record yet.</summary>

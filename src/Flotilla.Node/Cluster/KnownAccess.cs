@@ -29,19 +29,21 @@ internal sealed class KnownAccess
     /// <summary>Adopts newer pages of the document, once all pages that the shards' descriptors refer to have arrived.</summary>
     /// <param name="shards">All known shards, including retired ones.</param>
     /// <param name="pages">The pages that came without a descriptor.</param>
-    /// <param name="areAll">
+    /// <param name="knowsAllShards">
     /// Whether every slot has a known owner. If not, a missing version may only mean that this process has not heard of the keeper yet.
     /// </param>
-    public void Learn(IReadOnlyList<ShardDescriptor> shards, AccessPages pages, bool areAll)
+    public void Learn(IReadOnlyList<ShardDescriptor> shards, AccessPages pages, bool knowsAllShards)
     {
         var keeper = AccessHolders.KeeperOf(shards);
-        _keeper = areAll || keeper is { AccessVersion: > 0 } ? keeper : null;
+        _keeper = knowsAllShards || keeper is { AccessVersion: > 0 } ? keeper : null;
         var document = AccessHolders.DocumentOf(shards, pages);
         _lacksPages = document is null;
         if (document is not null)
         {
-            // A descriptor without an index follows from the flags of the first start, and says nothing about users.
-            Learn(document, isKnown: AccessHolders.NewestOf(shards) is not null || (areAll && keeper is { Version.Index: > 0 }));
+            // The users are known if some shard has a document, or if the keeper is certain and has none. A descriptor without a log
+            // index does not prove that, because it follows from the flags of the first start.
+            var isKnown = AccessHolders.NewestOf(shards) is not null || (knowsAllShards && keeper is { Version.Index: > 0 });
+            Learn(document, isKnown);
         }
     }
 
@@ -73,7 +75,9 @@ internal sealed class KnownAccess
             }
 
             var next = state.Pages.With(pages.Present);
-            if (!_isForgotten && ReferenceEquals(next, state.Pages) && (state.IsKnown || !isKnown))
+            var hasNewPages = !ReferenceEquals(next, state.Pages);
+            var becomesKnown = isKnown && !state.IsKnown;
+            if (!_isForgotten && !hasNewPages && !becomesKnown)
             {
                 return;
             }

@@ -140,10 +140,10 @@ internal sealed class ShardRoute : IRoute
         while (true)
         {
             var seen = Leader;
-            var newer = term > seen.Term
-                || (term == seen.Term && seen.Leader.IsNone && !leader.IsNone)
-                || (term == seen.Term && seen.Leader == source && leader.IsNone && !seen.Leader.IsNone);
-            if (!newer)
+            var learnsLeader = seen.Leader.IsNone && !leader.IsNone;
+            var leaderResigns = !seen.Leader.IsNone && seen.Leader == source && leader.IsNone;
+            var isNewer = term > seen.Term || (term == seen.Term && (learnsLeader || leaderResigns));
+            if (!isNewer)
             {
                 return false;
             }

@@ -87,6 +87,8 @@ internal sealed class Silences(
     {
         var others = cluster.Nodes.Keys.Where(node => node != cluster.Self).ToList();
         var hearsOthers = others.Exists(cluster.IsAlive);
+
+        // The time to add to the silences (rule 1). A longer gap between two ticks means that this process was paused.
         var ms = hearsOthers ? Math.Min(NodeClock.Now.MsSince(_checkedAt), 2 * PeriodMs) : 0;
         _checkedAt = NodeClock.Now;
         _nodes = others.ToImmutableDictionary(static node => node, node =>
@@ -94,12 +96,12 @@ internal sealed class Silences(
             var before = _nodes.GetValueOrDefault(node);
             var directory = cluster.DirectoryOf(node);
             var boot = Works(node) ? bootOf(node) : null;
-            return new Silence(
-                Works(node) || IsZoneBack(node) ? 0 : before.Ms + ms,
-                directory,
-                (directory == before.Directory ? before.MsOfEarlier : before.Ms) + ms,
-                boot,
-                hearsOthers ? NextHistory(node, before, boot, ms) : before.History);
+            var silentMs = Works(node) || IsZoneBack(node) ? 0 : before.Ms + ms;
+
+            // When the node comes back with a new directory, its silence so far goes on as that of the earlier directory.
+            var earlierDirectoryMs = (directory == before.Directory ? before.MsOfEarlier : before.Ms) + ms;
+            var history = hearsOthers ? NextHistory(node, before, boot, ms) : before.History;
+            return new Silence(silentMs, directory, earlierDirectoryMs, boot, history);
         });
         return new(TimeSpan.FromMilliseconds(PeriodMs));
     }

@@ -20,7 +20,7 @@ internal sealed class Topology(ClusterState cluster)
     // The descriptors from which the routes got their members and facts.
     private readonly Dictionary<ShardKey, ShardDescriptor> _followed = [];
     private readonly HashSet<ShardKey> _notMemberOf = [];
-    private Dictionary<ShardKey, SlotSet> _slots = [];
+    private Dictionary<ShardKey, SlotSet> _previousSlots = [];
 
     /// <summary>The present and the intended owner of each slot, as far as known.</summary>
     public OwnershipView View { get; private set; } = OwnershipView.Of(GossipTable.Empty);
@@ -197,11 +197,15 @@ internal sealed class Topology(ClusterState cluster)
         foreach (var shard in view.Shards.Where(static d => d.State != ShardState.Retired))
         {
             var owned = view.OwnedBy(shard);
-            slots.Add(
-                shard.Key,
-                unowned.IsEmpty || !_slots.TryGetValue(shard.Key, out var before) ? owned : owned.Union(before.Intersect(unowned)));
+            if (!unowned.IsEmpty && _previousSlots.TryGetValue(shard.Key, out var before))
+            {
+                owned = owned.Union(before.Intersect(unowned));
+            }
+
+            slots.Add(shard.Key, owned);
         }
 
-        return _slots = slots;
+        _previousSlots = slots;
+        return slots;
     }
 }

@@ -20,7 +20,7 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     // Null once the table is confirmed; empty once it is dropped.
     private IReadOnlyList<GossipItem>? _kept = [.. kept.Items().Where(static item => item is not NodeItem)];
 
-    /// <summary>No replica has met its leader yet.</summary>
+    /// <summary>The shards are still unconfirmed, because no replica has met its leader yet.</summary>
     public bool AreOpen => _kept is not null;
 
     /// <summary>Adds the unconfirmed shards to a table.</summary>
@@ -35,7 +35,13 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     }
 
     /// <summary>Discards the unconfirmed shards, because another data directory is the member instead of a local replica.</summary>
-    public void Drop() => _kept = _kept is null ? null : [];
+    public void Drop()
+    {
+        if (AreOpen)
+        {
+            _kept = [];
+        }
+    }
 
     /// <summary>
     /// Answers a digest while the shards are unconfirmed. The answer is a <c>News</c> message, because a difference without shards would

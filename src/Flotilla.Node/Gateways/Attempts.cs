@@ -15,7 +15,7 @@ internal static class Attempts
     /// <summary>How often a request may be forwarded from node to node.</summary>
     public const int HopLimit = 3;
 
-    /// <summary>Asks the local replica. With <paramref name="more"/> it does not wake the replica's loop.</summary>
+    /// <summary>Asks the local replica. If <paramref name="more"/> requests follow, the caller wakes the replica's loop later.</summary>
     public static ValueTask<Outcome> LocalAsync(HostedReplica local, in ReplicaRequest request, NodeId leader, bool more = false)
     {
         var call = new LocalAttempt(in request, leader);
@@ -62,12 +62,15 @@ internal static class Attempts
     public static async ValueTask<Outcome> RemoteAsync(
         PeerSession session, ShardRoute route, ReplicaRequest replicaRequest, int hops, bool anyReplica, bool more = false)
     {
+        // During an upgrade, a node with an older release may not know the command's format.
         if (session.Remote.Release.Newest < Release.Own.Newest && replicaRequest.Command.Level > session.Remote.Release.Newest)
         {
             return Outcome.Of(ResultCode.NeedsUpgrade, null, route.Leader.Leader);
         }
 
         var timeoutMs = (int)Math.Clamp(replicaRequest.Deadline.MsSince(NodeClock.Now), 1, 600_000);
+
+        // The message is one of three kinds: a page of a scan, a get, or a write (which stands for every other command).
         var request = replicaRequest.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, replicaRequest.Stale)
             : replicaRequest.Command.Kind != CommandKind.Get ? CallRequest.Write(0, route.Shard, hops, timeoutMs, replicaRequest.Command)
             : CallRequest.Get(0, route.Shard, hops, timeoutMs, replicaRequest.Command.Key, replicaRequest.Stale);
@@ -76,6 +79,7 @@ internal static class Attempts
         var leader = route.Leader.Leader;
         return outcome switch
         {
+            // TryHold reserves memory for the value that a read has fetched. Without that memory, the value is dropped.
             ForwardOutcome.Answered when !replicaRequest.IsWrite && replicaRequest.TryHold?.Invoke(reply.Result.Value.Length) == false =>
                 Outcome.Of(ResultCode.Overloaded, LocalAttempt.TooManyValues, leader),
             ForwardOutcome.Answered => new Outcome(reply.Result, reply.Page, reply.Leader.IsNone ? leader : reply.Leader, reply.Detail)

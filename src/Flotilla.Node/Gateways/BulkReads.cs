@@ -43,10 +43,10 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
             var began = Machine.Current.GetTimestamp();
             try
             {
-                using var open = await reader.OpenRecordsAsync(writer, _lane.Value.Stopping);
+                using var records = await reader.OpenRecordsAsync(writer, _lane.Value.Stopping);
                 await _lane.Value.Thread;
                 began = Machine.Current.GetTimestamp(); // Waiting for the records to open does not count as work.
-                done.TrySetResult(open is null || done.Task.IsCompleted ? null : read(open.Records, open.Slots));
+                done.TrySetResult(records is null || done.Task.IsCompleted ? null : read(records.Records, records.Slots));
             }
             catch (Exception e)
             {

@@ -15,32 +15,33 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 {
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _ended = new();
-    private TaskCompletionSource _housekept = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private TaskCompletionSource _sessionChanged = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <summary>The process stops, so waiting calls end without an answer.</summary>
     public bool HasEnded => _ended.IsCancellationRequested;
 
     /// <summary>Executes one call, until it has its <see cref="ClientCall.Outcome"/>.</summary>
-    public Task RunAsync(ClientCall call) => FinishAsync(call, Advance(call, null, out var housekept), housekept);
+    public Task RunAsync(ClientCall call) => FinishAsync(call, Advance(call, null, out var sessionChanged), sessionChanged);
 
     /// <summary>Steps a call.</summary>
     /// <param name="call">The call.</param>
     /// <param name="outcome">The outcome of its attempt; null if none was under way.</param>
-    /// <param name="housekept">Completes when a session is next opened or closed.</param>
-    public Step Advance(ClientCall call, in Outcome? outcome, out Task housekept)
+    /// <param name="sessionChanged">Completes when a session is next opened or closed.</param>
+    public Step Advance(ClientCall call, in Outcome? outcome, out Task sessionChanged)
     {
         if (call is ReadCall)
         {
-            housekept = Task.CompletedTask; // Reads need no session.
+            sessionChanged = Task.CompletedTask; // Reads need no session.
             return NextStep(call, in outcome, Now);
         }
 
         lock (_gate)
         {
-            // During shutdown, a session that began to open afterwards has a deadline even beyond Now.
+            // During shutdown the call must see its deadline as passed. Now is then far in the future, but a session that began to open
+            // during the shutdown has an even later deadline.
             var step = NextStep(call, in outcome, HasEnded && call.Deadline > Now ? call.Deadline : Now);
             _ = Housekeep();
-            housekept = _housekept.Task;
+            sessionChanged = _sessionChanged.Task;
             return step;
         }
     }
@@ -49,18 +50,18 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     public ValueTask<Outcome> RequestAsync(ClientCall call) => replicas.RequestAsync(in call.Target, in call.Attempt);
 
     /// <summary>Executes the rest of a call, after <see cref="Advance"/> has returned this step and task.</summary>
-    public async Task FinishAsync(ClientCall call, Step step, Task housekept)
+    public async Task FinishAsync(ClientCall call, Step step, Task sessionChanged)
     {
         while (step != Step.Done)
         {
             if (step == Step.Send)
             {
-                step = Advance(call, await RequestAsync(call), out housekept);
+                step = Advance(call, await RequestAsync(call), out sessionChanged);
             }
             else
             {
-                await WaitAsync(call, housekept);
-                step = Advance(call, null, out housekept);
+                await WaitAsync(call, sessionChanged);
+                step = Advance(call, null, out sessionChanged);
             }
         }
     }
@@ -143,12 +144,13 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         return step;
     }
 
+    /// <summary>Executes several calls together. Here and below, <c>steps[i]</c> is the next step of <c>calls[i]</c>.</summary>
     private async Task RunAsync(IReadOnlyList<ClientCall> calls)
     {
         var steps = new Step[calls.Count];
-        while (!AdvanceAll(calls, steps, out var housekept))
+        while (!AdvanceAll(calls, steps, out var sessionChanged))
         {
-            await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], housekept);
+            await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], sessionChanged);
         }
 
         await FinishAsync(calls, steps, await RequestTogetherAsync(calls, steps));
@@ -158,6 +160,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     private async Task FinishAsync(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
     {
         Answered(calls, steps, outcomes);
+
+        // The calls stay together for as long as none of them has to wait.
         while (steps.Contains(Step.Send) && !steps.Contains(Step.Wait))
         {
             Answered(calls, steps, await RequestTogetherAsync(calls, steps));
@@ -170,7 +174,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     // Returns true once a call is ready for an attempt, or none is left to wait for.
-    private bool AdvanceAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task housekept)
+    private bool AdvanceAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task sessionChanged)
     {
         lock (_gate)
         {
@@ -181,7 +185,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             }
 
             _ = Housekeep();
-            housekept = _housekept.Task;
+            sessionChanged = _sessionChanged.Task;
             return steps.Contains(Step.Send) || !steps.Contains(Step.Wait);
         }
     }
@@ -233,6 +237,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         return outcomes;
     }
 
+    /// <summary>Gives each call that has made an attempt its outcome, and stores the call's next step.</summary>
     private void Answered(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
     {
         lock (_gate)
@@ -247,19 +252,21 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         }
     }
 
+    /// <summary>Runs the calls of one key one after the other, and those of different keys in parallel.</summary>
     private Task RunByKeyAsync(IEnumerable<ClientCall> calls) =>
-        Task.WhenAll(calls.GroupBy(static call => call.Attempt.Command.Key, KeyComparer.Instance).Select(async lane =>
+        Task.WhenAll(calls.GroupBy(static call => call.Attempt.Command.Key, KeyComparer.Instance).Select(async callsOfKey =>
         {
-            foreach (var call in lane)
+            foreach (var call in callsOfKey)
             {
                 await RunAsync(call);
             }
         }));
 
-    private ValueTask WaitAsync(ClientCall call, Task housekept)
+    /// <summary>Waits until the call's pause is over, its route has changed, or a session that it waits for may be ready.</summary>
+    private ValueTask WaitAsync(ClientCall call, Task sessionChanged)
     {
         var news = (Task)call.News!;
-        return UntilAsync(call.WaitsForSession ? Waits.Any(news, housekept) : news, call.WaitMs);
+        return UntilAsync(call.WaitsForSession ? Waits.Any(news, sessionChanged) : news, call.WaitMs);
     }
 
     /// <summary>Opens and closes sessions that are due. Call it under the lock.</summary>
@@ -284,8 +291,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
         lock (_gate)
         {
-            _housekept.SetResult();
-            _housekept = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            _sessionChanged.SetResult();
+            _sessionChanged = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         }
     }
 }

@@ -12,7 +12,7 @@ internal sealed class FetchedValues(RequestMemory memory) : IDisposable
 {
     private readonly Lock _gate = new();
     private int _uncountedBytes;
-    private long _bytes;
+    private long _reservedBytes;
     private bool _hasEnded;
 
     /// <summary>Reserves memory for a value. False if there is none: drop the value.</summary>
@@ -28,7 +28,11 @@ internal sealed class FetchedValues(RequestMemory memory) : IDisposable
 
             // An abandoned attempt may get its answer after the batch has ended.
             var isHeld = !_hasEnded && memory.TryTake(bytes);
-            _bytes += isHeld ? bytes : 0;
+            if (isHeld)
+            {
+                _reservedBytes += bytes;
+            }
+
             return isHeld;
         }
     }
@@ -38,8 +42,8 @@ internal sealed class FetchedValues(RequestMemory memory) : IDisposable
     {
         lock (_gate)
         {
-            memory.Return(_bytes);
-            (_bytes, _hasEnded) = (0, true);
+            memory.Return(_reservedBytes);
+            (_reservedBytes, _hasEnded) = (0, true);
         }
     }
 }

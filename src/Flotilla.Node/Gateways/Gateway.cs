@@ -77,8 +77,8 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <inheritdoc/>
     public async ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)
     {
-        var load = command.Kind == CommandKind.RedisWait ? 0 : 1; // A blocked client is idle.
-        Interlocked.Add(ref _inFlight, load);
+        var inFlight = command.Kind == CommandKind.RedisWait ? 0 : 1; // A blocked client is idle.
+        Interlocked.Add(ref _inFlight, inFlight);
         try
         {
             var began = NodeClock.Now;
@@ -94,15 +94,15 @@ internal sealed class Gateway : IGateway, IDisposable
 
             // Most calls end with their first attempt, and need no task of their own.
             var call = CallOf(in command, options, began);
-            var step = _runner.Advance(call, null, out var housekept);
+            var step = _runner.Advance(call, null, out var sessionChanged);
             if (step == Step.Send)
             {
-                step = _runner.Advance(call, await _runner.RequestAsync(call), out housekept);
+                step = _runner.Advance(call, await _runner.RequestAsync(call), out sessionChanged);
             }
 
             if (step != Step.Done)
             {
-                await _runner.FinishAsync(call, step, housekept);
+                await _runner.FinishAsync(call, step, sessionChanged);
             }
 
             return call.Outcome.Result.Reason is Reason.Conflict
@@ -115,7 +115,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
         finally
         {
-            Interlocked.Add(ref _inFlight, -load);
+            Interlocked.Add(ref _inFlight, -inFlight);
         }
     }
 
@@ -128,21 +128,21 @@ internal sealed class Gateway : IGateway, IDisposable
         var run = new BatchRun(commands, options, NodeClock.Now);
         using var fetched = run.Gets > 1 ? new FetchedValues(_fetched) : null;
 
-        // The timeout is for the whole batch, so later commands get no extra time.
-        var terms = new ReplicaRequest(default, default, options.Stale, options.Forward, DeadlineOf(run.Began, options));
+        // The template has what the requests of all commands share. Its deadline is for the whole batch, so later ones get no extra time.
+        var template = new ReplicaRequest(default, default, options.Stale, options.Forward, DeadlineOf(run.Began, options));
         Interlocked.Add(ref _inFlight, run.Answers.Length);
         try
         {
             if (run.Gets == commands.Count && !Probes.Outages.Any)
             {
-                await GetHereAsync(run, terms);
+                await TryLocalGetsAsync(run, template);
             }
 
-            terms = terms with { TryHold = fetched is null ? null : fetched.TryHold };
+            template = template with { TryHold = fetched is null ? null : fetched.TryHold };
             while (run.HasNext())
             {
                 var began = NodeClock.Now;
-                var batch = NextBatch(run, in terms, out var transaction);
+                var batch = NextBatch(run, in template, out var transaction);
                 await _runner.RunAsync(batch);
                 foreach (var index in TakeAnswers(run, batch, began))
                 {
@@ -179,7 +179,7 @@ internal sealed class Gateway : IGateway, IDisposable
             ? answer with { Code = ResultCode.UnsupportedInMode, Records = [], Next = null, Detail = OnlyStale, IsStale = false }
             : answer;
         Meter.Count(CallKind.Scan, answer.Code, began);
-        return WithMissing(answer);
+        return WithSilentNodes(answer);
     }
 
     /// <inheritdoc/>
@@ -198,7 +198,7 @@ internal sealed class Gateway : IGateway, IDisposable
             : await new TogetherRead(_cluster, request => ReadAsync(request, options), _runner, Coordinator)
                 .RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
         Meter.Count(CallKind.Scan, answer.Code, began);
-        return WithMissing(answer);
+        return WithSilentNodes(answer);
     }
 
     /// <summary>Closes this process's sessions at the shards before it stops. Takes at most <paramref name="timeout"/>.</summary>
@@ -207,18 +207,18 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <summary>The process stops: ends the waiting calls, because no attempt gets an answer any more.</summary>
     public void Dispose() => _runner.Dispose();
 
-    private ValueTask GetHereAsync(BatchRun run, ReplicaRequest terms) =>
-        LocalGets.RunAsync(run.Commands, _cluster.Table, _targets, terms, (index, route, outcome) =>
+    private ValueTask TryLocalGetsAsync(BatchRun run, ReplicaRequest template) =>
+        LocalGets.RunAsync(run.Commands, _cluster.Table, _targets, template, (index, route, outcome) =>
         {
             Meter.Count(CallKind.Get, outcome.Code, run.Began);
             run.AnswerAhead(index, ToAnswer(isRead: true, route, in outcome, run.Options));
         });
 
     /// <summary>Takes the next commands that may be under way together. They end before a transaction, which is returned too.</summary>
-    private CallBatch NextBatch(BatchRun run, in ReplicaRequest terms, out Command? transaction)
+    private CallBatch NextBatch(BatchRun run, in ReplicaRequest template, out Command? transaction)
     {
         var table = _cluster.Table;
-        var batch = new CallBatch(_book, terms, run.Options.IsRetry, run.BeginPart(MaxTogether));
+        var batch = new CallBatch(_book, template, run.Options.IsRetry, run.BeginPart(MaxTogether));
         for (transaction = null; batch.Count < MaxTogether && run.HasNext(); run.Next++)
         {
             var command = run.Commands[run.Next];
@@ -370,7 +370,8 @@ internal sealed class Gateway : IGateway, IDisposable
         }
     }
 
-    // A retry may have been executed before, so its answer must not claim that nothing was written.
+    // Refuses a command at once if its shard is down and the client wants that. A retry is never refused like this: it may have been
+    // executed before, so its answer must not claim that nothing was written.
     private Outcome? OutageOf(in Command command, CallOptions options) =>
         options is { FailsFast: true, IsRetry: false } && Probes.Outages.Any ? OutageOf(_cluster.Table.Of(command.Key.Span)) : null;
 
@@ -399,12 +400,12 @@ internal sealed class Gateway : IGateway, IDisposable
             : outcome;
     }
 
-    private ScanAnswer WithMissing(ScanAnswer answer) =>
+    private ScanAnswer WithSilentNodes(ScanAnswer answer) =>
         answer.Code == ResultCode.Ok ? answer
-            : answer with { Detail = WithMissing(answer.Code, answer.Detail, _cluster.Table.Of(answer.Shard)) };
+            : answer with { Detail = WithSilentNodes(answer.Code, answer.Detail, _cluster.Table.Of(answer.Shard)) };
 
     /// <summary>Adds the shard's nodes that do not answer, if they may be the reason for the failure.</summary>
-    private string? WithMissing(ResultCode code, string? detail, ShardRoute? route)
+    private string? WithSilentNodes(ResultCode code, string? detail, ShardRoute? route)
     {
         if (code is not (ResultCode.NoQuorum or ResultCode.Indeterminate) || route is null or IRoute { Awaited.Count: > 0 })
         {
@@ -440,7 +441,7 @@ internal sealed class Gateway : IGateway, IDisposable
 
     private Answer ToAnswer(bool isRead, ShardRoute? route, in Outcome outcome, CallOptions options)
     {
-        var detail = WithMissing(outcome.Code, outcome.Detail, route);
+        var detail = WithSilentNodes(outcome.Code, outcome.Detail, route);
         var hint = outcome.Code is ResultCode.Ok or ResultCode.NotFound ? null : _cluster.HttpOf(outcome.Leader);
         return new Answer(outcome.Result, route?.Shard ?? default, outcome.Leader, hint, detail)
         {

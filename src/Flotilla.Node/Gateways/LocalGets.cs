@@ -34,6 +34,8 @@ internal sealed class LocalGets
         IReadOnlyList<Command> gets, RoutingTable table, Targets targets, ReplicaRequest how, Action<int, ShardRoute, Outcome> answer)
     {
         var groups = Group(gets, table);
+
+        // Submit the request of each group, and drop the groups that can't be read here. Then wake each loop once.
         groups.RemoveAll(group => !group.TryBegin(targets, in how));
         foreach (var group in groups)
         {
@@ -59,6 +61,7 @@ internal sealed class LocalGets
                 continue;
             }
 
+            // Begin a group for a new shard, or if the shard's group is full. Its capacity is twice an even share of the gets.
             if (!byShard.TryGetValue(route, out var group) || group._keys.Count == ScanRequest.MaxKeys)
             {
                 groups.Add(byShard[route] = group = new LocalGets(route, (2 * gets.Count / table.Shards.Count) + 1));
@@ -94,6 +97,8 @@ internal sealed class LocalGets
         }
 
         // The page has the records in the order of the keys, without the missing ones, and only those of the slots that it names.
+        // So walk through the gets and the records together; next is the first record that no get has matched yet. If the page was cut
+        // short (More), stop after its last record, because the later keys may exist.
         var next = 0;
         for (var i = 0; i < _gets.Count && (next < page.Records.Count || !page.More); i++)
         {

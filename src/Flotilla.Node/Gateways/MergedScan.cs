@@ -77,6 +77,7 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
                     };
                 }
 
+                // The slots that this page adds: those still missing, unless another shard has a newer claim to them.
                 var part = page.Slots.Intersect(missing).Except(shards[i].Facts.Overruled);
                 if (!part.IsEmpty)
                 {
@@ -94,6 +95,8 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
                     return new ScanAnswer(ResultCode.Ok, merged, next, default, default, null, null)
                     {
                         Modes = [.. modes],
+                        // A Redis database with a prefix of its own is in one shard. Otherwise the counts of the pages are added up,
+                        // and the sum is unknown (null) if only some slots of a page are used.
                         Count = RedisDatabase.PrefixLength(request.Prefix.Span) > 0 ? pages[0].Page.Count
                             : pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
                         Moments = [.. pages.Where(static part => !part.Page.Moment.IsEmpty).Select(static part => part.Page.Moment)],

@@ -64,9 +64,16 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
         route is not null && _outages.TryGetValue(route, out var outage) && outage.Ms >= ms && !outage.HasEnded && IsInTrouble(route);
 
     /// <summary>This process sees no leader or no majority of a shard.</summary>
-    public bool IsInTrouble(ShardRoute route) =>
-        route.Leader.Leader is var leader && !route.Slots.IsEmpty
-        && (leader.IsNone || !cluster.IsAlive(leader) || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2);
+    public bool IsInTrouble(ShardRoute route)
+    {
+        var leader = route.Leader.Leader;
+        if (route.Slots.IsEmpty)
+        {
+            return false;
+        }
+
+        return leader.IsNone || !cluster.IsAlive(leader) || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2;
+    }
 
     /// <summary>How long a shard has not answered, and its latest probe. The outage has ended once a probe succeeds.</summary>
     private sealed record Outage(long Ms, Task<bool> Probe)

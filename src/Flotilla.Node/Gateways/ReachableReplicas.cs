@@ -93,7 +93,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 
         if (target.IsOpen)
         {
-            return OfVoterAsync(stream, route, request, target.TimeoutMs!.Value, more);
+            return RequestFromVoterAsync(stream, route, request, target.TimeoutMs!.Value, more);
         }
 
         var limited = target.TimeoutMs is { } ms
@@ -120,7 +120,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     /// or slow for a multiple of it. The caller then tries another voter.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private static async ValueTask<Outcome> OfVoterAsync(
+    private static async ValueTask<Outcome> RequestFromVoterAsync(
         PeerSession stream, ShardRoute route, ReplicaRequest request, double timeoutMs, bool more)
     {
         var began = NodeClock.Now;
@@ -131,7 +131,8 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         }
 
         var task = answer.AsTask();
-        for (var waitMs = timeoutMs; ;)
+        var waitMs = timeoutMs;
+        while (true)
         {
             var timeout = TimeSpan.FromMilliseconds(Math.Ceiling(waitMs));
             await ((Task)task).Within(timeout).Quietly();
@@ -154,6 +155,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
                 return Outcome.Of(ResultCode.Indeterminate, $"node {node} did not answer in {(long)now.MsSince(began)} ms", node);
             }
 
+            // The voter was heard from meanwhile. Wait until its silence could reach the timeout.
             waitMs = Math.Max(timeoutMs - silentMs, 1);
         }
     }

@@ -94,9 +94,15 @@ internal sealed class ShardProbes : IShardProbes
         }
 
         var (request, copies) = (RequestOf(route, timeoutMs), 0);
-        await foreach (var answer in Waits.Each(route.Voters.Select(voter => HasAllAsync(route, voter, request))))
+        await foreach (var hasAllWrites in Waits.Each(route.Voters.Select(voter => HasAllAsync(route, voter, request))))
         {
-            if (answer && ++copies >= wanted)
+            if (!hasAllWrites)
+            {
+                continue;
+            }
+
+            copies++;
+            if (copies >= wanted)
             {
                 break;
             }

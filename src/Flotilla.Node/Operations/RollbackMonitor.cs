@@ -85,9 +85,11 @@ internal sealed class RollbackMonitor(
             }
         }
 
+        // The first reason that is found stays. A rollback that a replica has detected comes before the check for another cluster.
         _reason ??= host.Replicas
             .Select(static hosted => hosted.Status.Rollback?.ToString())
-            .FirstOrDefault(static reason => reason is not null) ?? CheckForeign();
+            .FirstOrDefault(static reason => reason is not null);
+        _reason ??= CheckForeign();
         if (_reason is { } found)
         {
             StepAside(found);
@@ -117,13 +119,13 @@ internal sealed class RollbackMonitor(
     private void CollectPromises(HostedReplica hosted)
     {
         var group = hosted.Genesis.Group;
-        var now = (hosted.Status.Term, hosted.Status.CommitIndex);
+        var position = (hosted.Status.Term, hosted.Status.CommitIndex);
         if (!_collectedAt.TryGetValue(group, out var before)
-            || before != now
+            || before != position
             || hosted.Status.Epoch is not null
             || _promises.GetValueOrDefault(group) is null)
         {
-            _collectedAt[group] = now;
+            _collectedAt[group] = position;
             hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
             {
                 var promises = replica.Raft.Promises;
@@ -221,9 +223,8 @@ internal sealed class RollbackMonitor(
                 + "If a majority was rolled back, start one of these nodes with --accept-rollback: "
                 + "writes that no running node has are then lost",
         };
-        if (answer.Code == ChangeCode.Done
-            && !cluster.Table.Shards.Any(shard => shard.Members.Contains(self))
-            && TryMark(reason, hasLeft: true))
+        var hasLeftAllShards = answer.Code == ChangeCode.Done && !cluster.Table.Shards.Any(shard => shard.Members.Contains(self));
+        if (hasLeftAllShards && TryMark(reason, hasLeft: true))
         {
             throw new NodeRebuildsException($"Node {self} restarts with an empty data directory, since its own {reason}.");
         }

@@ -47,7 +47,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
     {
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         var pending = new List<ShardRoute>();
-        Instant retry = default;
+        Instant retryAt = default;
         while (true)
         {
             foreach (var route in cluster.Table.Shards)
@@ -58,6 +58,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
                 }
             }
 
+            // A shard is done once another node is known to lead it.
             pending.RemoveAll(route => route.Leader.Leader is { IsNone: false } leader && leader != cluster.Self);
             if (pending.Count == 0 || NodeClock.Now >= deadline)
             {
@@ -65,9 +66,9 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
             }
 
             // The transfer may have failed, or not have begun. Asking again is harmless while one is under way.
-            if (NodeClock.Now >= retry)
+            if (NodeClock.Now >= retryAt)
             {
-                retry = NodeClock.Now.PlusMs(RetryMs);
+                retryAt = NodeClock.Now.PlusMs(RetryMs);
                 pending.ForEach(Request);
             }
 
@@ -86,8 +87,9 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
     {
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
 
-        // Two checks in a row: answers given before the first check have been sent and read by the second.
-        for (var quiet = 0; quiet < 2 && NodeClock.Now < deadline;)
+        // Wait for two idle checks in a row: answers given before the first check have been sent and read by the second.
+        var idleChecks = 0;
+        while (idleChecks < 2 && NodeClock.Now < deadline)
         {
             var waiting = underWay() > 0 || transport.Links.Any(static link => link.Session is { OwesAnswers: true });
             foreach (var loop in loops)
@@ -99,7 +101,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
                 waiting |= !counted.IsCompletedSuccessfully || await counted > 0;
             }
 
-            quiet = waiting ? 0 : quiet + 1;
+            idleChecks = waiting ? 0 : idleChecks + 1;
             await Machine.Current.Delay(PollMs);
         }
     }

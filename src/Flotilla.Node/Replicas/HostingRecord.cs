@@ -23,7 +23,7 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
     private readonly HashSet<GroupId> _retired = [.. state.Retired.Select(static shard => shard.Group)];
     private readonly Dictionary<GroupId, DeletedReplica> _deleted = state.Deleted.ToDictionary(static replica => replica.Group);
     private int _level = state.Level;
-    private Instant _keepsNotBefore;
+    private Instant _nextWriteAt;
 
     /// <summary>Whether the disk may have a replica of a group: not if the shard is retired, or while an old replica is erased.</summary>
     public bool MayHost(GroupId group)
@@ -83,7 +83,7 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
     {
         lock (_gate)
         {
-            if (NodeClock.Now.MsSince(_keepsNotBefore) >= AbandonedAfterMs)
+            if (NodeClock.Now.MsSince(_nextWriteAt) >= AbandonedAfterMs)
             {
                 state.Obstacles.Forget(Storing);
             }
@@ -94,7 +94,7 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
     {
         lock (_gate)
         {
-            if (NodeClock.Now < _keepsNotBefore)
+            if (NodeClock.Now < _nextWriteAt)
             {
                 return false;
             }
@@ -105,7 +105,7 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
             }
 
             // The old file is intact, because the new one is written beside it.
-            _keepsNotBefore = NodeClock.Now.PlusMs(PauseAfterFailureMs);
+            _nextWriteAt = NodeClock.Now.PlusMs(PauseAfterFailureMs);
             return false;
         }
     }

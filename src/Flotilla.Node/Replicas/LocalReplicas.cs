@@ -108,7 +108,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         gossip.Begin(Host.Recover());
         foreach (var member in Host.KnownMembers())
         {
-            LearnOf(member);
+            LearnAddressOf(member);
         }
     }
 
@@ -291,6 +291,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     {
         var status = hosted.Status;
         var key = new ShardKey(status.Shard, hosted.Genesis.Group.Value);
+
+        // Report to gossip once it is clear whether this data directory is the member: either another directory has taken its place,
+        // or the replica has a leader or takes part in mode quorum or async (an epoch).
         if (status.MembershipIsTaken || !status.Leader.IsNone || status.Epoch is not null)
         {
             _gossip.NoteMembership(key, !status.MembershipIsTaken);
@@ -338,7 +341,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         var raft = hosted.Replica.Raft;
         foreach (var member in raft.Configuration.Members)
         {
-            LearnOf(member);
+            LearnAddressOf(member);
         }
 
         _gossip.ConnectAll();
@@ -387,7 +390,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     }
 
     /// <summary>Uses the address from the configuration, which may be old, if no other address is known.</summary>
-    private void LearnOf(Member member)
+    private void LearnAddressOf(Member member)
     {
         if (member.Address.Length > 0 && !_cluster.Nodes.ContainsKey(member.Id))
         {
@@ -416,6 +419,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _wal.Reclaimer.Shorten();
     }
 
+    /// <summary>Asks a replica to free its old log entries. See <see cref="WalRelief.LetGo"/> for the two indexes.</summary>
     private void LetGo(GroupId group, LogIndex through, LogIndex older)
     {
         if (Host.Of(group) is { } hosted)

@@ -43,7 +43,7 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
             {
                 Send(session, new MoveEnvelope(group, MoveMessageCodec.Encode(message)));
             }
-            else if (Between(route, leader) is { } other)
+            else if (ChooseRelay(route, leader) is { } other)
             {
                 Send(other, new MoveEnvelope(group, MoveMessageCodec.Encode(message), PassOn: true));
             }
@@ -95,7 +95,7 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
     /// Chooses a node that may reach the leader when this one does not. Other voters of the shard come first, because they know
     /// best which node leads.
     /// </summary>
-    private PeerSession? Between(ShardRoute route, NodeId leader)
+    private PeerSession? ChooseRelay(ShardRoute route, NodeId leader)
     {
         var living = transport.Links
             .Where(link => !link.IsRouter && link.Peer != leader && cluster.IsAlive(link.Peer) && link.Session is not null)

@@ -61,7 +61,8 @@ internal sealed class ReplicaHost
         _cluster = cluster;
         _log = log;
 
-        // The group id of a shard created here follows from this directory's id. For deleted replicas nothing else is stored.
+        // The shards that began here: those of genesis with this node as first voter, those created here later, and those created here
+        // and deleted since. A deleted one is recognized by its group id, which follows from this directory's id.
         _beganHere =
         [
             .. state.Genesis.Shards
@@ -107,30 +108,30 @@ internal sealed class ReplicaHost
     /// </returns>
     public IReadOnlyList<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)> Recover()
     {
-        var known = _state.Wal.Groups.ToHashSet();
-        var late = _state.LateShards.Select(shard => GenesisOfLateShard(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
+        var groupsInLog = _state.Wal.Groups.ToHashSet();
+        var lateShards = _state.LateShards.Select(shard => GenesisOfLateShard(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
         var first = _state.Genesis.Shards.Where(shard => !_state.Retired.Any(retired => retired.Group == shard.Group)).ToArray();
-        var hosts = first
+        var hostedGroups = first
             .Where(shard => Record.MayHost(shard.Group))
             .Where(shard =>
                 VotersOf(shard).Contains(_options.NodeId)
-                || known.Contains(shard.Group)
+                || groupsInLog.Contains(shard.Group)
                 || _state.Records.StateOf(shard.Group) is not null
                 || _state.Snapshots.Latest(shard.Group) is not null)
-            .Concat(late)
+            .Concat(lateShards)
             .Select(static shard => shard.Group)
             .ToHashSet();
 
-        var loaded = Load(hosts);
-        var registers = Machine.Current.Map(hosts, group => (group, RegisterDisk.Recover(_state.Checkpoints, _state.Wal, group)))
+        var loaded = Load(hostedGroups);
+        var registers = Machine.Current.Map(hostedGroups, group => (group, RegisterDisk.Recover(_state.Checkpoints, _state.Wal, group)))
             .ToDictionary();
         var promises = _state.Rollback.ReadPromises();
         var clock = NodeClock.Read();
         var shards = new List<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)>();
-        foreach (var shard in first.Concat(late))
+        foreach (var shard in first.Concat(lateShards))
         {
-            shards.Add((AppliedShard.DescribeFirst(shard, _cluster.Nodes), late.Contains(shard) ? [] : shard.Voters));
-            if (hosts.Contains(shard.Group))
+            shards.Add((AppliedShard.DescribeFirst(shard, _cluster.Nodes), lateShards.Contains(shard) ? [] : shard.Voters));
+            if (hostedGroups.Contains(shard.Group))
             {
                 var snapshot = loaded.GetValueOrDefault(shard.Group);
                 var recovered = _state.Wal.Recovered(shard.Group) with
@@ -142,7 +143,7 @@ internal sealed class ReplicaHost
                     IsRolledBack = _state.Rollback.Reason is not null,
                     AcceptsRollback = _options.AcceptRollback,
                 };
-                var hosted = Make(shard, hosts.Count, recovered, clock, snapshot?.Machine, registers.GetValueOrDefault(shard.Group));
+                var hosted = Make(shard, hostedGroups.Count, recovered, clock, snapshot?.Machine, registers.GetValueOrDefault(shard.Group));
                 _replicas.Add(shard.Group, hosted);
                 _cluster.Host(shard.Group, hosted);
                 hosted.Loop.Add(hosted);
@@ -241,9 +242,12 @@ internal sealed class ReplicaHost
             _ => default,
         };
         var group = envelope.Group;
-        if (receiver != _state.Incarnation
-            || _cluster.Table.Shards.FirstOrDefault(r => r.Group == group) is not { } route
-            || !_beginning.TryAdd(group, true))
+        if (receiver != _state.Incarnation || _cluster.Table.Shards.FirstOrDefault(r => r.Group == group) is not { } route)
+        {
+            return;
+        }
+
+        if (!_beginning.TryAdd(group, true))
         {
             return;
         }
@@ -339,10 +343,10 @@ internal sealed class ReplicaHost
 
         lock (_gate)
         {
-            var left = new Dictionary<GroupId, HostedReplica>(_replicas);
-            left.Remove(hosted.Genesis.Group);
+            var remaining = new Dictionary<GroupId, HostedReplica>(_replicas);
+            remaining.Remove(hosted.Genesis.Group);
             _ended.Add(hosted.Genesis.Group);
-            Volatile.Write(ref _replicas, left);
+            Volatile.Write(ref _replicas, remaining);
         }
 
         _cluster.Host(hosted.Genesis.Group, replica: null);

@@ -31,12 +31,13 @@ internal static class SkewedShards
         foreach (var alike in skewed.GroupBy(static one => (one.Skew, one.NeedsUpgrade), static one => one.Shard))
         {
             var shards = string.Join(", ", alike.Order().Select(static shard => shard.ToString(CultureInfo.InvariantCulture)));
-            var text = $"The time of {(alike.Skip(1).Any() ? "shards" : "shard")} {shards} is {alike.Key.Skew} the clocks of the nodes, "
+            var areSeveral = alike.Skip(1).Any();
+            var text = $"The time of {(areSeveral ? "shards" : "shard")} {shards} is {alike.Key.Skew} the clocks of the nodes, "
                 + "so absolute expiry times are wrong. ";
             StatusProblem problem = alike.Key.NeedsUpgrade
                 ? new(StatusProblem.Warning, text + "Finish the upgrade, which corrects it.", "flotilla upgrade finish")
                 : new(StatusProblem.Warning, text + "The leader corrects it as soon as the shard accepts writes.");
-            yield return problem with { Kind = StatusKinds.ShardTimeSkew, Shard = alike.Skip(1).Any() ? null : alike.First() };
+            yield return problem with { Kind = StatusKinds.ShardTimeSkew, Shard = areSeveral ? null : alike.First() };
         }
     }
 }

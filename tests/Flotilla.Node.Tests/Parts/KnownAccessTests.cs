@@ -14,13 +14,13 @@ public sealed class KnownAccessTests
     public void No_version_is_certain_only_after_a_leader_has_told_of_its_shard()
     {
         Assert.Equal((0UL, false), Present);
-        _known.Learn([Shard(1, index: 0)], AccessPages.Empty, areAll: true);
+        _known.Learn([Shard(1, index: 0)], AccessPages.Empty, knowsAllShards: true);
         Assert.Equal((0UL, false), Present);
-        _known.Learn([Shard(2, index: 5)], AccessPages.Empty, areAll: false);
+        _known.Learn([Shard(2, index: 5)], AccessPages.Empty, knowsAllShards: false);
         Assert.Equal((0UL, false), Present);
         Assert.Null(_known.Keeper);
         var before = _known.State;
-        _known.Learn([Shard(1, index: 5), Shard(2, index: 5)], AccessPages.Empty, areAll: true);
+        _known.Learn([Shard(1, index: 5), Shard(2, index: 5)], AccessPages.Empty, knowsAllShards: true);
         Assert.Equal((0UL, true), Present);
         Assert.True(before.Superseded.IsCancellationRequested);
         Assert.Equal(1, _known.Keeper!.Shard.Value);
@@ -29,10 +29,10 @@ public sealed class KnownAccessTests
     [Fact]
     public void The_version_never_goes_back_unless_the_data_was_of_another_process()
     {
-        _known.Learn([Shard(1, version: 7)], AccessPages.Empty, areAll: true);
+        _known.Learn([Shard(1, version: 7)], AccessPages.Empty, knowsAllShards: true);
         var state = _known.State;
-        _known.Learn([Shard(1, version: 6)], AccessPages.Empty, areAll: true);
-        _known.Learn([], AccessPages.Empty, areAll: false);
+        _known.Learn([Shard(1, version: 6)], AccessPages.Empty, knowsAllShards: true);
+        _known.Learn([], AccessPages.Empty, knowsAllShards: false);
         Assert.Same(state, _known.State);
         Assert.False(state.Superseded.IsCancellationRequested);
 
@@ -40,7 +40,7 @@ public sealed class KnownAccessTests
         Assert.True(_known.IsKept is false);
         _known.Forget();
         Assert.Same(state, _known.State);
-        _known.Learn([Shard(1, version: 3)], AccessPages.Empty, areAll: true);
+        _known.Learn([Shard(1, version: 3)], AccessPages.Empty, knowsAllShards: true);
         Assert.Equal((3UL, true), Present);
         Assert.True(state.Superseded.IsCancellationRequested);
     }
@@ -49,9 +49,9 @@ public sealed class KnownAccessTests
     public void A_retired_shard_must_stay_until_another_one_has_its_last_version()
     {
         var retired = Shard(1, version: 7) with { State = ShardState.Retired };
-        _known.Learn([retired, Shard(2)], AccessPages.Empty, areAll: true);
+        _known.Learn([retired, Shard(2)], AccessPages.Empty, knowsAllShards: true);
         Assert.Equal((7UL, 2, false), (_known.State.Version, _known.Keeper!.Shard.Value, _known.IsKept));
-        _known.Learn([retired, Shard(2, version: 7)], AccessPages.Empty, areAll: true);
+        _known.Learn([retired, Shard(2, version: 7)], AccessPages.Empty, knowsAllShards: true);
         Assert.True(_known.IsKept);
     }
 
@@ -60,14 +60,14 @@ public sealed class KnownAccessTests
     {
         var (one, two) = (AccessPage.Of(1, 1, [1]), AccessPage.Of(2, 1, [2]));
         var shard = Shard(1) with { FormatLevel = DescriptorCodec.AccessPagesLevel, AccessVersions = [0, 1, 1] };
-        _known.Learn([shard], AccessPages.Empty.With([one]), areAll: true);
+        _known.Learn([shard], AccessPages.Empty.With([one]), knowsAllShards: true);
         Assert.Equal((0UL, false), Present);
-        _known.Learn([shard], AccessPages.Empty.With([one, two]), areAll: true);
+        _known.Learn([shard], AccessPages.Empty.With([one, two]), knowsAllShards: true);
         Assert.Equal((2UL, true), Present);
         Assert.True(_known.IsKept);
 
         // The newer page of a log that was lost stays until the keeper has taken it over.
-        _known.Learn([shard], AccessPages.Empty.With([one, AccessPage.Of(2, 5, [5])]), areAll: true);
+        _known.Learn([shard], AccessPages.Empty.With([one, AccessPage.Of(2, 5, [5])]), knowsAllShards: true);
         Assert.Equal((6UL, true), Present);
         Assert.False(_known.IsKept);
     }

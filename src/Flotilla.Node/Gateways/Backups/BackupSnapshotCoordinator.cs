@@ -71,6 +71,7 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
 
     private async Task<BackupSnapshot> TryCreateAsync(ulong id)
     {
+        // At first all voters of a shard take part, with the leader in front. Each round leaves only those at which it has succeeded.
         Keepers[] shards = [.. cluster.Table.Shards.Select(
             static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], NoAnswer))];
         foreach (var step in Rounds)
@@ -104,7 +105,10 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
                 return new(shard.Route, await SuccessfulAsync(shard.Nodes, requested), reply);
             }
 
-            failure = reply.Code == ChangeCode.Unreachable ? failure : reply;
+            if (reply.Code != ChangeCode.Unreachable)
+            {
+                failure = reply; // A replica's own reason tells more than "no answer".
+            }
         }
 
         return new(shard.Route, [], failure);

@@ -53,6 +53,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
             return new(ChangeCode.NotLeader, $"node {cluster.Self} has no voting replica of it");
         }
 
+        // Check is the first step, and creates the entry for this shard. The later steps look that entry up.
         if ((step == BackupStep.Check ? Add(id, local) : Find(id, shard)) is not { } kept)
         {
             return step == BackupStep.Check
@@ -124,6 +125,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
+        // A backup reads its snapshot at one node at a time. So a snapshot that was read here is renewed at all nodes.
         List<ulong> read;
         lock (_gate)
         {
@@ -222,6 +224,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
 
         public HostedReplica Local => local;
 
+        /// <summary>When the entry expires; <c>default</c> once it has been dropped.</summary>
         public Instant Until { get; set; }
 
         public BackupMark? Mark { get; set; }

@@ -47,7 +47,12 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
         {
             Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and space in the log.
         };
-        var outcome = local.Status.Divergence is null ? await Attempts.LocalAsync(local, read, route.Leader.Leader) : (Outcome?)null;
+        if (local.Status.Divergence is not null)
+        {
+            return null;
+        }
+
+        var outcome = await Attempts.LocalAsync(local, read, route.Leader.Leader);
         return outcome is { Code: not ResultCode.Ok } failure
             ? failure with { Detail = failure.Detail ?? $"shard {route.Shard} has no leader that confirms what the replica here has" }
             : null;
@@ -56,11 +61,11 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
     /// <summary>Polls a check on the replica's loop until it returns no refusal. Returns the last refusal if time runs out.</summary>
     public async Task<string?> AwaitAsync(Func<Replica, string?> refusal)
     {
-        var last = Late;
+        var lastRefusal = Late;
         for (var pauseMs = 1; NodeClock.Now < deadline; pauseMs = Math.Min(pauseMs + 1, LongestPauseMs))
         {
-            last = await RunAsync(replica => Task.FromResult(refusal(replica)), last);
-            if (last is null)
+            lastRefusal = await RunAsync(replica => Task.FromResult(refusal(replica)), lastRefusal);
+            if (lastRefusal is null)
             {
                 break;
             }
@@ -68,7 +73,7 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
             await Machine.Current.Delay(pauseMs);
         }
 
-        return last;
+        return lastRefusal;
     }
 
     /// <summary>

@@ -31,10 +31,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private const double StandstillMs = 250;
 
     /// <summary>A queued transaction does not start in this last fraction of its time, since it might end without a clear answer.</summary>
-    private const double LastPart = 0.1;
+    private const double LastFraction = 0.1;
 
     /// <summary>An attempt is slow if it takes this fraction of its timeout. Leaders end a wait slightly before the full timeout.</summary>
-    private const double SlowPart = 0.9;
+    private const double SlowFraction = 0.9;
 
     private readonly TransactionQueue _queue = new();
     private readonly ulong _process = Machine.Current.UniqueNumber();
@@ -120,6 +120,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
     }
 
+    // While a blind write (an MSET) waits, an earlier transaction with the same keys may take it along and commit both.
     private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionQueue.Turn turn, bool mayMerge)
     {
         if (!mayMerge || turn.Begun.IsCompleted || BlindWrite.Of(run.Request) is not { } write)
@@ -128,6 +129,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
 
         _queue.Offer(turn, write, run.Deadline);
+
+        // Afterwards this write has either been taken along, and shares that outcome, or it runs and takes later writes along itself.
         var isInTime = await TryWaitAsync(run, turn);
         var takenAlong = _queue.Withdraw(turn);
         if (takenAlong is null && !isInTime)
@@ -146,7 +149,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var outcome = Outcome.Of(ResultCode.Indeterminate, "an internal error has ended the transaction");
         try
         {
-            outcome = await RepeatAsync(run with { Request = writes[^1].Request, Overwritten = writes[..^1] }, unused: null, turn);
+            outcome = await RepeatAsync(run with { Request = writes[^1].Request, Overwritten = writes[..^1] }, firstPlan: null, turn);
             return outcome;
         }
         finally
@@ -159,7 +162,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private async ValueTask<bool> TryWaitAsync(Run run, TransactionQueue.Turn turn)
     {
         var timeMs = run.Deadline.MsSince(run.Born.Now);
-        var lastStart = run.Deadline.PlusMs(-timeMs * LastPart);
+        var lastStart = run.Deadline.PlusMs(-timeMs * LastFraction);
         var standstillMs = Math.Min(StandstillMs, timeMs / 4);
         while (!turn.Begun.IsCompleted)
         {
@@ -181,21 +184,22 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         return true;
     }
 
-    private async ValueTask<Outcome> RepeatAsync(Run run, Plan? unused, TransactionQueue.Turn? turn)
+    // Makes attempts until one ends the request. The first uses the given plan, unless the routing table has changed since.
+    private async ValueTask<Outcome> RepeatAsync(Run run, Plan? firstPlan, TransactionQueue.Turn? turn)
     {
         for (var pauseMs = 1; ; pauseMs = Math.Min(2 * pauseMs, MaxPauseMs))
         {
             var changed = cluster.TableChanged;
             var began = NodeClock.Now;
-            var plan = unused?.Table == cluster.Table ? unused : Divide(run.Request);
-            unused = null;
+            var plan = firstPlan?.Table == cluster.Table ? firstPlan : Divide(run.Request);
+            firstPlan = null;
             if (await AttemptAsync(run, plan) is { } outcome)
             {
                 return outcome;
             }
 
             // Locking in more rounds helps against conflicts, but would make a long queue longer.
-            var wasSlow = NodeClock.Now.MsSince(began) >= run.TimeoutMs * SlowPart;
+            var wasSlow = NodeClock.Now.MsSince(began) >= run.TimeoutMs * SlowFraction;
             if (run.Locking == Locking.AtOnce)
             {
                 run.Locking = Locking.FirstThenRest;

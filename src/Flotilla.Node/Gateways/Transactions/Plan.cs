@@ -16,7 +16,7 @@ internal sealed record Plan(
 {
     private const int AnchorShare = 0;
 
-    /// <summary>The values that the given writes have for the keys of one share, write by write.</summary>
+    /// <summary>The values that merged MSETs (blind writes) have for the keys of one share, write by write.</summary>
     public ReadOnlyMemory<byte>[] ValuesOf(BlindWrite[] writes, int share) => writes.Length == 0
         ? []
         : [.. writes.SelectMany(write => write.Values.Where((_, i) => Table.Of(write.Keys[i].Span) == Shards[share]))];
@@ -33,6 +33,7 @@ internal sealed record Plan(
         }
 
         var shares = Enumerable.Range(0, Shards.Count).OrderBy(share => Shards[share].Shard.Value).ToArray();
+        // InOrder waits up to the last share that is not the anchor's, and FirstThenRest up to the first such share.
         var last = locking == Locking.InOrder
             ? shares.AsSpan().LastIndexOfAnyExcept(AnchorShare)
             : shares.AsSpan().IndexOfAnyExcept(AnchorShare);

@@ -58,6 +58,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
         {
             ResultCode.Ok or ResultCode.VersionMismatch => Obstacle,
             ResultCode.Locked => Conflicts,
+            // If time ran out after an overload, the overload tells the client more.
             ResultCode.NoQuorum when NodeClock.Now >= Deadline && Obstacle.Code == ResultCode.Overloaded => Obstacle,
             ResultCode.NotOwner or ResultCode.SlotMoving => Outcome.Of(ResultCode.SlotMoving, null),
             _ => answer,

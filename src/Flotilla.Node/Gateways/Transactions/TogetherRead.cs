@@ -42,9 +42,9 @@ internal sealed class TogetherRead(
     private static readonly ScanAnswer Unknown =
         Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");
 
-    private List<ScanPage> _last = []; // The pages of the last round, if it has read all keys by the present table.
+    private List<ScanPage> _lastPages = []; // The pages of the last round, if it has read all keys by the present table.
     private RoutingTable? _table;
-    private Instant _lateAt;
+    private Instant _pinsNeededAt;
 
     /// <summary>
     /// Reads until the result is consistent, a shard refuses, or the deadline passes. Records are in the order of the keys.
@@ -52,19 +52,23 @@ internal sealed class TogetherRead(
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
         var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read());
-        _lateAt = born.Now.PlusMs(PartWithoutPins * deadline.MsSince(born.Now));
+        _pinsNeededAt = born.Now.PlusMs(PartWithoutPins * deadline.MsSince(born.Now));
         for (var (tries, changes) = (0, 0); ; tries++)
         {
             var (changed, table) = (cluster.TableChanged, cluster.Table);
-            _last = table == _table ? _last : [];
+            _lastPages = table == _table ? _lastPages : [];
             _table = table;
             var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
             (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
             var how = new ReplicaRequest(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
             var locking = changes > TriesWithoutPins ? Locking.InOrder : Locking.AtOnce;
+
+            // Without an owner for every key there is nothing to read. Otherwise read without pins, until that has failed too often.
             var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
                 : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
                 : await coordinator.WhilePinnedAsync(shares, born, deadline, locking, pinned => TryAsync(shares, how, maxBytes, pinned));
+
+            // If time ran out after the keys had changed, report the changes as the cause.
             answer = changes > 0 && answer.Code == ResultCode.NoQuorum && NodeClock.Now >= deadline ? Changing : answer;
             if (answer.Code == ResultCode.Ok)
             {
@@ -72,6 +76,7 @@ internal sealed class TogetherRead(
                 return answer with { Records = [.. keys.Where(found.ContainsKey).Select(key => found[key])] };
             }
 
+            // Only these three refusals are worth another try.
             if ((answer != Changing && answer != Moving && answer != Unknown) || NodeClock.Now >= deadline || runner.HasEnded)
             {
                 return answer;
@@ -79,7 +84,8 @@ internal sealed class TogetherRead(
 
             if (answer == Changing)
             {
-                changes = NodeClock.Now >= _lateAt ? Math.Max(changes + 1, TriesWithoutPins) : changes + 1;
+                // Once it is late, count enough changes so that the next try uses pins.
+                changes = NodeClock.Now >= _pinsNeededAt ? Math.Max(changes + 1, TriesWithoutPins) : changes + 1;
             }
 
             await runner.UntilAsync(changed, Math.Min(Math.Min(tries, MaxPauseMs), deadline.MsSince(NodeClock.Now)));
@@ -99,20 +105,23 @@ internal sealed class TogetherRead(
     private async Task<ScanAnswer> TryAsync(
         (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest how, int maxBytes, bool arePinned = false)
     {
-        var first = _last;
-        (var answer, _last) = await RoundAsync(shares, how, maxBytes);
+        var first = _lastPages;
+        (var answer, _lastPages) = await RoundAsync(shares, how, maxBytes);
         if (answer.Code != ResultCode.Ok || shares.Length == 1 || how.Stale)
         {
             return answer;
         }
 
-        if (_last.Exists(static page => page.Absences == 0))
+        // A shard with an older release does not report on missing keys, so its rounds can't be compared.
+        if (_lastPages.Exists(static page => page.Absences == 0))
         {
             return Refusal(ResultCode.NeedsUpgrade, null);
         }
 
-        return first.Count > 0 && first.Zip(_last, Agree).All(static same => same) ? answer
-            : arePinned || (first.Count == 0 && NodeClock.Now < _lateAt) ? await TryAsync(shares, how, maxBytes)
+        // If both rounds agree, the answer stands. If not, read again at once when the keys are pinned, or when this was the first
+        // round and it is not late yet. Otherwise the caller decides how to go on.
+        return first.Count > 0 && first.Zip(_lastPages, Agree).All(static same => same) ? answer
+            : arePinned || (first.Count == 0 && NodeClock.Now < _pinsNeededAt) ? await TryAsync(shares, how, maxBytes)
             : Changing;
     }
 

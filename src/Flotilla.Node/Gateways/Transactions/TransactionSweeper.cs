@@ -25,6 +25,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
+        // Awaiting a task that has ended passes its exception on.
         foreach (var (pair, ended) in _running.Where(static one => one.Value.IsCompleted).ToArray())
         {
             _running.Remove(pair);
@@ -41,7 +42,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
             _nextCheck = NodeClock.Now.PlusMs(Wheel.TickMs / 2.0);
             foreach (var hosted in replicas.Host.Replicas.Where(static hosted => hosted.HasTransactions))
             {
-                Request(hosted);
+                CollectOverdue(hosted);
             }
         }
 
@@ -49,7 +50,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     }
 
     // Followers are asked too, so that a new leader knows how old the parts are.
-    private void Request(HostedReplica hosted) => hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
+    private void CollectOverdue(HostedReplica hosted) => hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
     {
         var (parts, decisions) = replica.Overdue(clock.Now);
         if (parts.Length + decisions.Length > 0)
@@ -66,21 +67,22 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
         // This shard as a holder. A retired anchor has no commit left to report, so its attempts are aborted (index zero).
         foreach (var attempts in parts.Select(static part => part.Attempt).GroupBy(static attempt => attempt.Anchor))
         {
-            Begin((attempts.Key, own, IsOfParts: true), attempts, some => retired.Contains(attempts.Key.Group)
-                ? settler.FinishAsync(own, [.. some.Select(static attempt => (attempt.Id, LogIndex.Zero))])
-                : settler.ResolveAsync(own, some));
+            Begin((attempts.Key, own, IsOfParts: true), attempts, batch => retired.Contains(attempts.Key.Group)
+                ? settler.FinishAsync(own, [.. batch.Select(static attempt => (attempt.Id, LogIndex.Zero))])
+                : settler.ResolveAsync(own, batch));
         }
 
         // This shard as the anchor. An aborted attempt has no part to commit, so it is grouped under the default party, and is only
         // forgotten.
         var committed = decisions.SelectMany(static one => one.Committed.DefaultIfEmpty(), static (one, part) => (one.Attempt.Id, part));
-        foreach (var held in committed.GroupBy(static one => one.part.Party, static one => (one.Id, one.part.Index)))
+        foreach (var ofHolder in committed.GroupBy(static one => one.part.Party, static one => (one.Id, one.part.Index)))
         {
-            Begin((own, held.Key, IsOfParts: false), held, async some =>
+            Begin((own, ofHolder.Key, IsOfParts: false), ofHolder, async batch =>
             {
-                if (held.Key == default || retired.Contains(held.Key.Group) || await settler.FinishAsync(held.Key, some))
+                if (ofHolder.Key == default || retired.Contains(ofHolder.Key.Group) || await settler.FinishAsync(ofHolder.Key, batch))
                 {
-                    await settler.SendAsync(own, new Settlement.Forget(own.Group, held.Key.Group, [.. some.Select(static one => one.Id)]));
+                    var forget = new Settlement.Forget(own.Group, ofHolder.Key.Group, [.. batch.Select(static one => one.Id)]);
+                    await settler.SendAsync(own, forget);
                 }
             });
         }

@@ -132,16 +132,17 @@ internal sealed class WatchServer
     private static async ValueTask<WatchReply> FreezeAsync(HostedReplica local, WatchPull pull, Instant deadline)
     {
         // The move was accepted. If the replica no longer knows it, its slots were frozen, and the move has been closed since.
-        var requested = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
-        if (!local.Loop.Inbox.Post(LoopInput.ForAct(local, (replica, _) =>
-            requested.TrySetResult(replica.Ownership.HasFrozen(pull.Move) ?? pull.Move <= replica.LastApplied))))
+        var hasFrozen = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var question = LoopInput.ForAct(
+            local, (replica, _) => hasFrozen.TrySetResult(replica.Ownership.HasFrozen(pull.Move) ?? pull.Move <= replica.LastApplied));
+        if (!local.Loop.Inbox.Post(question))
         {
             return WatchReply.Of(PullCode.NotServed);
         }
 
         try
         {
-            if (!await requested.Task.Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))))
+            if (!await hasFrozen.Task.Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))))
             {
                 return WatchReply.Of(PullCode.Behind);
             }

@@ -84,12 +84,14 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
                 }
             }
 
-            // A replica that stays down does not count, because after a restart it has only the events after its snapshot, as the
-            // others do.
+            // An unreachable replica does not count as undecided. After a restart it has only the events after its snapshot, like the
+            // other replicas.
             var now = NodeClock.Now;
             var seemsGone = undecided == 0 && (compacted > 0 || isRetired);
             goneSince = seemsGone ? goneSince ?? now : null;
-            if ((compacted > 0 && compacted == candidates.Count) || (goneSince is { } since && now.MsSince(since) >= GoneAfterMs))
+            var isCompactedEverywhere = compacted > 0 && compacted == candidates.Count;
+            var hasSeemedGoneForLong = goneSince is { } since && now.MsSince(since) >= GoneAfterMs;
+            if (isCompactedEverywhere || hasSeemedGoneForLong)
             {
                 return WatchReply.Of(PullCode.Compacted);
             }

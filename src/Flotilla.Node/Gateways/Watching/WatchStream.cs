@@ -66,7 +66,7 @@ internal sealed class WatchStream : IWatchStream
         ClusterState cluster,
         IWatchSources sources,
         WatchRequest request,
-        IReadOnlyList<(ShardRoute Route, EventPosition At)> begins,
+        IReadOnlyList<(ShardRoute Route, EventPosition At)> starts,
         IReadOnlyCollection<ShardId> over,
         Action closed,
         ILogger log)
@@ -78,18 +78,18 @@ internal sealed class WatchStream : IWatchStream
         _closed = closed;
         _log = log;
         _clusterId = cluster.Table.ClusterId;
-        _batchBytes = BatchBytesOf(begins.Count);
-        _queue = Channel.CreateBounded<Batch>(new BoundedChannelOptions(Math.Max(1, begins.Count)) { SingleReader = true });
+        _batchBytes = BatchBytesOf(starts.Count);
+        _queue = Channel.CreateBounded<Batch>(new BoundedChannelOptions(Math.Max(1, starts.Count)) { SingleReader = true });
         _namesGroups = cluster.Level >= FormatLevel.CursorGroups;
-        _groups = begins.ToDictionary(static begin => begin.Route.Shard, static begin => begin.Route.Group);
+        _groups = starts.ToDictionary(static begin => begin.Route.Shard, static begin => begin.Route.Group);
         _positions =
         [
-            .. begins
+            .. starts
                 .Select(begin => (begin.Route.Shard, begin.At))
                 .Concat(over.Select(static shard => (Shard: shard, At: EventPosition.Over)))
                 .OrderBy(static position => position.Shard)
         ];
-        foreach (var (route, at) in begins)
+        foreach (var (route, at) in starts)
         {
             Begin(route, at);
         }
@@ -131,12 +131,12 @@ internal sealed class WatchStream : IWatchStream
                 if (_next < batch.To)
                 {
                     var read = batch.Events[_next++];
-                    Stand(batch.Route.Shard, read.After);
+                    SetPosition(batch.Route.Shard, read.After);
                     NodeMetrics.WatchEvents.Add(1);
                     return new WatchEvent(read.Kind, read.Key, read.Value, read.Version, Cursor);
                 }
 
-                Stand(batch.Route.Shard, batch.IsLast ? EventPosition.Over : batch.Reached);
+                SetPosition(batch.Route.Shard, batch.IsLast ? EventPosition.Over : batch.Reached);
                 _current = null;
             }
 
@@ -161,6 +161,7 @@ internal sealed class WatchStream : IWatchStream
         using var deadline = new TimeLimit(timeout, Machine.Current, cancellation);
         try
         {
+            // The result is true in both cases: a batch has arrived, or the queue was closed because the watch has ended.
             return !await _queue.Reader.WaitToReadAsync(deadline.Token) || true;
         }
         catch (OperationCanceledException) when (!cancellation.IsCancellationRequested)
@@ -183,7 +184,7 @@ internal sealed class WatchStream : IWatchStream
         }
     }
 
-    private void Stand(ShardId shard, EventPosition at)
+    private void SetPosition(ShardId shard, EventPosition at)
     {
         var index = _positions.FindIndex(position => position.Shard == shard);
         if (index < 0)
@@ -268,7 +269,7 @@ internal sealed class WatchStream : IWatchStream
                 var reply = await _sources.RequestAsync(task.Route, pull, WaitMs, _request.Forward, Instant.Never, _stop.Token);
                 if (reply.Code == PullCode.InRegisters)
                 {
-                    await PassAsync(task, new Batch(task.Route, [], 0, 0, reply.Reached));
+                    await EnqueueAsync(task, new Batch(task.Route, [], 0, 0, reply.Reached));
                     Finish(WatchEnd.Mode, shard);
                     return;
                 }
@@ -286,7 +287,7 @@ internal sealed class WatchStream : IWatchStream
                     {
                         // If two groups have the same shard number, only the end of the one that has owned slots ends the shard.
                         var isLast = task.IsLast = ended.Move.Value > 0;
-                        await PassAsync(
+                        await EnqueueAsync(
                             task,
                             new Batch(task.Route, reply.Events, from, i, isLast ? ended.After : EventPosition.Zero) { IsLast = isLast });
                         task.IsOver = true;
@@ -298,13 +299,13 @@ internal sealed class WatchStream : IWatchStream
                     {
                         // Stop right before the notice. A cursor after it would not wait again. A cursor at the event before could
                         // hide a Freeze in between from another task.
-                        await PassAsync(task, new Batch(task.Route, reply.Events, from, i, came.Before));
+                        await EnqueueAsync(task, new Batch(task.Route, reply.Events, from, i, came.Before));
                         await FrozenAsync(came);
                         from = i + 1;
                     }
                 }
 
-                await PassAsync(task, new Batch(task.Route, reply.Events, from, reply.Events.Count, reply.Reached));
+                await EnqueueAsync(task, new Batch(task.Route, reply.Events, from, reply.Events.Count, reply.Reached));
             }
         }
         catch (OperationCanceledException)
@@ -322,7 +323,7 @@ internal sealed class WatchStream : IWatchStream
         }
     }
 
-    private async ValueTask PassAsync(ShardTask task, Batch batch)
+    private async ValueTask EnqueueAsync(ShardTask task, Batch batch)
     {
         if (batch.From < batch.To || batch.Reached != task.At)
         {

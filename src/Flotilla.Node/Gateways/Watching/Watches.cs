@@ -76,13 +76,13 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         var groups = 0u;
         if (request.From is { } from)
         {
-            if (!WatchCursor.TryDecode(from, out var of, out cursor, out groups))
+            if (!WatchCursor.TryDecode(from, out var cursorClusterId, out cursor, out groups))
             {
                 return new WatchOpening(
                     WatchOutcome.BadCursor, null, "The cursor is not valid: use the complete id of an event.");
             }
 
-            if (of != table.ClusterId)
+            if (cursorClusterId != table.ClusterId)
             {
                 return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor belongs to another cluster.{RestartAdvice}");
             }
@@ -91,7 +91,12 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         if (!request.Forward && table.Shards.FirstOrDefault(static route => route.Serving is null) is { } missing)
         {
             var leader = missing.Leader.Leader;
-            return leader.IsNone || !cluster.IsAlive(leader) ? Unserved(missing, "no leader that answers") : new WatchOpening(
+            if (leader.IsNone || !cluster.IsAlive(leader))
+            {
+                return Unserved(missing, "no leader that answers");
+            }
+
+            return new WatchOpening(
                 WatchOutcome.NotLeader,
                 null,
                 $"this node has no voting replica of shard {missing.Shard}",
@@ -99,7 +104,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                 cluster.HttpOf(leader));
         }
 
-        // This node may soon hear of a shard that the cursor names.
+        // This node may soon hear of an unknown shard that the cursor names. Wait for that, for at most half of the remaining time.
         var waitTimeout = NodeClock.Now.PlusMs(deadline.MsSince(NodeClock.Now) / 2);
         while (cursor.Any(c => c.At != EventPosition.Over && table.OfAny(c.Shard) is null && !cluster.IsRetired(c.Shard))
             && NodeClock.Now < waitTimeout)
@@ -121,6 +126,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                 + $"{other.Shard}.{RestartAdvice}");
         }
 
+        // The cursor has a digest of its shards' Raft groups (0 if it has none), which detects another shard with the same number.
         if (groups != 0 && groups != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
         {
             return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard that no longer exists.{RestartAdvice}");
@@ -152,8 +158,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             cursor = [.. cursor.Where(static c => c.At != EventPosition.Over)];
             var past = cursor.Where(c => table.Of(c.Shard) is null).Select(c => table.OfAny(c.Shard)).OfType<ShardRoute>();
             starts = [.. living.Concat(past).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
-            var ahead = new HashSet<ShardId>();
-            if (await CheckCursorAsync(table, cursor, starts, ends, over, ahead, request, deadline, cancellation) is { } lost)
+            var moveSources = new HashSet<ShardId>();
+            if (await CheckCursorAsync(table, cursor, starts, ends, over, moveSources, request, deadline, cancellation) is { } lost)
             {
                 return lost;
             }
@@ -161,7 +167,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             // A cursor names a retired shard only so that the watch does not wait for that shard when it meets a notice that slots came
             // from there. If no such notice is ahead, the cursor can drop the shard. But another node may not have heard of a recent
             // retirement, so the cursor keeps the retired shards with the highest numbers.
-            over.IntersectWith(ahead.Concat(over.OrderDescending().Take(MaxRetiredInCursor)).ToHashSet());
+            over.IntersectWith(moveSources.Concat(over.OrderDescending().Take(MaxRetiredInCursor)).ToHashSet());
         }
 
         return new WatchOpening(WatchOutcome.Open, new WatchStream(cluster, sources, request, starts, over, Closed, log), null);
@@ -193,8 +199,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
     }
 
     /// <summary>
-    /// Returns why a watch can't continue from the cursor without a gap, or not now; null if it can. Also adds to <c>ahead</c> each shard
-    /// that is the source of a slot move after the cursor.
+    /// Returns why a watch can't continue from the cursor without a gap, or not now; null if it can. Also adds to <c>moveSources</c> each
+    /// shard that is the source of a slot move after the cursor.
     /// </summary>
     private async ValueTask<WatchOpening?> CheckCursorAsync(
         RoutingTable table,
@@ -202,7 +208,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         List<(ShardRoute Route, EventPosition At)> starts,
         WatchReply[] ends,
         HashSet<ShardId> over,
-        HashSet<ShardId> ahead,
+        HashSet<ShardId> moveSources,
         WatchRequest request,
         Instant deadline,
         CancellationToken cancellation)
@@ -224,6 +230,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             }
         }
 
+        // The living shards come first in starts, in the order of ends. The retired shards behind them have no known end.
         var batchBytes = WatchStream.BatchBytesOf(starts.Count);
         var walks = await Task.WhenAll(starts.Select((begin, i) => WalkAsync(
             begin.Route,
@@ -245,7 +252,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             foreach (var came in arrivals)
             {
                 var source = came.Source;
-                ahead.Add(source);
+                moveSources.Add(source);
                 if (!over.Contains(source)
                     && !starts.Exists(begin => came.IsFrom(begin.Route.Shard, begin.Route.Group))
                     && cluster.IsRetired(source))

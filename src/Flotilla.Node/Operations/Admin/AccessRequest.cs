@@ -58,12 +58,14 @@ internal abstract record AccessRequest : AdminRequest
             return null;
         }
 
+        // The document is divided into pages. Below this format level the log can store only page 0.
         var hasOnePage = replica.Raft.Level < FormatLevel.ManyUsers;
         if (hasOnePage && missing is not [{ Number: 0 }])
         {
             return LevelIsBeingRaised;
         }
 
+        // Copy the pages only once this node has caught up with the gossip, because it might not have the newest ones before.
         if (context.Services.Gossip.IsComparedOrAlone)
         {
             var content = hasOnePage ? missing[0].Content : AccessPages.Write(missing);

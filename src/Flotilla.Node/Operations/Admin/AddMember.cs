@@ -74,6 +74,7 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
             return null;
         }
 
+        // An operator had begun to remove (drain) this member, so adding it cancels that removal.
         if (member is { IsDrained: true })
         {
             return Admit(replica, clock);

@@ -29,6 +29,7 @@ internal sealed class AddNode(ClusterState cluster, ShardFanOut shards, FleetSur
             return await shards.FollowAsync(choice, timeout, new AddMember(node, address?.ToString()));
         }
 
+        // A node with a zone is only admitted, in all shards, and automatic placement then gives it replicas.
         var deadline = NodeClock.After(timeout);
         var request = new AdmitNode(node, address?.ToString());
         var answer = await shards.FollowAsync(cluster.PlacesReplicasAt(node) ? ShardChoice.All : choice, timeout, request);
@@ -38,7 +39,8 @@ internal sealed class AddNode(ClusterState cluster, ShardFanOut shards, FleetSur
         }
 
         var admitted = cluster.ChecksPermissions ? await document.AdmitAsync(node.Value, AdmissionTimeout) : answer;
-        return (admitted.Code == ChangeCode.Done ? await AwaitMissingReplicasAsync(node, deadline) : admitted) with { IsAdmitted = true };
+        var result = admitted.Code == ChangeCode.Done ? await AwaitMissingReplicasAsync(node, deadline) : admitted;
+        return result with { IsAdmitted = true };
     }
 
     /// <summary>Waits until the node is a voter of each shard that lacks a replica, because the operator may remove a node next.</summary>

@@ -148,7 +148,8 @@ internal static class AdminCodec
             _ => reply.Code,
         });
 
-        // On the wire, NotLeader with a text means that the request may have run, and without a text that it has not.
+        // Other codes keep their text. On the wire, NotLeader with a text means that the request may have run, and without a text
+        // that it has not.
         var detail = reply.Code != ChangeCode.NotLeader ? reply.Detail : reply.MayHaveRun ? AdminReply.LoopTimedOut.Detail : null;
         return new CallReply(0, default, null, leader, null, detail) { Change = wire };
     }

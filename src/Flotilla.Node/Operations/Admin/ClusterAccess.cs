@@ -52,7 +52,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
         }
 
         var deadline = NodeClock.After(timeout);
-        if (!await IsKnownAsync(version, Instant.Min(deadline, NodeClock.Now.PlusMs(PeriodMs))))
+        if (!await WaitForVersionAsync(version, Instant.Min(deadline, NodeClock.Now.PlusMs(PeriodMs))))
         {
             return Outdated(State.Version, version);
         }
@@ -63,7 +63,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
         switch (reply.Code)
         {
             case ChangeCode.Done:
-                return await IsKnownAsync(AccessPages.VersionAfter(version, change), deadline)
+                return await WaitForVersionAsync(AccessPages.VersionAfter(version, change), deadline)
                     ? new ChangeAnswer(ChangeCode.Done, [], null)
                     : new ChangeAnswer(ChangeCode.UnderWay, [], "The change is committed, and this process has not heard of it yet.");
             case ChangeCode.UnderWay when IsOvertaken(reply) && mayBeWritten:
@@ -74,7 +74,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
             case ChangeCode.UnderWay when IsOvertaken(reply):
             case ChangeCode.Refused:
                 // Whoever reads the document again now finds the change that came first.
-                await IsKnownAsync(VersionIn(reply), deadline);
+                await WaitForVersionAsync(VersionIn(reply), deadline);
                 return Outdated(VersionIn(reply), version);
             case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady when mayBeWritten:
                 return new ChangeAnswer(ChangeCode.UnderWay, [], "The shard that keeps the users has not confirmed the change in time.");
@@ -82,6 +82,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
                 return new ChangeAnswer(reply.Code, [], reply.Detail);
         }
 
+        // The document is already past this change, and the leader can't tell whether the change was among those that it applied.
         bool IsOvertaken(AdminReply reply) => reply.Code == ChangeCode.UnderWay && VersionIn(reply) > version;
 
         bool IsFinal(AdminReply reply)
@@ -130,7 +131,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
             cluster.Access.LearnOfNone();
         }
 
-        return await IsKnownAsync(VersionIn(reply), deadline);
+        return await WaitForVersionAsync(VersionIn(reply), deadline);
     }
 
     private static ulong VersionIn(AdminReply reply) => (reply as AccessReply)?.Version ?? 0;
@@ -141,7 +142,8 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
             ? await client.CallLeaderAsync(route, request)
             : new AdminReply(ChangeCode.NotReady, "This process has not learned yet which shard keeps the users and permissions.");
 
-    private async Task<bool> IsKnownAsync(ulong version, Instant deadline)
+    /// <summary>Waits until this process has heard of a version of the document. False if the deadline passes first.</summary>
+    private async Task<bool> WaitForVersionAsync(ulong version, Instant deadline)
     {
         while (State is var state && state.Version < version)
         {

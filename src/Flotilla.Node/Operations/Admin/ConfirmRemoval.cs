@@ -21,6 +21,9 @@ internal sealed record ConfirmRemoval(NodeId Node, Incarnation Directory) : Admi
     public override async Task<AdminReply> HandleAsync(AdminContext context)
     {
         var deadline = NodeClock.After(context.Timeout / 2);
+
+        // If the leader has a verdict, it begins a round of heartbeats (otherwise round is null). Once a majority has answered that
+        // round, the verdict is made again and returned.
         var round = await context.Local.RunOnLoopAsync(BeginRoundIfDecided, otherwise: null, context.Timeout);
         if (round is not null)
         {

@@ -20,20 +20,22 @@ internal readonly record struct GivenAddress(string? Refusal, string Note)
     /// <param name="nodes">The addresses of the cluster's nodes.</param>
     public static GivenAddress Compare(NodeId node, string? given, string? known, IReadOnlyDictionary<NodeId, NodeAddresses> nodes)
     {
-        if (!HostPort.TryParse(given, out var intended, out _) || !HostPort.TryParse(known, out var there, out _))
+        if (!HostPort.TryParse(given, out var intended, out _) || !HostPort.TryParse(known, out var actual, out _))
         {
             return new GivenAddress(null, "");
         }
 
-        var other = nodes.FirstOrDefault(n =>
+        var otherNode = nodes.FirstOrDefault(n =>
             n.Key != node
             && HostPort.TryParse(n.Value.Rpc, out var taken, out _)
             && taken.Port == intended.Port
             && IsSameHost(taken.Host, intended.Host) == true).Key;
-        var isSame = intended.Port == there.Port ? IsSameHost(intended.Host, there.Host) : false;
-        if (isSame == false || (isSame is null && !other.IsNone))
+
+        // If the hosts can't be compared (null), the address is refused only if it is known to be that of another node.
+        var isSame = intended.Port == actual.Port ? IsSameHost(intended.Host, actual.Host) : false;
+        if (isSame == false || (isSame is null && !otherNode.IsNone))
         {
-            var whose = other.IsNone ? "" : $", where node {other} is";
+            var whose = otherNode.IsNone ? "" : $", where node {otherNode} is";
             return new GivenAddress($"node {node} is at {known}, not at {given}{whose}: check the name and the address", "");
         }
 
@@ -42,10 +44,15 @@ internal readonly record struct GivenAddress(string? Refusal, string Note)
     }
 
     /// <summary>Returns null if only a name lookup could tell.</summary>
-    private static bool? IsSameHost(string one, string other) =>
-        string.Equals(one, other, StringComparison.OrdinalIgnoreCase) ? true
-        : AddressesOf(one) is { } first && AddressesOf(other) is { } second ? first.Intersect(second).Any()
-        : null;
+    private static bool? IsSameHost(string one, string other)
+    {
+        if (string.Equals(one, other, StringComparison.OrdinalIgnoreCase))
+        {
+            return true;
+        }
+
+        return AddressesOf(one) is { } first && AddressesOf(other) is { } second ? first.Intersect(second).Any() : null;
+    }
 
     private static IPAddress[]? AddressesOf(string host) =>
         host.Equals("localhost", StringComparison.OrdinalIgnoreCase) ? [IPAddress.Loopback, IPAddress.IPv6Loopback]

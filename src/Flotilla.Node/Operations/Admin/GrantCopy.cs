@@ -56,18 +56,21 @@ internal sealed class CopyGrants(ClusterState cluster)
             return ChangeCode.Refused;
         }
 
-        var count = table.Shards.Count(other => other.Members.Learners.Contains(self)
+        // Copies that are arriving count, and replicas that are moving away do not.
+        var replicasHere = table.Shards.Count(other => other.Members.Learners.Contains(self)
             || (other.Voters.Contains(self) && !other.Members.Moving.Contains(self)));
         lock (_gate)
         {
             _recent.RemoveAll(static grant => NodeClock.Now.MsSince(grant.At) >= LapsesAfterMs);
             var others = _recent.Select(static grant => grant.Route).Where(other => other != route).ToList();
+
+            // Another shard still has the grant if its copy has not become a voter here yet.
             var isTaken = others.Exists(other => !other.Voters.Contains(self));
 
             // The leader does not know yet how much free space the latest copies have taken. The next may be as large.
             var mayLackSpace = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
                 && 2 * others.Sum(static other => other.Hosted?.Status.Bytes ?? 0) > traits.SpareBytes;
-            if (isTaken || mayLackSpace || count > request.BelievedReplicas)
+            if (isTaken || mayLackSpace || replicasHere > request.BelievedReplicas)
             {
                 return ChangeCode.Busy;
             }

@@ -63,11 +63,12 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         var round = await local.RunOnLoopAsync(
             static (replica, clock) => replica.Raft.BeginRound(clock.Now), otherwise: ulong.MaxValue, context.Timeout);
         await Machine.Current.Delay(HeartbeatTimeout);
-        var waits = !request.AtOnce && await WaitsForSuccessorAsync(local, request.Node);
-        return await context.ReplyOnLoopAsync((_, clock) => Remove(local, request, round, waits, clock));
+        var waitsForSuccessor = !request.AtOnce && await WaitsForSuccessorAsync(local, request.Node);
+        return await context.ReplyOnLoopAsync((_, clock) => Remove(local, request, round, waitsForSuccessor, clock));
     }
 
-    // Once a voter is drained, placement decides when there is no successor for it.
+    // Whether the voter should stay until another node has its copy (be drained), instead of leaving at once. For a voter that is
+    // already drained, placement decides when there is no successor.
     private async Task<bool> WaitsForSuccessorAsync(HostedReplica local, NodeId voter)
     {
         if (survey.Replicas is not { } replicas || cluster.Table.Of(local.Genesis.Shard) is not { } route)
@@ -116,7 +117,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         return !probe.IsCompletedSuccessfully || await probe;
     }
 
-    private AdminReply Remove(HostedReplica local, RemoveMember request, ulong round, bool waits, ClockReading clock)
+    private AdminReply Remove(HostedReplica local, RemoveMember request, ulong round, bool waitsForSuccessor, ClockReading clock)
     {
         var raft = local.Replica.Raft;
         var id = request.Node;
@@ -136,7 +137,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             return new MemberReply(ChangeCode.UnderWay, $"{id} is being removed", known);
         }
 
-        if (waits && raft.Level >= FormatLevel.Placement && raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer)
+        if (waitsForSuccessor && raft.Level >= FormatLevel.Placement && raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer)
         {
             return Drain(local, id, clock);
         }
@@ -193,23 +194,23 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
     {
         var raft = replica.Raft;
         var known = raft.IncarnationOf(id);
-        NodeId[] left = [.. raft.Configuration.Voters.Where(voter => voter != id)];
-        var down = left.Where(voter => !cluster.IsAlive(voter) || !raft.HasAnswered(voter, round)).ToArray();
-        if (left.Length > 0 && raft.Configuration.IsVoter(id) && left.Length - down.Length < Majority.Of(left.Length))
+        NodeId[] remaining = [.. raft.Configuration.Voters.Where(voter => voter != id)];
+        var down = remaining.Where(voter => !cluster.IsAlive(voter) || !raft.HasAnswered(voter, round)).ToArray();
+        if (remaining.Length > 0 && raft.Configuration.IsVoter(id) && remaining.Length - down.Length < Majority.Of(remaining.Length))
         {
             return new MemberReply(
                 ChangeCode.WouldStop,
-                $"without {id} its voters are {string.Join(", ", left)}, and {string.Join(", ", down)} can't be reached: it would "
+                $"without {id} its voters are {string.Join(", ", remaining)}, and {string.Join(", ", down)} can't be reached: it would "
                     + "stop. Start the nodes that are down, or remove them first",
                 known);
         }
 
         var inSync = replica.Modes.InSync;
-        if (inSync.Count > 0 && raft.Configuration.IsVoter(id) && left.Count(inSync.Contains) < Majority.Of(left.Length))
+        if (inSync.Count > 0 && raft.Configuration.IsVoter(id) && remaining.Count(inSync.Contains) < Majority.Of(remaining.Length))
         {
             return new MemberReply(
                 ChangeCode.WouldStop,
-                $"without {id} its voters are {string.Join(", ", left)}, of which too few are in sync ({string.Join(", ", inSync)}): "
+                $"without {id} its voters are {string.Join(", ", remaining)}, of which too few are in sync ({string.Join(", ", inSync)}): "
                     + "wait until the others have caught up, or switch to raft first",
                 known);
         }

@@ -10,13 +10,16 @@ namespace Flotilla.Node.Operations.Admin;
 /// records are not rewritten.
 /// </summary>
 /// <param name="RenewalId">Lets the leader recognize a repeated request.</param>
-/// <param name="Above">The second number of each new version must exceed this: the highest one in the backup, or 0.</param>
+/// <param name="Above">
+/// A record version is a pair of numbers. In all later versions the second number must exceed this value, which is the highest second
+/// number in the backup, or 0.
+/// </param>
 internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
 {
     /// <inheritdoc/>
     public override int Level => FormatLevel.Renewal;
 
-    /// <summary>Begins new versions in all shards.</summary>
+    /// <summary>Makes the numbering of record versions jump ahead in all shards.</summary>
     public static Task<ChangeAnswer> RunAsync(AdminClient client, ShardFanOut shards, uint above, TimeSpan timeout)
     {
         // Each shard gets its own id, since a shard that receives slots from another one adopts that shard's renewal.

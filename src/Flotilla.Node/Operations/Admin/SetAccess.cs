@@ -50,6 +50,8 @@ internal sealed record SetAccess(ulong BasedOn, ReadOnlyMemory<byte> Pages) : Ac
                 : AdminReply.LeaderNotReady;
         }
 
+        // The document has changed since BasedOn. The request is done if this very change was applied, by an earlier attempt. HadAccess
+        // returns null if it can't tell.
         var code = replica.Ownership.HadAccess(next, Pages.Span) switch
         {
             true => ChangeCode.Done,

@@ -91,6 +91,7 @@ internal sealed class ShardFanOut(ClusterState cluster, AdminClient client, Comp
 
         async Task WorkAsync()
         {
+            // Each worker takes the next shard that no other worker has taken.
             for (var i = Interlocked.Increment(ref lastTaken); i < routes.Length; i = Interlocked.Increment(ref lastTaken))
             {
                 progress[i] = (await change(routes[i])).ToProgress(routes[i].Shard);

@@ -35,7 +35,7 @@ public sealed record JoinAttempt(JoinAnswer? Cluster, string Reason, bool IsCert
 /// </summary>
 public sealed class JoinRequester
 {
-    private const string Starts = "it starts";
+    private const string ReasonOfStartingNode = "it starts";
     private const int MinPauseMs = 100;
     private const int MaxPauseMs = 2000;
     private const int CertaintyTimeoutMs = 10_000;
@@ -85,7 +85,7 @@ public sealed class JoinRequester
         ArgumentNullException.ThrowIfNull(complain);
         ArgumentNullException.ThrowIfNull(log);
         var pauseMs = MinPauseMs;
-        string? said = null;
+        string? loggedReason = null;
         while (true)
         {
             var attempt = await TryAsync(self, incarnation, cancellation);
@@ -94,17 +94,17 @@ public sealed class JoinRequester
                 return cluster;
             }
 
-            if (said != attempt.Reason)
+            if (loggedReason != attempt.Reason)
             {
-                said = attempt.Reason;
-                complain(said);
+                loggedReason = attempt.Reason;
+                complain(loggedReason);
                 if (attempt.IsRefused)
                 {
-                    log.JoinRefused(self, Names, said.TrimEnd('.'));
+                    log.JoinRefused(self, Names, loggedReason.TrimEnd('.'));
                 }
                 else
                 {
-                    log.CannotJoin(self, Names, said, Flag);
+                    log.CannotJoin(self, Names, loggedReason, Flag);
                 }
             }
 
@@ -164,7 +164,7 @@ public sealed class JoinRequester
 
             reasons.Add($"{peer}: {attempt.Reason}");
             isCertain &= attempt.IsCertain;
-            willAnswer |= reason == Starts;
+            willAnswer |= reason == ReasonOfStartingNode;
         }
 
         return new JoinAttempt(null, string.Join("; ", reasons), isCertain) { WillAnswer = willAnswer };
@@ -177,8 +177,8 @@ public sealed class JoinRequester
     {
         try
         {
-            var shown = tokenFile is null ? credentials : Credentials.WithToken(credentials, tokenFile);
-            using var channel = new RpcChannel(contact, new RpcChannelOptions { Credentials = shown });
+            var effectiveCredentials = tokenFile is null ? credentials : Credentials.WithToken(credentials, tokenFile);
+            using var channel = new RpcChannel(contact, new RpcChannelOptions { Credentials = effectiveCredentials });
             var request = JoinCodec.ToProto(new JoinRequestMessage(PeerFrame.ProtocolVersion, self, incarnation));
             var answer = JoinCodec.FromProto(
                 await channel.UnaryAsync(JoinCodec.Path, request, Proto.JoinReply.Parser, Timeout, cancellation));
@@ -222,7 +222,7 @@ public sealed class JoinRequester
                 return problem switch
                 {
                     { Node: not null } => (null, "it waits for a cluster itself", true),
-                    { Code: "not_joined" } when problem.StartingNode != self.Value => (null, Starts, false),
+                    { Code: "not_joined" } when problem.StartingNode != self.Value => (null, ReasonOfStartingNode, false),
                     _ => (null, "it does not serve yet", false),
                 };
             }

@@ -78,7 +78,7 @@ internal sealed class LeaderMover : PeriodicTask
 
     private ShardInfo Describe(ShardRoute route)
     {
-        // The replica here knows before the route whether it leads.
+        // The replica here knows before the route whether it leads. If only the route still names this node, the leader is unknown.
         var (known, leads) = (route.Leader, route.Local is { Status.Role: Role.Leader });
         var leader = leads ? _cluster.Self : known.Leader == _cluster.Self ? default : known.Leader;
         return new ShardInfo(route.Shard, route.First, route.Voters, leader)

@@ -48,6 +48,7 @@ internal sealed record MeterSources(
 internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measurements for the console")
 {
     private const int MaxIncidents = 1000;
+    private const int SampleAfterSecondMs = 5;
 
     private readonly Lock _gate = new();
     private readonly ShardHistory _history = new();
@@ -133,7 +134,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         }
 
         var replicas = Replicas();
-        var sample = Sample(status, (nowMs / 1000) - 1, replicas);
+        var endedSecond = (nowMs / 1000) - 1;
+        var sample = Sample(status, endedSecond, replicas);
         WatchStrain(status, sample);
         lock (_gate)
         {
@@ -153,8 +155,9 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             }
         }
 
-        // Sample at the first tick of each second, so that the samples of all nodes cover about the same seconds.
-        return new(TimeSpan.FromMilliseconds(1000 - (NodeClock.Read().WallMs % 1000) + 5 + Wheel.EarlyMs));
+        // Sample just after each full second, so that the samples of all nodes cover about the same seconds. Timers may fire early.
+        var untilNextSecondMs = 1000 - (NodeClock.Read().WallMs % 1000);
+        return new(TimeSpan.FromMilliseconds(untilNextSecondMs + SampleAfterSecondMs + Wheel.EarlyMs));
     }
 
     private void TakeIncidents()
@@ -185,8 +188,13 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     {
         var before = _answered;
         _answered = sources.Replicas().ToDictionary(static hosted => hosted, static hosted => hosted.Calls.Answered);
-        return [.. _answered.OrderBy(static pair => pair.Key.Genesis.Shard).Select(pair => Sample(
-            pair.Key.Status, pair.Value, before.GetValueOrDefault(pair.Key)) with { ExpiringKeys = pair.Key.Counts.Expiring })];
+        return
+        [
+            .. from pair in _answered
+               let hosted = pair.Key
+               orderby hosted.Genesis.Shard
+               select Sample(hosted.Status, pair.Value, before.GetValueOrDefault(hosted)) with { ExpiringKeys = hosted.Counts.Expiring },
+        ];
     }
 
     private NodeSample Sample(ClusterStatus status, long time, ReplicaSample[] replicas)

@@ -67,28 +67,35 @@ internal sealed class DiskReport(
         }
 
         var reported = cluster.TraitsOf(cluster.Self) ?? default;
-        reported = reported with { SyncMs = (int)Steady(reported.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
+        var syncMs = _syncMs < QuickMs ? 0 : (long)_syncMs; // Differences among quick disks are not worth publishing.
+        reported = reported with { SyncMs = (int)ValueToPublish(reported.SyncMs, syncMs) };
         reported = WithCacheLimit(reported);
         reported = reported with { IsFull = replicas.Disk.IsLow };
-        cluster.LearnTraits(
-            cluster.Self, reported.Zone is null ? reported : WithSpace(reported) with { IsStalled = cluster.IsStalledHere });
-        FollowSpeed();
+        if (reported.Zone is not null)
+        {
+            // Placement moves replicas only among nodes with a zone, so only they publish these traits.
+            reported = WithSpace(reported) with { IsStalled = cluster.IsStalledHere };
+        }
+
+        cluster.LearnTraits(cluster.Self, reported);
+        UpdateIsSlow();
         return new(Period);
     }
 
     /// <summary>Returns the value to publish: the reported one, unless the present value differs from it by more than an eighth.</summary>
-    private static long Steady(long reported, long now) => Math.Abs(now - reported) > reported / 8 ? now : reported;
+    private static long ValueToPublish(long reported, long now) => Math.Abs(now - reported) > reported / 8 ? now : reported;
 
     private NodeTraits WithCacheLimit(NodeTraits reported)
     {
         // Both traits follow from one reading, or a limit that foreign files have caused could be published without its cause.
         var space = replicas.Disk.RecordSpace;
-        var limit = Steady(reported.CacheBytes, CacheCapacity.Follow(replicas, space));
+        var limit = ValueToPublish(reported.CacheBytes, CacheCapacity.AdaptToDisk(replicas, space));
         if (limit > 0)
         {
             directory.Wake(); // On a small disk the size of the directory changes quickly.
         }
 
+        // The disk counts as shared if the files of other programs take more than half of the space that the records could have.
         var spaceAlone = replicas.Disk.RecordSpaceAlone(directory.Bytes);
         return reported with { CacheBytes = limit, IsDiskShared = limit > 0 && space < spaceAlone / 2 };
     }
@@ -99,8 +106,8 @@ internal sealed class DiskReport(
 
         // A new replica also grows the log and the reserve for compactions, each by at most its own size. So as little as a third of the
         // space below the limit may be available for its records.
-        var below = (capacity / 100 * SparePercent) - records;
-        var spare = Math.Max(below / 3, below - (2 * IRecordDisk.CompactionBytes));
+        var bytesBelowLimit = (capacity / 100 * SparePercent) - records;
+        var spare = Math.Max(bytesBelowLimit / 3, bytesBelowLimit - (2 * IRecordDisk.CompactionBytes));
         var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
         if (staying < capacity / 100 * CrowdedPercent)
         {
@@ -110,12 +117,12 @@ internal sealed class DiskReport(
         return reported with
         {
             IsCrowded = NodeClock.Now.MsSince(_hadSpaceAt) >= CrowdedAfterMs,
-            SpareBytes = Steady(reported.SpareBytes, Math.Max(0, spare)),
+            SpareBytes = ValueToPublish(reported.SpareBytes, Math.Max(0, spare)),
         };
     }
 
     /// <summary>Switches between slow and normal once the measurements have contradicted the present state for a while.</summary>
-    private void FollowSpeed()
+    private void UpdateIsSlow()
     {
         if (LooksSlow() == _isSlow)
         {

@@ -83,6 +83,8 @@ internal sealed class Placer(
 
         await YieldToRepairsAsync(led, fleet, isRepairWaiting: repairsComeFirst && steps.Count > 0);
         _heldBack.KeepOnly(steps.Select(static next => next.Step!.Shard));
+
+        // While a copy runs, no other begins. Otherwise begin the first step that succeeds, and try each target node only once.
         foreach (var (shard, step) in isCopying ? [] : steps.DistinctBy(static next => next.Step!.To))
         {
             if (await TryBeginAsync(shard, step!, fleet))
@@ -105,8 +107,8 @@ internal sealed class Placer(
         }
 
         var (configuration, isCommitted) = local.Configuration;
-        var named = local.Members;
-        var members = survey.Of(route, ShardMembers.Of(default, configuration), node => named.Find(node)?.Incarnation ?? default) with
+        var known = local.Members;
+        var members = survey.Of(route, ShardMembers.Of(default, configuration), node => known.Find(node)?.Incarnation ?? default) with
         {
             Bytes = MemoryMonitor.BytesOf(local.Status),
             Refusing = [.. _refusals.Keys.Where(refusal => refusal.Shard == route.Shard).Select(static refusal => refusal.Node)],
@@ -124,6 +126,8 @@ internal sealed class Placer(
         }
 
         var step = PlacementRule.Next(shard.Members, fleet);
+
+        // Before the format level with swaps, the only possible step is to add a missing replica.
         var mayCopy = shard.HasSwaps && shard.Local.Status.Divergence is null && KnowsCluster(shard);
         return mayCopy || (!shard.HasSwaps && step is { Reason: PlacementReason.Missing }) ? step : null;
     }
@@ -135,6 +139,8 @@ internal sealed class Placer(
     private async Task<bool> TryBeginAsync(LedShard shard, PlacementStep step, Fleet fleet)
     {
         var learner = new Member(step.To, Suffrage.Learner, fleet.Find(step.To)!.Directory, cluster.Nodes[step.To].Rpc ?? "");
+
+        // First the target node must agree. If it refuses this shard outright, it is not asked again for a while.
         if (shard.HasSwaps && await RequestGrantAsync(shard, learner, fleet.CountOf(step.To)) is not ChangeCode.Done and var refusal)
         {
             if (refusal == ChangeCode.Refused)
@@ -158,7 +164,8 @@ internal sealed class Placer(
             log.SwapBegins(step.Shard, step.To, step.From, why);
         }
 
-        // An epoch that does not end must not keep the grant, and the turn, from other shards.
+        // In the modes quorum and async, a change of members is held back until the shard has interrupted its mode. If that takes
+        // too long, the target counts as refusing, so that this shard does not keep the grant and the turn from other shards.
         var isHeld = outcome == ChangeOutcome.HeldBack;
         if (_heldBack.Of(step.Shard, (isHeld, step.To)) >= HeldBackTimeout && isHeld)
         {
@@ -185,6 +192,8 @@ internal sealed class Placer(
         if (_copies.Of(shard.Route.Shard, state) < _timeout)
         {
             var answers = !shard.Members.Silent.Contains(learner.Id);
+
+            // Renew the grant. The highest possible count keeps the target from declining because of its number of replicas.
             _ = answers ? await RequestGrantAsync(shard, learner, believed: int.MaxValue) : default;
             return answers;
         }

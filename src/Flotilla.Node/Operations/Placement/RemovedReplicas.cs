@@ -35,7 +35,7 @@ internal sealed class RemovedReplicas(
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     private readonly Queue<DeletedReplica> _unfinished = new(deletedBefore.Where(static replica => !replica.IsErased));
-    private readonly StallTimer<GroupId> _removed = new();
+    private readonly StallTimer<GroupId> _removedFor = new();
     private readonly HashSet<HostedReplica> _staying = [];
     private volatile ShardId[] _stayingShards = [];
 
@@ -69,10 +69,10 @@ internal sealed class RemovedReplicas(
         _staying.IntersectWith(removed.Select(static one => one.Hosted));
         _stayingShards = [.. _staying.Select(static hosted => hosted.Genesis.Shard).Order()];
         removed.RemoveAll(one => _staying.Contains(one.Hosted));
-        _removed.KeepOnly(removed.Select(static one => one.Route.Shard));
+        _removedFor.KeepOnly(removed.Select(static one => one.Route.Shard));
         DoomedBytes = removed.Where(one => !LacksCopies(one.Hosted)).Sum(static one => one.Hosted.Status.Bytes);
 
-        var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Timeout);
+        var due = removed.FindAll(one => _removedFor.Of(one.Route.Shard, one.Route.Group) >= Timeout);
         var requestedAt = NodeClock.Now;
         var request = new ConfirmRemoval(cluster.Self, cluster.DirectoryOf(cluster.Self));
         var answers = await Task.WhenAll(due.Select(one => client.CallLeaderAsync(one.Route, request)));
@@ -117,6 +117,8 @@ internal sealed class RemovedReplicas(
                 {
                     // A replica that has just started does not know the state of its registers yet.
                     stays = !replica.IsBehind && replica.MustStay(term);
+
+                    // Null keeps the replica. A tombstone, which is what must remain of it, lets the deletion go ahead.
                     return stays || replica.IsBehind || LacksCopies(hosted)
                         ? null
                         : replica.Raft.TombstoneAfter(term, committed, requestedAt);

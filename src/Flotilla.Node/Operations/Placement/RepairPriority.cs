@@ -36,7 +36,8 @@ internal sealed class RepairPriority(TimeSpan timeout)
         return underWay.Count > 0 || (awaited.Count > 0 && now.MsSince(_changedAt) < timeout.TotalMilliseconds);
     }
 
-    // A copy that stalls is dropped by its leader, so none is under way for ever.
+    // A repair is a copy to a learner that answers, which adds a missing voter or replaces one that does not work. A copy that stalls
+    // is dropped by its leader, so none is under way for ever.
     private static bool IsBeingRepaired(ShardMembership shard, Fleet fleet) =>
         shard.Learners.Intersect(shard.Moving).Except(shard.Silent).Any()
         && (shard.Voters.Count < fleet.Replicas || shard.Voters.Intersect(shard.Moving).Except(shard.Working).Any());

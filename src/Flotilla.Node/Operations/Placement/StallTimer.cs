@@ -14,7 +14,8 @@ internal sealed class StallTimer<T>
     {
         if (!_shards.TryGetValue(shard, out var known) || !known.State.Equals(state))
         {
-            _shards[shard] = known = (state, NodeClock.Now);
+            known = (state, NodeClock.Now);
+            _shards[shard] = known;
         }
 
         return TimeSpan.FromMilliseconds(NodeClock.Now.MsSince(known.Since));

@@ -17,12 +17,12 @@ internal static class CacheCapacity
     private const long LeastBytes = 1 << 20;
 
     /// <summary>The files of all records should stay within this fraction of their disk capacity.</summary>
-    private const double Usable = 0.9;
+    private const double UsableFraction = 0.9;
 
     /// <summary>
     /// Caches get this fraction of the space that other records leave. The rest holds evicted records until a compaction.
     /// </summary>
-    private const double ForCaches = 2.0 / 3;
+    private const double FractionForCaches = 2.0 / 3;
 
     /// <summary>
     /// How many checkpoints should fit into the space that live records leave. Writes are throttled for compactions before there are that
@@ -31,13 +31,13 @@ internal static class CacheCapacity
     private const int Checkpoints = 32;
 
     /// <summary>
-    /// Returns the size limit in bytes for each cache in each local replica, so that the largest caches shrink first; 0 for no limit. On a
-    /// node with caches, it also limits the size of checkpoints (the batches of changes that are written to the record files), and starts a
-    /// compaction if space is short.
+    /// Adapts a node with caches to its disk space, in three steps. It limits the size of checkpoints (the batches of changes that are
+    /// written to the record files), starts a compaction if space is short, and computes the size limit of the caches.
     /// </summary>
     /// <param name="node">The replicas and their disk.</param>
     /// <param name="recordSpace">The disk space that the records and their compactions may share.</param>
-    public static long Follow(LocalReplicas node, long recordSpace)
+    /// <returns>The limit in bytes for each cache in each local replica, so that the largest caches shrink first; 0 for no limit.</returns>
+    public static long AdaptToDisk(LocalReplicas node, long recordSpace)
     {
         var replicas = node.Host.Replicas.Select(static hosted => hosted.Status).ToList();
         var caches = replicas.SelectMany(static replica => replica.Quotas).Where(static quota => quota.Quota.Evicts).ToList();
@@ -47,26 +47,15 @@ internal static class CacheCapacity
             return 0;
         }
 
-        // Besides the files, the disk needs free space to compact them.
-        var space = recordSpace - node.LogGrowthBytes;
-        var capacity = Math.Max(space / 2, space - IRecordDisk.CompactionBytes);
-        var fileBytes = (capacity - node.Records.Stores.LiveBytes) / Checkpoints;
-        node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, fileBytes / node.Host.Loops.Count); // The loops may share a file.
+        var maxFileBytes = MaxRecordFileBytes(recordSpace - node.LogGrowthBytes);
+        LimitCheckpoints(node, maxFileBytes);
         node.Records.CompactIfShortOfSpace();
         if (node.Disk.IsFull)
         {
             return 0; // A full disk can't store evictions either, so they would only empty the caches of the other nodes.
         }
 
-        // Quotas count the bytes of keys and values. On disk, each record also has an overhead.
-        var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
-        var cachedWithOverhead = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));
-        var otherRecords = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - cachedWithOverhead;
-
-        // The other records may be compressed, so they take no more than the files do.
-        var freeSpace = ForCaches * ((Usable * capacity) - Math.Clamp(otherRecords, 0, node.Disk.RecordBytes));
-        var freeQuotaBytes = cached > 0 && cachedWithOverhead > 0 ? freeSpace * cached / cachedWithOverhead : freeSpace;
-        return DivideAmong(caches, freeQuotaBytes);
+        return DivideAmong(caches, QuotaBytesThatFit(node, replicas, caches, maxFileBytes));
     }
 
     /// <summary>
@@ -84,27 +73,52 @@ internal static class CacheCapacity
         static long Limit(NodeTraits voter) => voter.CacheBytes > 0 ? voter.CacheBytes : long.MaxValue;
     }
 
+    /// <summary>How large the record files may become on this much disk space, which must also leave free space to compact them.</summary>
+    private static long MaxRecordFileBytes(long diskBytes) => Math.Max(diskBytes / 2, diskBytes - IRecordDisk.CompactionBytes);
+
+    private static void LimitCheckpoints(LocalReplicas node, long maxFileBytes)
+    {
+        // The checkpoints of all event loops may go into one file, so each loop gets an equal part.
+        var bytesPerCheckpoint = (maxFileBytes - node.Records.Stores.LiveBytes) / Checkpoints;
+        node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, bytesPerCheckpoint / node.Host.Loops.Count);
+    }
+
+    /// <summary>How much all caches together may hold, in the unit of quotas: the bytes of keys and values.</summary>
+    private static double QuotaBytesThatFit(LocalReplicas node, List<ReplicaStatus> replicas, List<QuotaUse> caches, long maxFileBytes)
+    {
+        // Besides its key and value, each record has an overhead on the disk.
+        var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
+        var cachedWithOverhead = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));
+        var otherRecords = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - cachedWithOverhead;
+
+        // The records outside caches may be compressed, so they take no more than the files do.
+        var diskBytesForCaches = FractionForCaches * ((UsableFraction * maxFileBytes) - Math.Clamp(otherRecords, 0, node.Disk.RecordBytes));
+        return cached > 0 && cachedWithOverhead > 0 ? diskBytesForCaches * cached / cachedWithOverhead : diskBytesForCaches;
+    }
+
     // Returns the common size limit, or 0 if all caches fit at their full quotas. Each small cache keeps enough space to double, and the
     // larger caches get equal parts of the rest.
-    private static long DivideAmong(List<QuotaUse> caches, double space)
+    private static long DivideAmong(List<QuotaUse> caches, double bytesLeft)
     {
-        if (caches.Sum(static cache => (double)cache.ShareBytes) <= space || caches.Count == 0)
+        if (caches.Sum(static cache => (double)cache.ShareBytes) <= bytesLeft || caches.Count == 0)
         {
             return 0;
         }
 
-        var left = caches.Count;
+        var cachesLeft = caches.Count;
+
+        // Go from the smallest cache to the largest, until twice a cache's size is more than an equal part of what is left.
         foreach (var bytes in caches.Select(static cache => cache.Use?.Bytes ?? 0).Order().SkipLast(1))
         {
-            if (2.0 * bytes * left > space)
+            if (2.0 * bytes * cachesLeft > bytesLeft)
             {
                 break;
             }
 
-            space -= 2.0 * bytes;
-            left--;
+            bytesLeft -= 2.0 * bytes;
+            cachesLeft--;
         }
 
-        return Math.Max(LeastBytes, (long)(space / left));
+        return Math.Max(LeastBytes, (long)(bytesLeft / cachesLeft));
     }
 }

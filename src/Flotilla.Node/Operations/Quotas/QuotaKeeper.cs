@@ -51,6 +51,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
             _readReports[visit.Route] = client.CallLeaderAsync(visit.Route, new NoteReads(visit.Reads));
         }
 
+        // One confirmation runs at a time. Awaiting the finished one only passes its exception on.
         if (_confirming.IsCompleted)
         {
             await _confirming;

@@ -40,6 +40,7 @@ internal static class QuotaWarnings
 
         if (quota.Quota.Evicts)
         {
+            // Warn if the disks have lowered the limit below the shard's share of the quota, and the cache is nearly half full or more.
             return quota.LimitBytes < quota.ShareBytes && 2 * percent >= NearlyFullPercent
                 ? $"{name} evicts early in shard {replica.Shard}: the disks have space for {ByteSize.Text(quota.LimitBytes)} of its "
                     + $"{ByteSize.Text(quota.ShareBytes)}. Add disk space, or lower the quota"

@@ -45,7 +45,8 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
 
             if (!_since.TryGetValue(key, out var since))
             {
-                _since.Add(key, since = now);
+                since = now;
+                _since.Add(key, since);
             }
 
             if (now.MsSince(since) >= timeout.TotalMilliseconds && cluster.Access.IsKept)

@@ -52,11 +52,11 @@ internal sealed class ShardController(
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        var moves = ThrottleMoves();
+        var areSlotsMoving = ThrottleMoves();
         if (NodeClock.Now >= _nextReconcileAt)
         {
             _nextReconcileAt = NodeClock.Now.PlusMs(PeriodMs);
-            _isIdle = Reconcile() && !moves;
+            _isIdle = Reconcile() && !areSlotsMoving;
         }
 
         return new(_isIdle ? IdlePause : BusyPause);
@@ -100,6 +100,9 @@ internal sealed class ShardController(
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var (configuration, isCommitted) = hosted.Configuration;
+
+        // A joining shard becomes active once no other group with its number outranks it, and it has its replicas. A process for one
+        // shard does not wait for replicas, but only for another shard from which slots can come.
         var mayActivate = isCommitted && hosted.News.State == ShardState.Joining && !SurplusShards.Above(key, view).Any()
             && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view, cluster.IsSingle));
         var isSurplus = hosted.News.State != ShardState.Retired && _surplus.ShouldGo(key, view, NodeClock.Now);
@@ -130,6 +133,7 @@ internal sealed class ShardController(
                 }
             }
 
+            // Repair the effects of missed moves: give up slots that another shard owns, or serve frozen slots whose move is over.
             var corrections = isOverruled
                 ? MissedMoves.Yield(replica.Ownership, view)
                 : MissedMoves.Unfreeze(replica.Ownership, view, replica.Moves.MoveStatus(), IsInSyncWithLeaderOf);

@@ -87,14 +87,14 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     public bool IsLow => _trouble is not null;
 
     /// <summary>The disk is more than halfway from low to full, or the log can't grow.</summary>
-    public bool IsVeryLow => _logCannotGrow || FreeBytes < (LowBytes + Floor) / 2;
+    public bool IsVeryLow => _logCannotGrow || FreeBytes < (LowBytes + FullBytes) / 2;
 
     /// <summary>The node stores no new entries, not even those of other leaders.</summary>
     public bool IsFull => _isFull;
 
     /// <summary>Whether the disk would not be full with this many bytes less. Reads the free space. Any thread.</summary>
     /// <exception cref="IOException">The free space can't be read.</exception>
-    public bool HasSpaceFor(long bytes) => freeBytes() - bytes >= Floor;
+    public bool HasSpaceFor(long bytes) => freeBytes() - bytes >= FullBytes;
 
     /// <summary>The free bytes at the last check.</summary>
     public long FreeBytes { get; private set; } = long.MaxValue;
@@ -122,9 +122,10 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     }
 
     /// <summary>The disk counts as full below this many free bytes.</summary>
-    private long Floor => reserve / 2;
+    private long FullBytes => reserve / 2;
 
-    // A running compaction may use the space that is reserved for it.
+    // The disk is low below this many free bytes: the reserve, plus the next checkpoint, plus one compaction. A running compaction may
+    // use the space that is reserved for it, so its bytes are subtracted.
     private long LowBytes =>
         reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes) - _compactingBytes);
 
@@ -190,8 +191,10 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         var wasLow = IsLow;
         var wasFull = _isFull;
         var refusal = _segmentFailure is { } failure ? NoSpace.ReasonOf(failure) : null;
-        var isLow = refusal is not null || free < (wasLow ? LowBytes + (reserve / 4) : LowBytes);
-        var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < (wasFull ? Floor + (Floor / 4) : Floor);
+        var lowLimit = wasLow ? LowBytes + (reserve / 4) : LowBytes;
+        var fullLimit = wasFull ? FullBytes + (FullBytes / 4) : FullBytes;
+        var isLow = refusal is not null || free < lowLimit;
+        var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < fullLimit;
         if (refusal is not null && !_logCannotGrow)
         {
             log.LogCannotGrow(free, refusal);
@@ -203,7 +206,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
         if (refusal is null && isFull && !wasFull)
         {
-            log.DiskFull(free, Floor);
+            log.DiskFull(free, FullBytes);
         }
 
         if (refusal is null && _logCannotGrow)
@@ -254,8 +257,8 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         _compactingBytes = Math.Max(compacting, MeasureCompacting());
 
         // How much a running compaction has written is unknown, so keep the last figure as long as it may still be correct.
-        var least = Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - reserve;
-        RecordSpace = Math.Clamp(RecordSpace, least, least + _compactingBytes);
+        var withoutCompaction = Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - reserve;
+        RecordSpace = Math.Clamp(RecordSpace, withoutCompaction, withoutCompaction + _compactingBytes);
     }
 
     private bool IsGone()

@@ -85,14 +85,20 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
         }
 
         // The releasing group is done when it has left the segment. It also loses its turn if it has timed out and writes nothing.
-        if (_releasing is { } group && (pins.All(pin => pin.Group != group) || (!isWriting && !IsWithinTimeout(_turns[group], now))))
+        if (_releasing is { } group)
         {
-            _releasing = null;
+            var hasLeftSegment = pins.All(pin => pin.Group != group);
+            if (hasLeftSegment || (!isWriting && !IsWithinTimeout(_turns[group], now)))
+            {
+                _releasing = null;
+            }
         }
 
         foreach (var pin in pins)
         {
             var turn = _turns.GetValueOrDefault(pin.Group);
+
+            // Rules 3 and 4. Writes of the modes quorum and async (Registers) are never copied, and always need a checkpoint.
             var isSmallAndIdle = pin.Bytes <= bytesPerGroup / 16 && !turn.HasMissed;
             var how = pin.Registers == 0 && (isSmallAndIdle || turn.Refusals > 1) ? Relief.Rewrite : Relief.Release;
             if (IsWithinTimeout(turn, now) || (how == Relief.Release && _releasing is not null))
@@ -106,6 +112,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
                 _releasing = pin.Group;
             }
 
+            // Spread the turns of the remaining groups over the space that the log may still grow (rule 1).
             _nextCheckAtBytes = written + Math.Max(MinSpacingBytes, space / pins.Count);
             return (pin, how);
         }

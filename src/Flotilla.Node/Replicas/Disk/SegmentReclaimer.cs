@@ -18,7 +18,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     private volatile bool _isTooLong;
     private long _longestBytes;
     private long _nextCheckAtBytes;
-    private volatile bool _isReadingAgain;
+    private volatile bool _isReadingForCopy;
 
     /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
     public bool IsTooLong => _isTooLong;
@@ -58,8 +58,10 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         _nextCheckAtBytes = written + LogUpkeep.MinSpacingBytes;
         _isTooLong = length > upkeep.TargetBytes(groups);
         _longestBytes = Math.Max(_longestBytes, length);
+
+        // Segments are freed from half of the target length on, so a new log grows at least that far.
         GrowthBytes = Math.Max(0, (upkeep.TargetBytes(groups) / 2) - _longestBytes);
-        if (_isReadingAgain || !(isUrgent || upkeep.IsDue(length, written, groups)))
+        if (_isReadingForCopy || !(isUrgent || upkeep.IsDue(length, written, groups)))
         {
             return;
         }
@@ -70,17 +72,20 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         }
 
         var pin = next.Pin;
+
+        // Copying first makes the log longer, so it is not done when space is urgently needed.
         if (next.How == Relief.Rewrite && !isUrgent)
         {
             if (wal.Keep(pin.Group) is { } kept)
             {
-                _isReadingAgain = true;
-                Machine.Current.Pool.Post(() => ReadAgain(kept));
+                _isReadingForCopy = true;
+                Machine.Current.Pool.Post(() => ReadForCopy(kept));
             }
 
             return;
         }
 
+        // Writes of the modes quorum and async (registers) are released by a checkpoint, and Raft entries by a snapshot.
         if (pin.Registers > 0)
         {
             relief.RequestCheckpoint(pin.Group);
@@ -109,7 +114,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         }
     }
 
-    private void ReadAgain(KeptEntries kept)
+    private void ReadForCopy(KeptEntries kept)
     {
         try
         {
@@ -128,7 +133,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         }
         finally
         {
-            _isReadingAgain = false;
+            _isReadingForCopy = false;
         }
     }
 }

@@ -141,11 +141,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             return; // The checkpoint's file has been deleted, and must not be created again.
         }
 
-        var ended = 0UL;
+        var durableThrough = 0UL;
         var failed = false;
         try
         {
-            ended = through > 0 ? await WriteCheckpointAsync(hosted, checkpoint, through) : 0;
+            durableThrough = through > 0 ? await WriteCheckpointAsync(hosted, checkpoint, through) : 0;
         }
         catch (IOException e)
         {
@@ -154,7 +154,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             await _images.PauseAsync(PauseAfterFailure);
         }
 
-        _checkpointEnded(hosted, ended);
+        _checkpointEnded(hosted, durableThrough);
         hosted.Tell((_, _) => hosted.EndCheckpoint(failed));
     });
 
@@ -220,6 +220,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     public Task<bool> TryRemoveAsync(GroupId group)
     {
         var removed = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        // Passing through both queues puts the removal behind all earlier images and transfers.
         _images.Add(() => _transfers.Add(() =>
         {
             try
@@ -318,7 +320,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<LoadedState> ImportAsync(HostedReplica hosted, SnapshotInfo info)
     {
         using var import = new SnapshotImport(Records.Stores, _store, info, MemoryBudget.OfProcess.CheckpointBytes);
-        for (var throttledBytes = 0L; !import.IsDone; import.Continue())
+        var throttledBytes = 0L;
+        while (!import.IsDone)
         {
             await ThrottleAsync(_imports, import.Bytes - throttledBytes);
             throttledBytes = import.Bytes;
@@ -327,6 +330,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
             _imports.Stopping.ThrowIfCancellationRequested();
             Records.RequireSpace(info.Bytes - import.Bytes);
+            import.Continue();
         }
 
         return import.Finish();

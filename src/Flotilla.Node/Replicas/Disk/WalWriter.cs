@@ -13,8 +13,8 @@ namespace Flotilla.Node.Replicas.Disk;
 /// Writes the node's log. A write takes the waiting batches of all loops, appends them, and makes them durable with one sync (group commit
 /// over all shards). It then sends the messages that waited for the sync, and reports to the loops. One thread writes at a time: the loop
 /// of the first batch while the loops have time and syncs are quick, and otherwise the log's own thread. The writer never retries after a
-/// failure, because the contents of the disk are unknown after a failed sync (hazard 9). The node stops, and no message or report leaves
-/// for data that is not durable.
+/// failure, because the contents of the disk are unknown after a failed sync: a second one may succeed although data was lost. The node
+/// stops, and no message or report leaves for data that is not durable.
 /// </summary>
 internal sealed partial class WalWriter
 {
@@ -173,6 +173,7 @@ internal sealed partial class WalWriter
     {
         var isIdle = _waiting.Count == 0 || _failed;
         Volatile.Write(ref _writesSinceUs, isIdle ? 0 : NodeClock.Now.Microseconds);
+        // With work to do, the first batch's loop writes if syncs are quick, all batches allow it, and TryAfterPass can schedule it.
         _writer = isIdle ? (_stopping ? Writer.Ended : Writer.Nobody)
             : _syncLatency.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null) && _waiting[0].Loop!.TryAfterPass(_write)
                 ? Writer.Loop

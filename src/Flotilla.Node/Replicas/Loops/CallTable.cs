@@ -42,11 +42,11 @@ internal sealed class CallTable
         {
             if (_used == _calls.Length)
             {
-                var space = Math.Max(MinCapacity, _used * 2);
-                Array.Resize(ref _calls, space);
-                Array.Resize(ref _positions, space);
-                Array.Resize(ref _generations, space);
-                Array.Resize(ref _freeIndexes, space);
+                var capacity = Math.Max(MinCapacity, _used * 2);
+                Array.Resize(ref _calls, capacity);
+                Array.Resize(ref _positions, capacity);
+                Array.Resize(ref _generations, capacity);
+                Array.Resize(ref _freeIndexes, capacity);
             }
 
             index = _used++;

@@ -52,9 +52,11 @@ internal static class DiskRules
 
         if (target.Replica.Capacity.DiskRefusal is { } refusal && (services.Host.IsFull || target.Replica.Capacity.MayGrow(write)))
         {
-            // Nothing was written. The gateway also repeats an increment whose counter must come from the disk first.
+            // Nothing was written. The client gets Overloaded, while the gateway retries after NoQuorum. A retry helps if another node is
+            // about to lead, or if the write may need no space after all, like an increment whose counter must come from the disk first.
             var lacksSpace = services.Host.IsFull || target.Replica.Capacity.MayGrowWhateverIsOnDisk(write);
-            var atLeader = stall is null && lacksSpace && !HandsOver(target, services) ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            var isFinal = stall is null && lacksSpace && !HandsOver(target, services);
+            var atLeader = isFinal ? ResultCode.Overloaded : ResultCode.NoQuorum;
             return Outcome.Of(leads ? atLeader : ResultCode.NotLeader, refusal);
         }
 

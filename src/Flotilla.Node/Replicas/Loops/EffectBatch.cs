@@ -28,7 +28,7 @@ internal sealed class EffectBatch(LoopServices services)
             hosted.Replica.Admission.LeaveReadsToLeader();
         }
 
-        // This is not one of the node's conditions, because the replica before this one may just have begun a snapshot.
+        // Set for each replica and not once for the pass, because the replica before this one may just have begun a snapshot.
         hosted.Replica.Saves.OthersWriteSnapshots = services.Snapshots.IsWriting;
         var leaseReads = hosted.Replica.Raft.LeaseReads;
         var output = hosted.Flush(clock);
@@ -148,7 +148,8 @@ internal sealed class EffectBatch(LoopServices services)
     }
 
     /// <summary>
-    /// Adds the effects of a replica's registers to the batch, after the other effects of the flush. The log has one order for both.
+    /// Adds the effects of a replica's registers, which hold the writes of the modes quorum and async. They come after the other effects
+    /// of the flush, because the log has one order for both.
     /// </summary>
     private void CarryRegisters(HostedReplica hosted, ReplicaOutput output)
     {
@@ -157,7 +158,8 @@ internal sealed class EffectBatch(LoopServices services)
             _job.Add(hosted, persist);
             hosted.OnDisk.Registers.OverlayBytes = hosted.Replica.Registers.OverlayBytes;
 
-            // After an epoch only a few milestones remain. A checkpoint of them replaces all of its records in the log.
+            // A period in mode quorum or async (an epoch) has ended. Only a few markers of it (milestones) are still needed, so a
+            // checkpoint of these replaces all of the epoch's records in the log.
             if (persist.Records.Any(static record => record is RegisterRecord.Milestone { Kind: MilestoneKind.Ended }))
             {
                 hosted.WantCheckpoint();

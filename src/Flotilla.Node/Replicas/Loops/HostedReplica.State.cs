@@ -69,7 +69,12 @@ internal sealed partial class HostedReplica
     public bool SetDeadline(Instant deadline)
     {
         var isEarlier = deadline < ComesUp;
-        (Deadline, ComesUp) = (deadline, isEarlier ? deadline : ComesUp);
+        Deadline = deadline;
+        if (isEarlier)
+        {
+            ComesUp = deadline;
+        }
+
         return isEarlier;
     }
 

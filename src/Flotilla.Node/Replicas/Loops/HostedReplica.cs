@@ -25,7 +25,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private readonly TransactionMeter _transactions = new();
     private readonly NodeId _self;
     private readonly Queue<Action<Replica>> _afterEntry = new();
-    private Instant _published;
+    private Instant _publishedAt;
     private long _skewMs;
     private long _keys;
     private long _expiring;
@@ -34,7 +34,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private volatile IReadOnlyList<DatabaseSize> _databases = [];
     private ShardMode _mode = ShardMode.Raft;
     private volatile ReplicaStatus _status;
-    private volatile LeaderElsewhere? _preferred;
+    private volatile TrackedVoter? _trackedVoter;
     private volatile StrongBox<(Configuration, bool)> _configuration;
     private volatile Configuration _members;
     private Refusing? _refusing;
@@ -189,12 +189,12 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// </summary>
     public ulong LagOf(NodeId voter)
     {
-        if (_preferred is { } known && known.Node == voter)
+        if (_trackedVoter is { } known && known.Node == voter)
         {
             return Volatile.Read(ref known.Lag);
         }
 
-        Loop.Inbox.Post(LoopInput.ForAct(this, (_, _) => _preferred = new LeaderElsewhere(voter) { Lag = LagNow(voter) }));
+        Loop.Inbox.Post(LoopInput.ForAct(this, (_, _) => _trackedVoter = new TrackedVoter(voter) { Lag = LagNow(voter) }));
         return ulong.MaxValue;
     }
 
@@ -257,9 +257,9 @@ internal sealed partial class HostedReplica : ILocalReplica
 
         // A quiet replica may not be stepped again for long.
         var showsEndedWaits = _status.Waiting is not null && Replica.Raft.IsQuiet && Replica.Admission.Count == 0;
-        if (important || showsEndedWaits || now.MsSince(_published) >= 50)
+        if (important || showsEndedWaits || now.MsSince(_publishedAt) >= 50)
         {
-            _published = now;
+            _publishedAt = now;
             NoteRefusals(now);
             _status = MakeStatus();
             _databases = _status.Databases;
@@ -269,9 +269,9 @@ internal sealed partial class HostedReplica : ILocalReplica
                 _members = MakeMembers();
             }
 
-            if (_preferred is { } other)
+            if (_trackedVoter is { } tracked)
             {
-                Volatile.Write(ref other.Lag, LagNow(other.Node));
+                Volatile.Write(ref tracked.Lag, LagNow(tracked.Node));
             }
         }
     }
@@ -324,7 +324,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             Quotas = Replica.Quotas.Report(),
             QuotaVersion = Replica.Ownership.Quotas.Version,
             IsEvictionStuck = Replica.Quotas.IsStuck,
-            Transactions = _transactions.Measure(Replica, _published),
+            Transactions = _transactions.Measure(Replica, _publishedAt),
             Waiting = Replica.Admission.Count == 0
                 ? null
                 : Enum.GetValues<WaitReason>().ToDictionary(static reason => reason, Replica.Admission.CountOf),
@@ -348,7 +348,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     };
 
     /// <summary>The voter that should lead the shard instead of this replica.</summary>
-    private sealed class LeaderElsewhere(NodeId node)
+    private sealed class TrackedVoter(NodeId node)
     {
         public ulong Lag;
 

@@ -14,7 +14,7 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
     private readonly Lock _gate = new();
     private readonly LoopLagMeter _meter = new();
     private readonly PauseLog _pauses = new(log);
-    private readonly Dictionary<NodeId, int> _late = [];
+    private readonly Dictionary<NodeId, int> _lagMsByNode = [];
     private volatile LoopLag _all = LoopLag.None;
     private volatile int _ownMs;
 
@@ -44,7 +44,7 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
     {
         lock (_gate)
         {
-            if (_late.GetValueOrDefault(node) != ms)
+            if (_lagMsByNode.GetValueOrDefault(node) != ms)
             {
                 Set(node, ms);
             }
@@ -55,13 +55,13 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
     {
         if (ms > 0)
         {
-            _late[node] = ms;
+            _lagMsByNode[node] = ms;
         }
         else
         {
-            _late.Remove(node);
+            _lagMsByNode.Remove(node);
         }
 
-        _all = _late.Count == 0 ? LoopLag.None : new LoopLag(new Dictionary<NodeId, int>(_late));
+        _all = _lagMsByNode.Count == 0 ? LoopLag.None : new LoopLag(new Dictionary<NodeId, int>(_lagMsByNode));
     }
 }

@@ -17,8 +17,9 @@ internal sealed class LoopRequests(LoopServices services)
     /// <summary>Passes a request to its replica, unless the state of this node's disk or memory refuses it.</summary>
     public void Begin(HostedReplica target, Attempt call, ClockReading clock)
     {
+        // In the modes quorum and async, replicated registers serve the requests instead of the Raft log.
         var servesByLog = !target.Replica.Registers.ServesByRegisters;
-        if (!servesByLog && FailsInRegisters(target, call))
+        if (!servesByLog && TryRefuseInRegisters(target, call))
         {
             return;
         }
@@ -58,12 +59,14 @@ internal sealed class LoopRequests(LoopServices services)
                 answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
             }
 
-            latencies = latencies.With(hosted.Calls.Complete(id, stall is null ? answer : DiskRules.DuringStall(in answer, stall)), now);
+            var beganAt = hosted.Calls.Complete(id, stall is null ? answer : DiskRules.DuringStall(in answer, stall));
+            latencies = latencies.With(beganAt, now);
         }
 
         foreach (var (id, page) in output.Pages)
         {
-            latencies = latencies.With(hosted.Calls.Complete(id, outcome with { Page = page }), now);
+            var beganAt = hosted.Calls.Complete(id, outcome with { Page = page });
+            latencies = latencies.With(beganAt, now);
         }
 
         services.Throttle.Note(latencies);
@@ -130,25 +133,30 @@ internal sealed class LoopRequests(LoopServices services)
     /// is full, because new writes are missing here; and all requests during a stall. Stale reads are always served. A low disk accepts no
     /// puts, so that space remains for deletes. Registers check for a full disk themselves.
     /// </summary>
-    private bool FailsInRegisters(HostedReplica target, Attempt call)
+    private bool TryRefuseInRegisters(HostedReplica target, Attempt call)
     {
         // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
         var isNewWrite =
             call is { Kind: CallKind.Command, Request.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
-        var mayGoElsewhere = isNewWrite || call is { Kind: not CallKind.Command, Request.Stale: false };
+        var isFreshRead = call is { Kind: not CallKind.Command, Request.Stale: false };
+        var mayGoElsewhere = isNewWrite || isFreshRead;
         if (mayGoElsewhere && services.Host.StalledBecause is { } stall && services.Host.HasWillingVoter(target.Genesis.Shard))
         {
             call.Fail(ResultCode.NoQuorum, stall);
             return true;
         }
 
-        var refusal = isNewWrite
-            ? services.Host.NoRegisterWritesBecause
-                ?? (call.Request.Command.Kind == CommandKind.Put && !services.Host.IsFull ? services.Host.NoWritesBecause : null)
-            : call is { Kind: not CallKind.Command, Request.Stale: false }
-                && target.Replica is { HasNoSpace: true, Ownership.Mode: ShardMode.Async }
-                    ? "its disk is full"
-                    : null;
+        string? refusal = null;
+        if (isNewWrite)
+        {
+            var isPut = call.Request.Command.Kind == CommandKind.Put;
+            refusal = services.Host.NoRegisterWritesBecause ?? (isPut && !services.Host.IsFull ? services.Host.NoWritesBecause : null);
+        }
+        else if (isFreshRead && target.Replica is { HasNoSpace: true, Ownership.Mode: ShardMode.Async })
+        {
+            refusal = "its disk is full";
+        }
+
         if (refusal is not null)
         {
             call.Fail(ResultCode.NoSpace, refusal);

@@ -29,18 +29,18 @@ internal sealed class MoveBook
             return 0;
         }
 
-        var sign = 1UL;
+        var hash = 1UL;
         foreach (var move in ownership.Outgoing)
         {
-            sign = (sign * 1_000_003) ^ (move.Begin.Value << 4) ^ (ulong)move.Phase;
+            hash = (hash * 1_000_003) ^ (move.Begin.Value << 4) ^ (ulong)move.Phase;
         }
 
         foreach (var move in ownership.Incoming)
         {
-            sign = (sign * 1_000_033) ^ (move.Id.Begin.Value << 4) ^ move.Id.Source.Value ^ (ulong)move.Phase;
+            hash = (hash * 1_000_033) ^ (move.Id.Begin.Value << 4) ^ move.Id.Source.Value ^ (ulong)move.Phase;
         }
 
-        return sign == 0 ? 1 : sign;
+        return hash == 0 ? 1 : hash;
     }
 
     /// <summary>Updates the statistics after each flush.</summary>
@@ -98,12 +98,12 @@ internal sealed class MoveBook
             return [];
         }
 
-        var driven = replica.Moves.MoveStatus().ToDictionary(static p => p.Id.Begin);
+        var statusByBegin = replica.Moves.MoveStatus().ToDictionary(static p => p.Id.Begin);
         return
         [
             .. ownership.Outgoing.Take(DescriptorCodec.MaxMoves).Select(move =>
             {
-                driven.TryGetValue(move.Begin, out var known);
+                statusByBegin.TryGetValue(move.Begin, out var known);
                 return new MoveProgress(
                     new ShardKey(move.TargetShard, move.Target.Value),
                     PhaseOf(move.Phase, known.Stage),

@@ -92,6 +92,8 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
         }
 
         Wake(_groups.TakeSilent(now), now, touch);
+
+        // These are the quiet leaders that no longer hear a majority.
         foreach (var hosted in _groups.TakeForlorn(now))
         {
             touch(hosted);

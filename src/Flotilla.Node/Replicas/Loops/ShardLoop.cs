@@ -46,7 +46,7 @@ internal sealed class ShardLoop : ILoopWork
     private readonly EffectBatch _effects;
     private readonly UnwrittenChanges _unwritten;
     private NodeConditions? _conditions;
-    private Instant _wakesAt = Instant.Never;
+    private Instant _plannedWakeAt = Instant.Never;
     private Instant _dueAt;
     private volatile bool _isStarted;
     private bool _hasEnded;
@@ -189,11 +189,11 @@ internal sealed class ShardLoop : ILoopWork
     {
         // The loop has not polled its sockets and timers since its scheduled wake-up, or since something woke it earlier.
         var now = NodeClock.Now;
-        _services.LoopLag.Note(Math.Max(now.MsSince(_wakesAt), _loop.SincePassBegan.TotalMilliseconds), now);
+        _services.LoopLag.Note(Math.Max(now.MsSince(_plannedWakeAt), _loop.SincePassBegan.TotalMilliseconds), now);
 
         var ms = _inbox.IsEmpty ? _dueAt.MsSince(now) : 0;
         var waitMs = ms <= 0 ? 0 : (int)Math.Ceiling(ms + TimerSlackMs);
-        _wakesAt = now.PlusMs(waitMs);
+        _plannedWakeAt = now.PlusMs(waitMs);
         return waitMs;
     }
 
@@ -254,8 +254,8 @@ internal sealed class ShardLoop : ILoopWork
         }
         catch
         {
-            // These inputs are no longer in the inbox, so they must be answered here (hazard 7). The request that failed is in its
-            // replica's table, and is answered when the loop ends.
+            // The remaining inputs are no longer in the inbox, so their requests would never get an answer unless they fail here.
+            // The request that threw is in its replica's table, and is answered when the loop ends.
             LoopRequests.FailUnstarted(inputs[next..]);
             throw;
         }

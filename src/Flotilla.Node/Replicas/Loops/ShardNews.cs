@@ -72,26 +72,28 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     {
         var raft = replica.Raft;
         var ownership = replica.Ownership;
+
+        // A new leader counts only once it has applied an entry of its own term, because its state may be old until then.
         var leads = raft.Role == Role.Leader && replica.LastTerm == raft.Term;
         _needsAllowance = replica.Moves.NeedsAllowance;
         _moves.Note(replica, leads, now);
         Meter.Note(replica, now);
         var ledUntil = _ledUntil >= raft.LastLeaderContact ? _ledUntil : raft.LastLeaderContact;
         NoteLeading(leads, now);
-        var reported = new Announcement(
+        var current = new Announcement(
             leads, leads ? raft.Term : default, _reportedCommitted, ownership.State, ownership.Slots,
             MoveBook.SignOf(ownership), ownership.Mode,
             ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.Registers.EpochVoters,
             (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion, Meter.Transfers.Length);
         var mustRepublish = leads && _republishAfter is { } index && replica.LastApplied > index;
-        if (reported == _reported && !mustRepublish)
+        if (current == _reported && !mustRepublish)
         {
             return null;
         }
 
-        var isUrgent = reported != _reported || _isRepublishUrgent;
-        var hasTakenOver = leads && _reported?.Term != reported.Term;
-        (_reported, _republishAfter, _isRepublishUrgent) = (reported, null, false);
+        var isUrgent = current != _reported || _isRepublishUrgent;
+        var hasTakenOver = leads && _reported?.Term != current.Term;
+        (_reported, _republishAfter, _isRepublishUrgent) = (current, null, false);
         Volatile.Write(ref _homeRingDigest, 0);
         _state = ownership.State;
         TakenOver? takenOver = null;
@@ -168,8 +170,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     }
 
     /// <summary>
-    /// The state that is compared to decide about a new descriptor. The slots and the voters of an epoch are compared by reference,
-    /// because unchanged ones are the same object.
+    /// The state that is compared to decide about a new descriptor. The slots and the voters of an epoch (a period in mode quorum or
+    /// async) are compared by reference, because unchanged ones are the same object.
     /// </summary>
     private readonly record struct Announcement(
         bool Leads, Term Term, LogIndex Configuration, ShardState State, SlotEpochs Slots, ulong Moves,

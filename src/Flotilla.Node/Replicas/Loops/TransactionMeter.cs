@@ -32,7 +32,8 @@ internal sealed class TransactionMeter
             _oldest = (oldest.Index, now);
         }
 
-        if (_committed + replica.Admission.Conflicts + table.Commits + table.Ended + table.Parts.Count == 0)
+        var hasSeenNothing = _committed + replica.Admission.Conflicts + table.Commits + table.Ended + table.Parts.Count == 0;
+        if (hasSeenNothing)
         {
             return null;
         }

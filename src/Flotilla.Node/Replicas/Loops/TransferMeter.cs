@@ -57,7 +57,7 @@ internal sealed class TransferMeter
         Transfers = [];
         foreach (var transfer in present)
         {
-            // A transfer that has begun again has no rate yet.
+            // If the bytes have gone down, the transfer has begun again, and its earlier samples are dropped.
             var samples = earlier.GetValueOrDefault(transfer.To) is { } known && known[^1].Bytes <= transfer.Bytes ? known : [];
             if (samples is [var oldest, ..])
             {

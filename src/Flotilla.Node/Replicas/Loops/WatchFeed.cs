@@ -9,12 +9,12 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal sealed class WatchFeed
 {
-    private volatile Shown _shown;
+    private volatile Published _published;
     private TaskCompletionSource _news = NewSource();
     private int _waiting;
     private bool _inRegisters;
 
-    public WatchFeed(EventLog events, LogIndex applied) => _shown = new Shown(events, applied);
+    public WatchFeed(EventLog events, LogIndex applied) => _published = new Published(events, applied);
 
     /// <summary>
     /// The shard is in mode quorum or async, where writes bypass the log and make no events. This is set before the applied index, so that
@@ -30,8 +30,8 @@ internal sealed class WatchFeed
     {
         get
         {
-            var shown = _shown;
-            return (shown.Events, shown.Applied);
+            var published = _published;
+            return (published.Events, published.Applied);
         }
     }
 
@@ -43,14 +43,14 @@ internal sealed class WatchFeed
             Volatile.Write(ref _inRegisters, inRegisters);
         }
 
-        var shown = _shown;
-        if (shown.Events != events)
+        var published = _published;
+        if (published.Events != events)
         {
-            _shown = new Shown(events, applied);
+            _published = new Published(events, applied);
         }
-        else if (shown.Applied != applied)
+        else if (published.Applied != applied)
         {
-            shown.Applied = applied;
+            published.Applied = applied;
         }
         else
         {
@@ -72,7 +72,7 @@ internal sealed class WatchFeed
         try
         {
             var news = Volatile.Read(ref _news).Task;
-            if (_shown.Applied == applied)
+            if (_published.Applied == applied)
             {
                 await news
                     .Within(TimeSpan.FromMilliseconds(Math.Max(1, ms)), cancellation).Quietly();
@@ -86,7 +86,7 @@ internal sealed class WatchFeed
 
     private static TaskCompletionSource NewSource() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    private sealed class Shown(EventLog events, LogIndex applied)
+    private sealed class Published(EventLog events, LogIndex applied)
     {
         private ulong _applied = applied.Value;
 

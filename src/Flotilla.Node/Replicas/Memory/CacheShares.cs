@@ -46,6 +46,7 @@ internal sealed class CacheShares
             var canWarmUp = shares[i] == needs[i] && !cache.IsWarm && !IsAtLongLimit(cache);
             if (mustEvict || canWarmUp)
             {
+                // This input has no effect of its own. It makes the loop flush the replica, which then applies the new limits.
                 replicas[i].Loop.Inbox.Post(LoopInput.ForHost(replicas[i]));
             }
         }

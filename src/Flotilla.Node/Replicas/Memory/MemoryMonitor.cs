@@ -77,9 +77,12 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>How many bytes of records may come to a node; unlimited if the node has not reported. Any thread.</summary>
     public long FreeSpaceAt(NodeId node)
     {
+        // Use this node's own figures, or those that a connected node has reported, or else assume no limit.
         var (percent, budget, diskSpace) = node == _node ? (_percent, _budget, Disk().UsableSpace)
             : _transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer ? (peer.MemoryPercent, peer.MemoryBudget, peer.DiskSpace)
             : (0, long.MaxValue, long.MaxValue);
+
+        // With checkpoints only the disk limits the records. Without them (before an upgrade is finished) they must fit in memory too.
         return _replicas().Any(static hosted => hosted.Cache.HasCheckpoints)
             ? diskSpace / 2 // Records that arrive are on the disk twice for a while.
             : Math.Min(diskSpace / 2, Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100));
@@ -98,7 +101,7 @@ internal sealed class MemoryMonitor : PeriodicTask
     {
         var (percent, smallest) = (Measure(), _budget);
         var reports = new List<(NodeId, int)> { (_node, percent) };
-        List<NodeId> low = Disk().UsableSpace == 0 ? [_node] : [];
+        List<NodeId> lowDisks = Disk().UsableSpace == 0 ? [_node] : [];
         foreach (var link in _transport.Links)
         {
             if (link is { IsRouter: false, Session: { } session })
@@ -113,7 +116,7 @@ internal sealed class MemoryMonitor : PeriodicTask
                 if (_transport.IsAlive(link.Peer))
                 {
                     reports.Add((link.Peer, session.MemoryPercent));
-                    low.AddRange(session.DiskSpace == 1 ? [link.Peer] : []); // A frame encodes "no free space" as 1.
+                    lowDisks.AddRange(session.DiskSpace == 1 ? [link.Peer] : []); // A frame encodes "no free space" as 1.
                 }
             }
         }
@@ -130,10 +133,10 @@ internal sealed class MemoryMonitor : PeriodicTask
         }
 
         var (before, wasFull) = (_percent, _levels.Full.Contains(_node));
-        (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(low), smallest);
-        Say(before, wasFull);
+        (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(lowDisks), smallest);
+        LogLevelChange(before, wasFull);
         CheckTotal();
-        var hasLittleSpace = _shares.AreShrinking || low.Count > 0 || reports.Exists(static report => report.Item2 >= 50);
+        var hasLittleSpace = _shares.AreShrinking || lowDisks.Count > 0 || reports.Exists(static report => report.Item2 >= 50);
         return ValueTask.FromResult<TimeSpan?>(hasLittleSpace ? PauseWithLittleSpace : Pause);
     }
 
@@ -164,8 +167,8 @@ internal sealed class MemoryMonitor : PeriodicTask
         var bytes = MemoryBudget.WithoutBuffers(besideRecords) + _replicas().Sum(static hosted => OverlayOf(hosted.Status));
 
         // Until an upgrade is finished, all records count. The earlier release must be able to load them.
-        var earlier = caches.FindAll(static cache => !cache.HasCheckpoints);
-        bytes += earlier.Sum(static cache => cache.WholeBytes);
+        var withoutCheckpoints = caches.FindAll(static cache => !cache.HasCheckpoints);
+        bytes += withoutCheckpoints.Sum(static cache => cache.WholeBytes);
         var percent = PercentOf(bytes);
 
         // An idle node never runs a garbage collection by itself, so the garbage of a burst would keep the cache small.
@@ -181,7 +184,7 @@ internal sealed class MemoryMonitor : PeriodicTask
             Cache = caches.Sum(static cache => cache.CachedBytes),
             Unwritten = caches.Sum(static cache => cache.UnwrittenBytes),
             OnDisk = Disk().Bytes,
-            UsableSpace = earlier.Count > 0 ? FreeSpaceAt(_node) : Disk().UsableSpace,
+            UsableSpace = withoutCheckpoints.Count > 0 ? FreeSpaceAt(_node) : Disk().UsableSpace,
             Lookups = (caches.Sum(static cache => cache.Lookups.Hits), caches.Sum(static cache => cache.Lookups.Misses)),
         };
         return percent;
@@ -202,7 +205,7 @@ internal sealed class MemoryMonitor : PeriodicTask
         }
     }
 
-    private void Say(int before, bool wasFull)
+    private void LogLevelChange(int before, bool wasFull)
     {
         var isFull = _levels.Full.Contains(_node);
         if (isFull && !wasFull)

@@ -113,7 +113,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
         lock (_gate)
         {
             List<Unread> chosen = [];
-            var spare = maxBytes / 2;
+            var exemptBytesLeft = maxBytes / 2; // What the exempt clients may still hold together.
             for (var next = _unread.First; bytes > 0 && next is not null; next = next.Next)
             {
                 if (_clock.GetElapsedTime(next.Value.Since) < stalled)
@@ -122,9 +122,9 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
                 }
 
                 var held = next.Value.Bytes();
-                if (next.Value.IsSpared && held <= spare)
+                if (next.Value.IsSpared && held <= exemptBytesLeft)
                 {
-                    spare -= held;
+                    exemptBytesLeft -= held;
                 }
                 else if (held > 0)
                 {

@@ -16,27 +16,29 @@ internal sealed class MoveAllowances(BulkThrottle throttle)
     /// <summary>After a longer pause, the missed bytes are not sent later.</summary>
     private const double MaxStepMs = 20;
 
-    private Instant _last;
-    private Instant _next;
+    private Instant _lastGrantAt;
+    private Instant _nextGrantAt;
     private long _unpaid;
 
     /// <summary>Pays for what the replicas have spent, and divides a new allowance among them.</summary>
     public void Grant(IReadOnlyList<HostedReplica> moving)
     {
         var now = NodeClock.Now;
-        if (now < _next)
+        if (now < _nextGrantAt)
         {
             return;
         }
 
-        var step = (long)(throttle.Rate * Math.Min(now.MsSince(_last), MaxStepMs) / 1000 / Weight);
-        _last = now;
+        var stepBytes = (long)(throttle.Rate * Math.Min(now.MsSince(_lastGrantAt), MaxStepMs) / 1000 / Weight);
+        _lastGrantAt = now;
 
         // Charge at most one step now, and the rest with the next steps. A replica that has overspent pauses by itself meanwhile.
-        var paid = Math.Min(Volatile.Read(ref _unpaid), step);
+        var paid = Math.Min(Volatile.Read(ref _unpaid), stepBytes);
         Interlocked.Add(ref _unpaid, -paid);
-        _next = throttle.Pay(Weight * paid);
-        var bytes = step / moving.Count;
+        _nextGrantAt = throttle.Pay(Weight * paid);
+        var bytes = stepBytes / moving.Count;
+
+        // AllowMoveBytes gives a replica its new allowance, and returns what the replica has spent.
         foreach (var hosted in moving)
         {
             hosted.Loop.Inbox.Post(

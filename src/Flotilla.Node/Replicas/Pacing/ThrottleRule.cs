@@ -60,8 +60,9 @@ internal sealed class ThrottleRule
         _withoutClientsMs = hasClients ? 0 : _withoutClientsMs + lengthMs;
         if (!hasClients)
         {
-            _rate = _withoutClientsMs < GoneAfterMs ? LeastRate : FullRate;
-            _isProbing &= _withoutClientsMs < GoneAfterMs;
+            var clientsMayBeWaiting = _withoutClientsMs < GoneAfterMs;
+            _rate = clientsMayBeWaiting ? LeastRate : FullRate;
+            _isProbing &= clientsMayBeWaiting;
         }
         else if (!hadClients)
         {
@@ -76,10 +77,10 @@ internal sealed class ThrottleRule
         else
         {
             // Work that was slower than allowed has not shown what the allowed rate would do.
-            var used = Math.Min(_rate, bytes * 1000 / lengthMs);
-            var usualMs = _probesMs.Order().ElementAt((_probesMs.Count - 1) / 2);
-            var isLate = clients.MeanMs > (usualMs * ToleratedFactor) + ToleratedMs;
-            _rate = Math.Clamp(isLate ? used / 2 : Math.Min(_rate * Growth, 2 * used), LeastRate, FullRate);
+            var usedRate = Math.Min(_rate, bytes * 1000 / lengthMs);
+            var medianProbeMs = _probesMs.Order().ElementAt((_probesMs.Count - 1) / 2);
+            var isLate = clients.MeanMs > (medianProbeMs * ToleratedFactor) + ToleratedMs;
+            _rate = Math.Clamp(isLate ? usedRate / 2 : Math.Min(_rate * Growth, 2 * usedRate), LeastRate, FullRate);
             _isProbing = now.MsSince(_probedAt) >= ProbeEveryMs;
         }
     }

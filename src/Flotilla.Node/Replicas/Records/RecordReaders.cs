@@ -104,7 +104,8 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     {
         lock (_gate)
         {
-            if (Interlocked.Add(ref _unusedBytes, -usedBytes) >= MaxUnusedBytes || _waiting.Count == 0)
+            var unusedBytes = Interlocked.Add(ref _unusedBytes, -usedBytes);
+            if (unusedBytes >= MaxUnusedBytes || _waiting.Count == 0)
             {
                 return;
             }
@@ -167,7 +168,10 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     /// <summary>Executes reads of a job until their answers are large enough to hand over. The job's remaining reads queue again.</summary>
     private void Execute(LinkedListNode<Job> job)
     {
-        var (hosted, reads, count, bytes) = (job.Value.Hosted, job.Value.Reads, 0, 0L);
+        var hosted = job.Value.Hosted;
+        var reads = job.Value.Reads;
+        var count = 0;
+        var bytes = 0L;
         for (; count < reads.Count && bytes < AnswerBytes; count++)
         {
             try
@@ -227,6 +231,8 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         lock (_gate)
         {
             _unanswered.Remove(job);
+
+            // The warning about failing reads ends with the last job that has failed.
             if (_unanswered.Count == 0 || (job.Value.HasFailed && !_unanswered.Any(static other => other.HasFailed)))
             {
                 obstacles.End(Reading);

@@ -84,10 +84,10 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
         // Only views from before the compaction became due must close first. So overlapping backups can't put it off for ever.
         var compacts = _dueChanges is { } due && !writer.Views.HasAnyBefore(due) && disk.IsInPlace();
-        var checks = NodeClock.Now >= _scrubAt;
-        if (compacts || checks)
+        var scrubs = NodeClock.Now >= _scrubAt;
+        if (compacts || scrubs)
         {
-            await RunOnOwnThreadAsync(compacts ? () => Compact(stop) : Check);
+            await RunOnOwnThreadAsync(compacts ? () => Compact(stop) : Scrub);
         }
 
         return Pause;
@@ -108,6 +108,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
             _idleAt = NodeClock.Now.PlusMs(IdleMs);
         }
 
+        // While writes go on, RocksDB compacts by itself, so more garbage is tolerated.
         var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.CompactionBytes;
         _seenChanges = changes;
         _mostLiveBytes = Math.Max(_mostLiveBytes, live);
@@ -131,7 +132,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         _isRequested = false;
     }
 
-    private void Check()
+    private void Scrub()
     {
         try
         {

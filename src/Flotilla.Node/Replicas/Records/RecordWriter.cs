@@ -78,7 +78,8 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
             }
 
             var queuedAt = NodeClock.Now;
-            var joined = _lastBatch = [.. batch];
+            List<(HostedReplica, StateCheckpoint)> joined = [.. batch];
+            _lastBatch = joined;
             Interlocked.Increment(ref _waitingCheckpoints);
             _lane.Add(() => WriteAsync(joined, queuedAt));
         }
@@ -145,7 +146,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     public void Abandon(CachedStore store) => Add(() =>
     {
         stores.Abandon(store.Number);
-        _ = TryCommit([]);
+        _ = TryCommit([]); // Even a commit without checkpoints deletes the abandoned stores.
     });
 
     /// <summary>Deletes the stores that were given up.</summary>
@@ -229,7 +230,8 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
                 return false; // The open files stay readable, so that an operator can take a backup.
             }
 
-            if (batch.Max(static one => one.Checkpoint.Head?.Level) is { } level && !KeepLevel(level))
+            var highestFormatLevel = batch.Max(static one => one.Checkpoint.Head?.Level);
+            if (highestFormatLevel is { } level && !KeepLevel(level))
             {
                 NoteFailure(batch, new IOException("The new format level can't be stored in identity.json."));
                 return false;

@@ -40,6 +40,8 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
         _import.Add(chunk.Data);
         IsUrgent = chunk.IsUrgent;
         MissingBytes = _import.IsComplete ? 0 : Math.Max(0, MissingBytes - chunk.Data.Length);
+
+        // Begin the next file at the end of the snapshot, or once enough records have come beyond those of the file being written.
         if (_import.IsComplete || Store.UnwrittenBytes - (_writing?.Bytes ?? 0) >= _fileBytes)
         {
             await EndFileAsync();

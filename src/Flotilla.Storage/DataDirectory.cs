@@ -36,7 +36,8 @@ public sealed record DataDirectoryOptions
 /// A node's data directory, locked for this process. It holds the node's identity, its write-ahead log, its records and its snapshots,
 /// and this class opens each of them.
 /// <para>The <i>incarnation</i> is a random id that tells this directory from any other directory of the same node. The <i>boot
-/// number</i> counts the starts: opening the directory durably increments it.</para>
+/// number</i> counts the starts: opening the directory durably increments it. The <i>genesis</i> is the configuration with which the
+/// cluster first started. A <i>format level</i> is a version of the data formats.</para>
 /// </summary>
 /// <remarks>Contents: <c>identity.json</c>, <c>topology</c>, <c>promises</c>, <c>lock</c>, <c>pid</c>, <c>wal/</c>,
 /// <c>records/</c>, <c>snapshots/</c>, <c>budgets</c>.</remarks>
@@ -202,6 +203,8 @@ public sealed class DataDirectory : IDisposable
         _disk.SyncDirectory();
         _records = folder.OpenRecords();
         var stores = new RecordStores(_records, Incarnation);
+
+        // These groups were deleted or retired, but the last run may have stopped before it had erased their data.
         foreach (var group in Identity.Doomed)
         {
             stores.Remove(group);
@@ -219,24 +222,26 @@ public sealed class DataDirectory : IDisposable
     {
         ArgumentNullException.ThrowIfNull(records);
         ArgumentNullException.ThrowIfNull(wal);
-        var retired = Identity.Doomed;
+        var groupsToErase = Identity.Doomed;
         var snapshots = SnapshotStore.Open(
-            SnapshotDisk, new SnapshotOptions { Retired = retired, CheckpointOf = group => records.StateOf(group)?.Index ?? default });
+            SnapshotDisk,
+            new SnapshotOptions { Retired = groupsToErase, CheckpointOf = group => records.StateOf(group)?.Index ?? default });
         foreach (var group in wal.Groups.ToArray())
         {
-            if (retired.Contains(group))
+            if (groupsToErase.Contains(group))
             {
                 wal.Forget(group); // The last run stopped before the group was fully removed. This becomes durable with the next write.
             }
             else if (Identity.Level < FormatLevel.RecordsOnDisk && records.StateOf(group) is null)
             {
-                _ = snapshots.Recover(group, wal.Recovered(group)); // Throws if a snapshot that the log needs is missing.
+                // Older formats keep a replica's state only in its snapshot. This throws if a snapshot that the log needs is missing.
+                _ = snapshots.Recover(group, wal.Recovered(group));
             }
         }
 
         foreach (var group in snapshots.Groups)
         {
-            snapshots.Retire(group);
+            snapshots.Retire(group); // Deletes all of the group's snapshots except the newest.
         }
 
         // The remaining snapshots will be imported. First free the disk space that the imports of earlier starts still occupy.
@@ -249,8 +254,8 @@ public sealed class DataDirectory : IDisposable
     }
 
     /// <summary>
-    /// Opens the checkpoints of register epochs, which are stored beside the snapshots. Checks for each group that they fit the
-    /// log (<see cref="CheckpointStore.Recover"/>), and deletes those of deleted replicas.
+    /// Opens the register checkpoints, which hold the writes of the modes <c>quorum</c> and <c>async</c> and are stored beside the
+    /// snapshots. Checks that they fit the log (<see cref="CheckpointStore.Recover"/>), and deletes those of deleted replicas.
     /// </summary>
     /// <exception cref="CheckpointMissingException">A checkpoint is missing.</exception>
     /// <exception cref="CheckpointCorruptException">A checkpoint is damaged.</exception>
@@ -258,9 +263,9 @@ public sealed class DataDirectory : IDisposable
     public CheckpointStore OpenCheckpoints(Wal wal)
     {
         ArgumentNullException.ThrowIfNull(wal);
-        var retired = Identity.Doomed;
-        var checkpoints = CheckpointStore.Open(SnapshotDisk, retired: retired);
-        foreach (var group in wal.Groups.Union(checkpoints.Groups).Where(group => !retired.Contains(group)))
+        var groupsToErase = Identity.Doomed;
+        var checkpoints = CheckpointStore.Open(SnapshotDisk, retired: groupsToErase);
+        foreach (var group in wal.Groups.Union(checkpoints.Groups).Where(group => !groupsToErase.Contains(group)))
         {
             _ = checkpoints.Recover(group, wal.RegisterNumbers(group));
         }

@@ -25,14 +25,8 @@ public sealed partial class Wal
         var log = _index.GetOrAdd(group);
         var number = log.Pending.LastRegisters + 1;
         _batch.AddRegisters(group, number, records.Span, out var offset);
-        _changes.Add(new PendingChange(
-            PendingKind.Registers,
-            log,
-            default,
-            default,
-            Offset: offset,
-            Bytes: _batch.Length - offset,
-            Number: number));
+        var bytes = _batch.Length - offset;
+        _changes.Add(new PendingChange(PendingKind.Registers, log, default, default, Offset: offset, Bytes: bytes, Number: number));
         log.Pending.LastRegisters = number;
         MustSync = true;
         return number;

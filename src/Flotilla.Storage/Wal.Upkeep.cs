@@ -13,10 +13,10 @@ namespace Flotilla.Storage;
 /// <item><see cref="Read"/> reads them, on another thread.</item>
 /// <item><see cref="Rewrite"/> writes them, on the appending thread.</item>
 /// </list>
-/// <para>A record of entries replaces all later ones of the group, so they can only be written together, in one batch. A large
-/// batch would delay the writes of all groups. So <see cref="Read"/> copies many entries in small steps to a file that is no
-/// segment yet. <see cref="Rewrite"/> makes it the next segment, and writes only the heads of its batches. A crash before that
-/// leaves a file without a header, and the old entries.</para>
+/// <para>On replay, a record of entries replaces all later entries of its group. So a group's entries must be rewritten all at once, in
+/// one batch (one write and one sync). A large batch would delay the writes of all groups. So if there are many entries,
+/// <see cref="Read"/> copies them in small steps to a file that is not a segment yet. <see cref="Rewrite"/> then only has to write the
+/// headers that make this file the next segment. A crash before that leaves an unused file, and the entries in their old place.</para>
 /// </content>
 public sealed partial class Wal
 {
@@ -61,9 +61,10 @@ public sealed partial class Wal
     public bool PrepareRecycling()
     {
         ThrowIfUnusable();
-        if (_batch.IsEmpty && (_index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence) > _oldestNeeded)
+        if (_batch.IsEmpty && OldestLiveSegment() > _oldestNeeded)
         {
-            _batch.AddOldest(_oldestNeeded); // An empty batch is not written. The sync adds the new value.
+            // A sync skips an empty batch, so add a record that changes nothing. The sync then records the new oldest segment itself.
+            _batch.AddOldest(_oldestNeeded);
         }
 
         return !_batch.IsEmpty;
@@ -118,7 +119,8 @@ public sealed partial class Wal
         if (kept.Copy is { } copy)
         {
             kept.Copy = null; // From here on the log or the pool owns the file.
-            return AppendAsSegment(copy, isUnchanged && kept.Log.Pending.Released < kept.First);
+            var isStillValid = isUnchanged && kept.Log.Pending.Released < kept.First; // A copy must not contain released entries.
+            return AppendAsSegment(copy, isStillValid);
         }
 
         if (kept.Entries is not { } entries || !isUnchanged)
@@ -131,10 +133,12 @@ public sealed partial class Wal
         return true;
     }
 
+    private ulong OldestLiveSegment() => _index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence;
+
     private bool Copy(KeptEntries kept)
     {
-        // The small states of all groups come before the copy. They may be longer when the segment starts, so there is twice the
-        // space.
+        // A segment begins with the small states (term, vote and the like) of all groups, so leave space for them before the copy.
+        // They may grow until the segment starts, so the space is twice their present size.
         var head = new BatchWriter();
         _index.AddSmallStates(head);
         var begin = SegmentHeader.Bytes + (2 * head.Length);
@@ -172,12 +176,13 @@ public sealed partial class Wal
         }
     }
 
-    private bool AppendAsSegment(CopiedEntries copy, bool isWanted)
+    // Makes the copy's file the next segment. Returns false if the copy is outdated, or if the small states no longer fit before it.
+    private bool AppendAsSegment(CopiedEntries copy, bool isStillValid)
     {
         var head = new BatchWriter();
         _index.AddSmallStates(head);
         var oldest = _index.OldestLive(_chain.Segments) ?? _chain.NextSequence;
-        if (!isWanted || !head.TryAddOldest(oldest, copy.Begin - SegmentHeader.Bytes))
+        if (!isStillValid || !head.TryAddOldest(oldest, copy.Begin - SegmentHeader.Bytes))
         {
             _pool.Free(copy.File);
             return false;
@@ -186,7 +191,7 @@ public sealed partial class Wal
         try
         {
             _chain.Begin(head, 0, copy.File);
-            Begun(oldest);
+            OnSegmentBegun(oldest);
             _chain.Write(copy);
         }
         catch (Exception e)

@@ -10,6 +10,8 @@ namespace Flotilla.Storage;
 /// A node's write-ahead log: the entries and <i>small states</i> (term, vote, identity) of all its Raft groups. One thread at a time,
 /// the <i>appending thread</i>, calls <see cref="Append"/>, <see cref="Sync"/>, <see cref="Release"/> and <see cref="Dispose"/>.
 /// Other threads may use <see cref="TryRead"/>, <see cref="PrepareSpare"/> and the members that are marked as thread-safe.
+/// Appends collect in a <i>batch</i>, which one write and one sync make durable (group commit). The log is a chain of <i>segment</i>
+/// files, which are recycled once all groups have <i>released</i> (no longer need) their entries in them.
 /// Overview: <c>docs/internals/storage.md</c>. Format: <see cref="RecordKind"/>. Recovery: <see cref="WalRecovery"/>.
 /// </summary>
 public sealed partial class Wal : IDisposable
@@ -38,7 +40,7 @@ public sealed partial class Wal : IDisposable
             if (!recovered.MustBegin)
             {
                 _index.Begun(_chain.End.Segment.Sequence);
-                Retire();
+                RecycleSegments();
             }
             else if (BeginSegment(0) is { } noSpace)
             {
@@ -280,19 +282,14 @@ public sealed partial class Wal : IDisposable
         for (var done = 0; done < entries.Count;)
         {
             var count = _batch.AddEntries(log.Id, entries, done, out var offset);
-            _changes.Add(new PendingChange(
-                PendingKind.Entries,
-                log,
-                entries[done].Index,
-                entries[done].Term,
-                count,
-                offset,
-                _batch.Length - offset));
+            var first = entries[done];
+            _changes.Add(new PendingChange(PendingKind.Entries, log, first.Index, first.Term, count, offset, _batch.Length - offset));
             done += count;
             log.Pending.Last = entries[done - 1].Index;
         }
     }
 
+    // The term of an entry, which may not be durable yet; 0 if unknown. The newest pending change that covers the index decides.
     private Term AppendedTermAt(GroupLog log, LogIndex index)
     {
         if (index > log.Pending.Last)
@@ -303,10 +300,13 @@ public sealed partial class Wal : IDisposable
         for (var i = _changes.Count - 1; i >= 0; i--)
         {
             var change = _changes[i];
-            var last = change.Kind == PendingKind.Entries ? change.Index + (ulong)(change.Count - 1) : change.Index;
-            if (change.Log == log && change.Kind is PendingKind.Entries or PendingKind.Reset && change.Index <= index && index <= last)
+            if (change.Log == log && change.Kind is PendingKind.Entries or PendingKind.Reset)
             {
-                return change.Term;
+                var last = change.Kind == PendingKind.Entries ? change.Index + (ulong)(change.Count - 1) : change.Index;
+                if (change.Index <= index && index <= last)
+                {
+                    return change.Term;
+                }
             }
         }
 
@@ -321,9 +321,10 @@ public sealed partial class Wal : IDisposable
         log.Pending.Changes++;
     }
 
+    // Returns null on success, or the error if the disk has no space for a new segment.
     private IOException? WriteBatch()
     {
-        var appended = _batch.End;
+        var endBeforeStates = _batch.End;
         foreach (var log in _dirty)
         {
             if (log.Pending.HardState is { } hardState)
@@ -341,11 +342,11 @@ public sealed partial class Wal : IDisposable
         const int oldestRecordBytes = 24;
         if (!_chain.Fits(_batch.Length + oldestRecordBytes) && BeginSegment(_batch.Length + oldestRecordBytes) is { } noSpace)
         {
-            _batch.End = appended; // Takes the small states out again, because the next attempt adds them.
+            _batch.End = endBeforeStates; // Takes the small states out again, because the next attempt adds them.
             return noSpace;
         }
 
-        var oldest = _index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence;
+        var oldest = OldestLiveSegment();
         if (oldest > _oldestNeeded)
         {
             _batch.AddOldest(oldest);
@@ -355,7 +356,7 @@ public sealed partial class Wal : IDisposable
         WrittenBytes += _batch.Length;
         _oldestNeeded = Math.Max(_oldestNeeded, oldest);
         _index.Publish(_changes, _dirty, _chain.End.Segment, offset);
-        Retire();
+        RecycleSegments();
         _batch.Clear();
         _changes.Clear();
         _dirty.Clear();
@@ -364,7 +365,8 @@ public sealed partial class Wal : IDisposable
         return null;
     }
 
-    // The first batch of the segment has only durable states, because a persist must become durable as a whole or not at all.
+    // Starts a new segment. Returns null on success, or the error if the disk has no space for it. The segment's first batch repeats
+    // only small states that are already durable, because a pending state must become durable together with its entries.
     private IOException? BeginSegment(int spaceBytes)
     {
         var head = new BatchWriter();
@@ -382,24 +384,24 @@ public sealed partial class Wal : IDisposable
         }
 
         _chain.Begin(head, spaceBytes, file);
-        Begun(oldest);
+        OnSegmentBegun(oldest);
         return null;
     }
 
-    private void Begun(ulong oldest)
+    private void OnSegmentBegun(ulong oldest)
     {
         _index.Begun(_chain.End.Segment.Sequence);
         _oldestNeeded = Math.Max(_oldestNeeded, oldest);
-        Retire();
+        RecycleSegments();
     }
 
-    private void Retire() => _chain.Retire(_oldestNeeded);
+    private void RecycleSegments() => _chain.Retire(_oldestNeeded);
 
     private void MarkDirty(GroupLog log)
     {
-        if (!log.Pending.IsListed)
+        if (!log.Pending.IsDirty)
         {
-            log.Pending.IsListed = true;
+            log.Pending.IsDirty = true;
             _dirty.Add(log);
         }
     }

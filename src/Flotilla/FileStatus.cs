@@ -15,9 +15,12 @@ internal readonly partial record struct FileStatus(int Mode, uint Owner)
         const int noFollow = 0x100;
         const uint typeModeAndOwner = 1 | 2 | 8;
         Span<byte> found = stackalloc byte[256];
-        return StatX(workingDirectory, path, followLinks ? 0 : noFollow, typeModeAndOwner, ref MemoryMarshal.GetReference(found)) == 0
-            ? new FileStatus(MemoryMarshal.Read<ushort>(found[28..]), MemoryMarshal.Read<uint>(found[20..]))
-            : null;
+        if (StatX(workingDirectory, path, followLinks ? 0 : noFollow, typeModeAndOwner, ref MemoryMarshal.GetReference(found)) != 0)
+        {
+            return null;
+        }
+
+        return new FileStatus(Mode: MemoryMarshal.Read<ushort>(found[28..]), Owner: MemoryMarshal.Read<uint>(found[20..]));
     }
 
     [LibraryImport("libc", EntryPoint = "statx", StringMarshalling = StringMarshalling.Utf8)]

@@ -15,11 +15,11 @@ public sealed partial class ConnectionLimit
     // How many connections are checked for each new one, which bounds the cost of a flood. The next check continues behind the last one.
     private const int MaxVisits = 64;
     private const int LogPeriodMs = 60_000;
-    private const int FailureMs = 10_000;
-    private const string Raise =
+    private const int FailureMs = 10_000; // How long Problem reports a failure.
+    private const string RaiseLimitsAdvice =
         "Raise the limits on open files and threads, of this process (ulimit -n and -u) or of the machine (sysctl fs.file-max)";
 
-    // Extra connections: for clients that only get a refusal, and for other nodes.
+    // How many connections are accepted beyond the limit, so that clients can be told why they are refused, and other nodes get in.
     private const int MaxExtra = 32;
 
     private readonly Lock _gate = new();
@@ -36,7 +36,7 @@ public sealed partial class ConnectionLimit
 
     /// <summary>A limit for one listener.</summary>
     /// <param name="listener">The listener's name in metrics and the log: <c>http</c>, <c>rpc</c> or <c>redis</c>.</param>
-    /// <param name="quarters">Its share of the files that this process may open (<see cref="OpenFiles.ForClients"/>).</param>
+    /// <param name="quarters">How many quarters of the process's file descriptors it may use (<see cref="OpenFiles.ForClients"/>).</param>
     /// <param name="atMost">The highest number of connections, even if more files may be opened.</param>
     /// <param name="log">Gets a warning, at most once a minute, when the listener is full.</param>
     /// <param name="keepsIdle">
@@ -47,9 +47,11 @@ public sealed partial class ConnectionLimit
         Listener = listener;
         _log = log;
         var files = OpenFiles.ForClients(quarters, Machine.Current.MaxOpenFiles);
-        var all = (int)Math.Min(files, atMost);
-        _maxExtra = Math.Clamp(all / 8, 1, MaxExtra);
-        _maxServed = keepsIdle ? (int)Math.Min(files - _maxExtra, atMost) : all - _maxExtra;
+
+        // The extra connections normally come out of the limit. With keepsIdle they come on top of it, as far as there are files.
+        var allowed = (int)Math.Min(files, atMost);
+        _maxExtra = Math.Clamp(allowed / 8, 1, MaxExtra);
+        _maxServed = keepsIdle ? (int)Math.Min(files - _maxExtra, atMost) : allowed - _maxExtra;
         _effect = keepsIdle ? "New ones are refused" : "Idle ones are closed for new ones; if all are busy, new ones are refused";
         _remedy = files < atMost
             ? $"This is its share of the {Machine.Current.MaxOpenFiles} files that the process may open: raise that limit "
@@ -132,7 +134,7 @@ public sealed partial class ConnectionLimit
     /// Why the listener could not take a connection within the last seconds, with the remedy; null if there was no such failure.
     /// </summary>
     public string? Problem => Volatile.Read(ref _failure) is { } failure && Machine.Current.NowMs - failure.AtMs < FailureMs
-        ? $"{failure.Reason}. {Raise}"
+        ? $"{failure.Reason}. {RaiseLimitsAdvice}"
         : null;
 
     /// <summary>Closes some idle connections, because the process can't open a file or start a thread even below the limit.</summary>
@@ -143,10 +145,10 @@ public sealed partial class ConnectionLimit
         {
             if (TryClaimLogTurn())
             {
-                NotTaken(Listener, reason, Raise);
+                NotTaken(Listener, reason, RaiseLimitsAdvice);
             }
 
-            _ = CloseIdle(_connections.Count, MaxVisits);
+            _ = CloseIdle(visits: _connections.Count, wanted: MaxVisits);
         }
     }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Machines.Connections;
 /// <param name="made">When the peer's certificate was issued.</param>
 public sealed class ConnectionSecurity(Credentials? credentials = null, DateTimeOffset made = default)
 {
-    private readonly Identity? _named;
+    private readonly Identity? _certifiedIdentity;
 
     /// <summary>The other side's address; null if unknown.</summary>
     public IPAddress? From { get; init; }
@@ -21,8 +21,8 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     /// </summary>
     public Identity? Identity
     {
-        get => Revoked is null ? _named : null;
-        init => _named = value;
+        get => RevocationReason is null ? _certifiedIdentity : null;
+        init => _certifiedIdentity = value;
     }
 
     /// <summary>The other side has shown the certificate of this very process, or a newer one of the same name.</summary>
@@ -30,19 +30,20 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     {
         get
         {
-            if (credentials?.Recent is not { Own: { } own } set || Identity is not { } peer)
+            if (credentials?.Recent is not { Own: { } own } certificates || Identity is not { } peer)
             {
                 return false;
             }
 
-            return peer == set.Identity && made >= DateOfMaking.Of(own.TargetCertificate);
+            var ownIssuedAt = DateOfMaking.Of(own.TargetCertificate);
+            return peer == certificates.Identity && made >= ownIssuedAt;
         }
     }
 
     /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
     public string? Refusal
     {
-        get => field ?? Revoked;
+        get => field ?? RevocationReason; // A reason from the handshake, or else a later revocation.
         init;
     }
 
@@ -52,7 +53,7 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     /// <summary>
     /// Why the peer's certificate is revoked; null if it is not. Checked at each use, because a revocation may come at any time.
     /// </summary>
-    private string? Revoked => _named is { } named ? credentials?.Revocations?.Invoke(named, made) : null;
+    private string? RevocationReason => _certifiedIdentity is { } identity ? credentials?.Revocations?.Invoke(identity, made) : null;
 
     internal static ConnectionSecurity Of(ServerHandshake handshake, Credentials credentials, IPAddress? from) =>
         new(credentials, handshake.Made) { From = from, IsTls = true, Identity = handshake.Identity, Refusal = handshake.Refusal };

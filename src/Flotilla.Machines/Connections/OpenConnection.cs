@@ -6,6 +6,7 @@ namespace Flotilla.Machines.Connections;
 /// </summary>
 public sealed class OpenConnection
 {
+    // So far below 0 that later calls of TryBegin can never raise the count above 0 again.
     private const int Closed = int.MinValue / 2;
 
     private readonly ConnectionLimit _limit;
@@ -15,7 +16,7 @@ public sealed class OpenConnection
     private int _requests;
     private long _idleSinceMs = Machine.Current.NowMs;
     private volatile bool _isExtra;
-    private volatile bool _givesWay;
+    private volatile bool _isReplaceableAtOnce;
 
     internal OpenConnection(ConnectionLimit limit, Action close, bool isExtra)
     {
@@ -47,7 +48,7 @@ public sealed class OpenConnection
     /// <summary>
     /// The client was refused: a new connection may replace this one at once, even if the client keeps sending requests.
     /// </summary>
-    public void GiveWay() => _givesWay = true;
+    public void GiveWay() => _isReplaceableAtOnce = true;
 
     /// <summary>
     /// Begins a request. False: the connection has just been closed. The request must not be executed, since nobody would get the answer.
@@ -69,7 +70,7 @@ public sealed class OpenConnection
             return false;
         }
 
-        if (!_givesWay && Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) < idleMs)
+        if (!_isReplaceableAtOnce && Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) < idleMs)
         {
             return false;
         }

@@ -46,7 +46,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         LoopSocket socket, IPEndPoint? from, Action endAsUntrusted, CancellationToken closed)
     {
         ArgumentNullException.ThrowIfNull(socket);
-        socket.IsAside = true;
+        socket.IsAside = true; // A handshake is slow, so it runs on the thread pool instead of the event loop.
         try
         {
             if (await socket.PeekAsync() != FirstByte)
@@ -71,7 +71,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         var lifetime = context.Features.Get<IConnectionLifetimeNotificationFeature>();
         try
         {
-            // A client may open a connection before it needs it.
+            // A client may connect long before it sends its first byte. A shutdown must not wait for that, so it aborts the socket.
             await using var stopping = lifetime?.ConnectionClosedRequested.UnsafeRegister(_ => connection.Socket.Abort(), null) ?? default;
             var (stream, security) = await AcceptAsync(
                 connection.Socket, context.RemoteEndPoint as IPEndPoint, EndAsUntrusted, context.ConnectionClosed);
@@ -90,8 +90,8 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         {
             lifetime?.RequestClose();
 
-            // Let the request in flight finish, since the client may have new certificate files too. Then abort, as a watch would never
-            // end.
+            // Let the request in flight finish, since the client may just be renewing its certificate too. Then abort the connection,
+            // because a streaming request such as a watch would never finish.
             _ = Task.Delay(GracePeriod, context.ConnectionClosed).ContinueWith(
                 _ => context.Abort(new ConnectionAbortedException("The client's certificate is no longer trusted.")),
                 TaskScheduler.Default);

@@ -11,26 +11,27 @@ internal static class TrustMonitor
 {
     /// <summary>Monitors the certificate files until the connection has ended. Never throws.</summary>
     /// <param name="credentials">What this process trusts. Another component must poll the files for changes.</param>
-    /// <param name="set">What the process trusted when the connection began.</param>
-    /// <param name="shown">The peer's certificate, in DER format; null without a trusted one.</param>
+    /// <param name="trusted">What the process trusted when the connection began.</param>
+    /// <param name="peerCertificate">The peer's certificate, in DER format; null without a trusted one.</param>
     /// <param name="end">Ends the connection.</param>
     /// <param name="closed">Cancelled when the connection has ended.</param>
     public static async Task FollowAsync(
-        Credentials credentials, CertificateSet set, byte[]? shown, Action end, CancellationToken closed)
+        Credentials credentials, CertificateSet trusted, byte[]? peerCertificate, Action end, CancellationToken closed)
     {
-        if (shown is null)
+        if (peerCertificate is null)
         {
             return;
         }
 
         try
         {
+            // Each time that the certificate files are replaced, check the peer against the new ones.
             do
             {
-                await set.Superseded.WaitAsync(closed);
-                set = credentials.Set;
+                await trusted.Superseded.WaitAsync(closed);
+                trusted = credentials.Set;
             }
-            while (set.StillTrusts(shown));
+            while (trusted.StillTrusts(peerCertificate));
         }
         catch (OperationCanceledException)
         {

@@ -5,7 +5,7 @@ namespace Flotilla.Machines.Disk;
 
 /// <summary>
 /// Syncs files and directories, and checks the result. .NET's <c>FlushToDisk</c> and <c>Flush(true)</c> return normally when
-/// <c>fsync</c> fails, so the analyzer bans them (hazard 104). Thread-safe.
+/// <c>fsync</c> fails, so a damaged file would count as durable. The analyzer bans them (hazard 104). Thread-safe.
 /// </summary>
 /// <remarks>
 /// After a failed sync, the kernel may drop the unwritten bytes, still serve them from its cache, and report success for the next sync
@@ -188,7 +188,8 @@ public static partial class FileSync
 
         private static unsafe int Call(nint function, int descriptor)
         {
-            // Binding a method at its first call may change errno, so that must happen before the system call.
+            // The runtime binds GetLastSystemError at its first call, which may change errno. This dummy call gets that done before the
+            // system call, so that the errno read below is really that of the system call.
             _ = Marshal.GetLastSystemError();
             var result = ((delegate* unmanaged<int, int>)function)(descriptor);
             Marshal.SetLastPInvokeError(Marshal.GetLastSystemError());

@@ -12,8 +12,9 @@ public static class LockedFile
     private const int SharingViolation = WindowsFiles.ErrorBase + 32;
 
     /// <summary>The <see cref="Exception.HResult"/> of opening a file that another handle has locked.</summary>
-    public static int HeldElsewhere =>
-        OperatingSystem.IsWindows() ? SharingViolation : OperatingSystem.IsLinux() ? WouldBlockOfLinux : WouldBlockOfMacOS;
+    public static int HeldElsewhere => OperatingSystem.IsWindows() ? SharingViolation : WouldBlock;
+
+    private static int WouldBlock => OperatingSystem.IsLinux() ? WouldBlockOfLinux : WouldBlockOfMacOS;
 
     /// <summary>
     /// Opens a file for reading and writing, or creates it, and locks it (<c>flock</c>). The lock belongs to the open file, so it
@@ -62,8 +63,9 @@ public static class LockedFile
     {
         try
         {
-            using var same = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete);
-            return !OperatingSystem.IsWindows() && !NativeMethods.TryLock(same, path);
+            // Open the path a second time. If it is still the locked file, our own lock makes the open or the second lock fail.
+            using var probe = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete);
+            return !OperatingSystem.IsWindows() && !NativeMethods.TryLock(probe, path);
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {

@@ -31,8 +31,15 @@ internal static class CpuQuota
     };
 
     /// <summary>Divides the quota by its period. Without a limit the quota is <c>max</c> or -1.</summary>
-    private static double? Cores(string text) =>
-        text.Split(' ') is [var quota, var period] && Positive(quota) is { } allowed ? allowed / Positive(period) : null;
+    private static double? Cores(string text)
+    {
+        if (text.Split(' ') is not [var quota, var period])
+        {
+            return null;
+        }
+
+        return Positive(quota) / Positive(period); // Null if either is not a positive number.
+    }
 
     /// <summary>Parses a positive integer; null for any other text.</summary>
     internal static double? Positive(string text) =>

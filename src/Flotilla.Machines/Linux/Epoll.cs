@@ -12,8 +12,8 @@ namespace Flotilla.Machines.Linux;
 /// </summary>
 internal sealed partial class Epoll : IPoller
 {
-    /// <summary>The name under which <see cref="Wake"/> is reported.</summary>
-    private const long Woken = 0;
+    /// <summary>The number under which <see cref="Wake"/> is reported. The numbers of sockets are positive.</summary>
+    private const long WakeNumber = 0;
 
     // Large enough that one wait also reports a stream to another node while this many clients are ready.
     private const int MaxEvents = 4096;
@@ -26,15 +26,15 @@ internal sealed partial class Epoll : IPoller
 
     // A struct epoll_event has 4 bytes of flags and 8 bytes of user data, which hold the socket's name (its number on the loop). Only
     // on x64 is there no padding between the two fields.
-    private static readonly int NameAt = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 4 : 8;
-    private static readonly int EventBytes = NameAt + sizeof(long);
+    private static readonly int SocketNumberOffset = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 4 : 8;
+    private static readonly int EventBytes = SocketNumberOffset + sizeof(long);
 
     private readonly SafeFileHandle _epoll = Opened(Create(CloseOnExec));
     private readonly SafeFileHandle _wakeEvent = Opened(CreateEvent(0, CloseOnExec));
     private readonly byte[] _events = new byte[MaxEvents * EventBytes];
 
     // Each write to the eventfd triggers a new edge, so it never needs to be read.
-    public Epoll() => Change(Add, _wakeEvent, SocketEvents.Readable, Woken);
+    public Epoll() => Change(Add, _wakeEvent, SocketEvents.Readable, WakeNumber);
 
     /// <inheritdoc/>
     public void Watch(KernelSocket socket, long name) =>
@@ -52,7 +52,7 @@ internal sealed partial class Epoll : IPoller
         }
         catch (ObjectDisposedException)
         {
-            // Something else has ended the last wait meanwhile.
+            // The poller was disposed meanwhile, so there is no wait left to end.
         }
     }
 
@@ -69,8 +69,16 @@ internal sealed partial class Epoll : IPoller
     }
 
     /// <inheritdoc/>
-    public (long Name, SocketEvents Events) this[int index] =>
-        (BitConverter.ToInt64(_events, (index * EventBytes) + NameAt), (SocketEvents)BitConverter.ToInt32(_events, index * EventBytes));
+    public (long Name, SocketEvents Events) this[int index]
+    {
+        get
+        {
+            var start = index * EventBytes;
+            var events = (SocketEvents)BitConverter.ToInt32(_events, start);
+            var socketNumber = BitConverter.ToInt64(_events, start + SocketNumberOffset);
+            return (socketNumber, events);
+        }
+    }
 
     /// <inheritdoc/>
     public void Dispose()
@@ -83,7 +91,7 @@ internal sealed partial class Epoll : IPoller
     {
         Span<byte> wanted = stackalloc byte[EventBytes];
         _ = BitConverter.TryWriteBytes(wanted, (uint)events | EdgeTriggered);
-        _ = BitConverter.TryWriteBytes(wanted[NameAt..], name);
+        _ = BitConverter.TryWriteBytes(wanted[SocketNumberOffset..], name);
         if (Control(_epoll, operation, file, wanted) != 0)
         {
             throw new Win32Exception();

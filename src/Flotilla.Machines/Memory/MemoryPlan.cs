@@ -23,7 +23,7 @@ public sealed record MemoryPlan(long Total)
     /// The largest size of the heap, if the cache shrinks for it: three quarters of the total, or less on small nodes, because the
     /// program's size is fixed. The limits of requests and buffers are shares of this.
     /// </summary>
-    public long MaxHeap { get; private init; } = Total - Math.Max(Total / 4, Math.Min(WholeProgram + (Total / 16), Total / 8 * 3));
+    public long MaxHeap { get; private init; } = Total - ReservedOutsideHeap(Total);
 
     /// <summary>The most that the cache may take, even if more is free.</summary>
     public long MaxCache { get; init; } = Total;
@@ -31,7 +31,7 @@ public sealed record MemoryPlan(long Total)
     /// <summary>The block cache of RocksDB. It needs little more than its indexes and filters.</summary>
     public long RocksDb => MaxHeap / 16;
 
-    /// <summary>What the cache always leaves to the heap.</summary>
+    /// <summary>The heap's guaranteed size: the cache never takes this memory, even while the heap is smaller.</summary>
     public long UsualHeap => Math.Min(BaseHeap + (Total / 10), HeapAndCache - SmallCache);
 
     /// <summary>The limit of the cached values that stay on the heap. Their garbage needs heap space too.</summary>
@@ -46,7 +46,7 @@ public sealed record MemoryPlan(long Total)
     /// </summary>
     internal long DiskBytesPerProgramReading => Program < WholeProgram ? long.MaxValue : Math.Max(512L << 20, Total / 16);
 
-    // A small node does not count the program's files, which the kernel can drop from RAM.
+    // The program's account. On a small node it is less than WholeProgram: the kernel can drop the program's files from RAM.
     private long Program => Math.Min(WholeProgram, Total - MaxHeap - RocksDb);
 
     private long HeapAndCache => Total - Program - RocksDb;
@@ -65,24 +65,31 @@ public sealed record MemoryPlan(long Total)
     /// <param name="native">The RAM outside the heap and the cache; 0 if it is unknown.</param>
     public MemoryAccounts Divide(long heap, long native)
     {
-        var excess = ExcessOf(native);
+        var overrun = NativeOverrun(native);
 
         // The cache shrinks a little early, because the heap may grow before the accounts are recomputed.
-        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, MaxTakenFromCache - excess);
-        var rest = HeapAndCache - excess - forHeap;
+        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, MaxTakenFromCache - overrun);
+        var rest = HeapAndCache - overrun - forHeap;
         var forCache = Math.Min(rest, MaxCache);
-        return new MemoryAccounts(Program + excess, RocksDb, forHeap, forCache, Free: rest - forCache);
+        return new MemoryAccounts(Program + overrun, RocksDb, forHeap, forCache, Free: rest - forCache);
     }
 
     /// <summary>How large the heap may be beside the rest of the process.</summary>
     /// <param name="cache">The RAM of the cache.</param>
     /// <param name="native">The RAM outside the heap and the cache.</param>
     public long HeapBeside(long cache, long native) =>
-        Math.Clamp(HeapAndCache - ExcessOf(native) - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
+        Math.Clamp(HeapAndCache - NativeOverrun(native) - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
 
     /// <summary>Whether the given RAM outside the heap and the cache shrinks the cache by more than an eighth.</summary>
-    internal bool SqueezesCache(long native) => ExcessOf(native) > (HeapAndCache - UsualHeap) / 8;
+    internal bool SqueezesCache(long native) => NativeOverrun(native) > (HeapAndCache - UsualHeap) / 8;
+
+    // The memory that the heap never gets: the program plus 1/16 of the total for RocksDB, but at least 1/4 and at most 3/8 of the total.
+    private static long ReservedOutsideHeap(long total)
+    {
+        var programAndRocksDb = WholeProgram + (total / 16);
+        return Math.Max(total / 4, Math.Min(programAndRocksDb, total / 8 * 3));
+    }
 
     // What the program and RocksDB take beyond their accounts, as far as the cache can give it up.
-    private long ExcessOf(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, MaxTakenFromCache - UsualHeap);
+    private long NativeOverrun(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, MaxTakenFromCache - UsualHeap);
 }

@@ -2,9 +2,10 @@ namespace Flotilla.Machines.Real;
 
 /// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it when it nears the limit or is sparse.</summary>
 /// <remarks>
-/// On a large node the cache shrinks before the heap gets that full. On a small node large arrays outrun the collector, and the pause is
-/// short. The runtime's own limit can't do this job: an array that hits it may get an <see cref="OutOfMemoryException"/> although half of
-/// the heap is garbage. So the runtime's limit is set higher. A node that leaks memory exits at that limit, or at its container's.
+/// A large node rarely needs a compaction, because its cache shrinks before the heap gets that full. On a small node, large arrays can
+/// fill the heap faster than the collector frees them, but a small heap compacts quickly.
+/// <para>The runtime's own hard limit can't do this job: an array that hits it may get an <see cref="OutOfMemoryException"/> although half
+/// of the heap is garbage. So the hard limit is set higher, and only ends a node that leaks memory.</para>
 /// </remarks>
 internal static class HeapHeadroom
 {
@@ -14,7 +15,7 @@ internal static class HeapHeadroom
     private const int HolesPerUsedByte = 3;
     private const int BusyPauseMs = 10;
     private const int IdlePauseMs = 100;
-    private const int BusyBytes = 256 << 10;
+    private const int BusyAllocationBytes = 256 << 10;
 
     // The holes that the last compaction could not close, because they lie between pinned objects.
     private static long _lastingHoleBytes;
@@ -31,19 +32,19 @@ internal static class HeapHeadroom
         while (true)
         {
             var allocated = GC.GetTotalAllocatedBytes();
-            var space = 0L;
+            var bytesBelowLimit = 0L;
             try
             {
                 CompactIfSparse();
-                space = CompactIfFull();
+                bytesBelowLimit = CompactIfFull();
             }
             catch (OutOfMemoryException)
             {
                 // The code that needs the memory will report the shortage.
             }
 
-            var isAllocating = allocated - allocatedBefore > BusyBytes;
-            var isNearLimit = space < 2 * MaxHeadroomBytes;
+            var isAllocating = allocated - allocatedBefore > BusyAllocationBytes;
+            var isNearLimit = bytesBelowLimit < 2 * MaxHeadroomBytes;
             Thread.Sleep(isAllocating && isNearLimit ? BusyPauseMs : IdlePauseMs);
             allocatedBefore = allocated;
         }
@@ -55,7 +56,8 @@ internal static class HeapHeadroom
     {
         var holeBytes = HoleBytes() - _lastingHoleBytes;
 
-        // Some holes are harmless, because the cache leaves the usual heap size alone anyway. The cap keeps the compaction short.
+        // Holes of up to half the heap's guaranteed size are harmless, because the cache never uses that memory. The upper bound keeps
+        // the compaction short.
         var harmlessBytes = Math.Clamp(HeapLimit.Plan.UsualHeap / 2, LeastHoleBytes, MostHoleBytes);
         if (holeBytes > harmlessBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
         {
@@ -66,23 +68,24 @@ internal static class HeapHeadroom
 
     private static long HoleBytes() => GC.GetGCMemoryInfo().GenerationInfo[GC.MaxGeneration].FragmentationAfterBytes;
 
-    // Returns by how many bytes the heap could still have grown.
+    // Compacts the heap if it is about to exceed the limit. Returns the bytes that were left below the limit; negative if none were.
     private static long CompactIfFull()
     {
         var (heap, limit) = (GC.GetGCMemoryInfo(), LimitBytes);
 
-        // Large arrays can fill the heap without any collection in between.
-        var grownBytes = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
+        // "heap" describes the last collection. Large arrays can fill the heap without another one, so add the growth since then.
+        var usedAtCollection = heap.HeapSizeBytes - heap.FragmentedBytes;
+        var grownBytes = GC.GetTotalMemory(forceFullCollection: false) - usedAtCollection;
         var headroom = Math.Min(limit / 4, MaxHeadroomBytes);
-        var space = limit - heap.TotalCommittedBytes - Math.Max(grownBytes, headroom);
+        var bytesBelowLimit = limit - heap.TotalCommittedBytes - Math.Max(grownBytes, headroom);
 
         // Compact only if that may free more than a quarter of the limit, judging by what survived the last full collection.
-        if (space < 0 && heap.TotalCommittedBytes + grownBytes - MemoryMeter.LastFull().PromotedBytes > limit / 4)
+        if (bytesBelowLimit < 0 && heap.TotalCommittedBytes + grownBytes - MemoryMeter.LastFull().PromotedBytes > limit / 4)
         {
-            // Only this mode returns the freed regions.
+            // Only the mode Aggressive returns the freed memory to the operating system.
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
         }
 
-        return space;
+        return bytesBelowLimit;
     }
 }

@@ -18,8 +18,11 @@ public static partial class HeapLimit
     public static MemoryPlan Plan { get => field ??= PlanFor(memory: null); private set; }
 
     /// <summary>The memory in bytes for each of several nodes on this machine, if each is a process. Together they get half.</summary>
-    public static long ShareOf(int nodes) =>
-        Math.Max(MemoryPlan.LeastTotal, Math.Min(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes, ReadMemoryHigh()) / 2 / nodes);
+    public static long ShareOf(int nodes)
+    {
+        var usableBytes = Math.Min(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes, ReadMemoryHigh());
+        return Math.Max(MemoryPlan.LeastTotal, usableBytes / 2 / nodes);
+    }
 
     /// <summary>Applies the limit. Call it once, before the node or router starts.</summary>
     /// <param name="memory">The process's memory in bytes; null for all memory of the container or machine.</param>
@@ -44,61 +47,63 @@ public static partial class HeapLimit
     /// <summary>Shrinks a plan to the control group's <c>memory.high</c>, which counts like the limit of a container.</summary>
     /// <param name="plan">The plan for the limits that the runtime knows.</param>
     /// <param name="memory">The value of <c>--memory</c>; null without the flag.</param>
-    /// <param name="high">The limit in bytes.</param>
-    internal static MemoryPlan Below(MemoryPlan plan, long? memory, long high)
+    /// <param name="memoryHighBytes">The value of <c>memory.high</c>, above which the kernel throttles the process.</param>
+    internal static MemoryPlan Below(MemoryPlan plan, long? memory, long memoryHighBytes)
     {
-        if (plan.Total <= high)
+        if (plan.Total <= memoryHighBytes)
         {
             return plan;
         }
 
-        var total = Math.Max(high, MemoryPlan.LeastTotal);
-        return memory is null ? new MemoryPlan(total) { MaxCache = total / 3 * 2 } : new MemoryPlan(total);
+        var usableBytes = Math.Max(memoryHighBytes, MemoryPlan.LeastTotal);
+        return memory is null ? new MemoryPlan(usableBytes) { MaxCache = usableBytes / 3 * 2 } : new MemoryPlan(usableBytes);
     }
 
     /// <summary>The plan for a value of <c>--memory</c>. <see cref="MemoryThere"/> explains the other arguments.</summary>
-    internal static MemoryPlan PlanFor(long? memory, long available, long mark)
+    internal static MemoryPlan PlanFor(long? memory, long runtimeLimitBytes, long highLoadBytes)
     {
-        if (MemoryThere(available, mark) is not { } there)
+        if (MemoryThere(runtimeLimitBytes, highLoadBytes) is not { } physicalBytes)
         {
-            // Somebody has limited the heap. Without the flag, that limit holds for the heap and the cache together.
-            return memory is { } given ? new MemoryPlan(given) : MemoryPlan.Around(available);
+            // Somebody has limited the heap. Without --memory, that limit holds for the heap and the cache together.
+            return memory is { } givenBytes ? new MemoryPlan(givenBytes) : MemoryPlan.Around(runtimeLimitBytes);
         }
 
-        if (memory is { } limit)
+        if (memory is { } flagBytes)
         {
-            return new MemoryPlan(Math.Min(limit, there));
+            return new MemoryPlan(Math.Min(flagBytes, physicalBytes));
         }
 
-        // Cache misses need the page cache, which counts against a container's limit too. A whole machine also runs other programs.
-        var isMachine = there == available;
-        return new MemoryPlan(there) { MaxCache = isMachine ? there / 2 : there / 3 * 2 };
+        // Without the flag, the cache does not get all memory. In a container it leaves a third, because cache misses need the kernel's
+        // page cache, which counts against the container's limit too. On a whole machine it leaves half, for other programs as well.
+        var isWholeMachine = physicalBytes == runtimeLimitBytes;
+        return new MemoryPlan(physicalBytes) { MaxCache = isWholeMachine ? physicalBytes / 2 : physicalBytes / 3 * 2 };
     }
 
     /// <summary>
-    /// The memory of the container or machine, computed from the runtime's limits at its start. Null if somebody has set a limit
-    /// for the heap, because it hides the memory.
+    /// The memory of the container or machine. .NET does not report it, so it is derived from two numbers that .NET computes from it. Null
+    /// if somebody has configured a limit for the heap, because that limit replaces the first number.
     /// </summary>
-    /// <param name="available">The heap's limit.</param>
-    /// <param name="mark">The runtime counts memory use above this as high.</param>
-    internal static long? MemoryThere(long available, long mark)
+    /// <param name="runtimeLimitBytes">The runtime's limit for the heap: all memory of a machine, or 75 % of a container's.</param>
+    /// <param name="highLoadBytes">The runtime's threshold for high memory load, which is usually 90 % of the memory.</param>
+    internal static long? MemoryThere(long runtimeLimitBytes, long highLoadBytes)
     {
-        // Without a heap limit, all memory counts as available, also above the mark.
-        if (available >= mark)
+        // A limit above the threshold can only be the whole memory of a machine.
+        if (runtimeLimitBytes >= highLoadBytes)
         {
-            return available;
+            return runtimeLimitBytes;
         }
 
-        // In a container, the runtime limits the heap to 75 % of the memory. The mark shows whether this is that limit.
-        return IsMarkOf(available / 0.75, mark) ? available / 3 * 4 : null;
+        // Otherwise the limit is either 75 % of a container's memory, or was configured. Assume a container, and check whether the
+        // threshold fits the memory that follows from that.
+        return IsHighLoadThresholdOf(runtimeLimitBytes / 0.75, highLoadBytes) ? runtimeLimitBytes / 3 * 4 : null;
     }
 
-    // The runtime puts the mark at 90 % of the memory. From 80 GiB on it is at up to 97 %, depending on the number of cores.
-    private static bool IsMarkOf(double memory, long mark)
+    // The runtime puts the threshold at 90 % of the memory. From 80 GiB on it is at up to 97 %, depending on the number of cores.
+    private static bool IsHighLoadThresholdOf(double memory, long highLoadBytes)
     {
         const int toleranceBytes = 1 << 20;
-        var percents = Enumerable.Range(start: 90, count: memory < 80L << 30 ? 1 : 8);
-        return percents.Any(percent => Math.Abs(memory - (100.0 * mark / percent)) < toleranceBytes);
+        int[] percents = memory < 80L << 30 ? [90] : [90, 91, 92, 93, 94, 95, 96, 97];
+        return percents.Any(percent => Math.Abs(memory - (100.0 * highLoadBytes / percent)) < toleranceBytes);
     }
 
     private static MemoryPlan PlanFor(long? memory)

@@ -91,11 +91,13 @@ internal sealed class KernelListener : ListeningSocket
         KeepAlive.Set(_listening);
         if (!awaitsBytes)
         {
-            // Heartbeats count as data, so a watch whose client is gone would otherwise stay open. HTTP/2 uses pings to detect that.
+            // Also time out unacknowledged data. TCP keepalive probes only idle connections, and a watch that sends heartbeats is never
+            // idle. The other kind of listener serves HTTP/2, which detects a dead client with pings.
             KeepAlive.SetForData(_listening);
         }
         else if (OperatingSystem.IsLinux())
         {
+            // TCP_DEFER_ACCEPT: the kernel reports a connection only once its first bytes have arrived, or after this time.
             _listening.SetRawSocketOption(Tcp, DeferAccept, BitConverter.GetBytes(DeferSeconds));
         }
 

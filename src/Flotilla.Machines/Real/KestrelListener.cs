@@ -28,7 +28,8 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
     {
         for (var attempt = 1; ; attempt++)
         {
-            // Both loopback addresses need the same port. Another process may take it in between, so try again.
+            // For localhost with port 0, choose a free port here, because both loopback addresses need the same one. Another process
+            // may take that port before Kestrel binds it. Only this case is retried.
             var address = IsLocalhost(port.Address) && port.Address.Port == 0 ? port.Address with { Port = FreePort() } : port.Address;
             IConnectionListenerFactory transport =
                 new LimitedTransport(port.Connections, port.Loops, port.Take) { HasTls = port.Tls is not null, IsShared = port.IsHttp2 };
@@ -44,7 +45,8 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
             catch (Exception e)
             {
                 await server.StopAsync(new CancellationToken(canceled: true));
-                if (e is not (IOException or SocketException) || address == port.Address || attempt == Attempts)
+                var mayBePortRace = e is IOException or SocketException && address != port.Address;
+                if (!mayBePortRace || attempt == Attempts)
                 {
                     throw;
                 }

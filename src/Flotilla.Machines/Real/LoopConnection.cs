@@ -12,8 +12,8 @@ namespace Flotilla.Machines.Real;
 /// </summary>
 internal sealed class LoopConnection : ConnectionContext
 {
-    private const int ShortBytes = 4 << 10;
-    private const int LongBytes = 64 << 10;
+    private const int SmallBufferBytes = 4 << 10;
+    private const int LargeBufferBytes = 64 << 10;
 
     private static readonly PipeOptions Received = Options(PipeScheduler.ThreadPool, 1 << 20);
     private static readonly PipeOptions SentAtOnce = Options(PipeScheduler.Inline, 64 << 10);
@@ -85,18 +85,22 @@ internal sealed class LoopConnection : ConnectionContext
 
     private async Task ReceiveAsync(Stream stream)
     {
-        var (to, cause) = (_received.Writer, default(Exception));
+        var to = _received.Writer;
+        Exception? cause = null;
         try
         {
-            var wanted = ShortBytes;
+            var bufferBytes = SmallBufferBytes;
             while (true)
             {
-                // The empty read waits for bytes, so that an idle connection holds no buffer. The pipe rounds a request up to a power
-                // of two, so asking for just over half gives a buffer of the wanted size, which is reused until it is half full.
+                // The empty read waits for bytes, so that an idle connection holds no buffer.
                 _ = await stream.ReadAsync(Memory<byte>.Empty, CancellationToken.None);
-                var count = await stream.ReadAsync(to.GetMemory((wanted / 2) + 1), CancellationToken.None);
+
+                // The pipe rounds a request up to a power of two. So asking for just over half gives a buffer of the wanted size, and
+                // lets the pipe reuse that buffer until it is half full.
+                var buffer = to.GetMemory((bufferBytes / 2) + 1);
+                var count = await stream.ReadAsync(buffer, CancellationToken.None);
                 to.Advance(count);
-                wanted = count >= ShortBytes ? LongBytes : ShortBytes;
+                bufferBytes = count >= SmallBufferBytes ? LargeBufferBytes : SmallBufferBytes; // After a long read, expect more.
                 var flushed = await to.FlushAsync(CancellationToken.None);
                 if (count == 0 || flushed.IsCompleted || flushed.IsCanceled)
                 {
@@ -123,9 +127,9 @@ internal sealed class LoopConnection : ConnectionContext
                 var read = await from.ReadAsync(CancellationToken.None);
                 for (var rest = read.Buffer; !rest.IsEmpty;)
                 {
-                    // Short parts are joined, since each write is a system call.
-                    var isWhole = rest.IsSingleSegment || rest.First.Length >= LongBytes;
-                    using var joined = isWhole ? null : MemoryPool<byte>.Shared.Rent(LongBytes);
+                    // Each write is a system call, so short segments of the pipe are first copied into one buffer.
+                    var needsNoCopy = rest.IsSingleSegment || rest.First.Length >= LargeBufferBytes;
+                    using var joined = needsNoCopy ? null : MemoryPool<byte>.Shared.Rent(LargeBufferBytes);
                     var part = joined is null ? rest.First : Join(rest, joined.Memory);
                     await stream.WriteAsync(part, CancellationToken.None);
                     rest = rest.Slice(part.Length);
@@ -137,7 +141,7 @@ internal sealed class LoopConnection : ConnectionContext
         }
         catch (Exception)
         {
-            // The client is gone. The other task tells Kestrel.
+            // The client is gone. ReceiveAsync notices that too, and tells Kestrel.
         }
 
         End(new ConnectionAbortedException("The connection was closed."), Socket.Abort);

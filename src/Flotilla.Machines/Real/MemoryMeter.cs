@@ -38,7 +38,7 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
 
         if (last.Index == 0)
         {
-            return GC.GetTotalMemory(forceFullCollection: false);
+            return GC.GetTotalMemory(forceFullCollection: false); // There has been no full collection yet.
         }
 
         return Math.Max(0, _aliveAtCollection + recordBytes - _recordsAtCollection);
@@ -59,7 +59,7 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
         }
 
         var alive = Read();
-        var hasFreedMemory = alive < _aliveAtLastRequest - (alive / 64);
+        var hasFreedMemory = alive < _aliveAtLastRequest - (alive / 64); // A change below 1/64 does not count.
         _pauseMs = hasFreedMemory ? FirstPauseMs : Math.Min(_pauseMs * 2, LongestPauseMs);
         (_requestedAtMs, _aliveAtLastRequest) = (nowMs, alive);
 
@@ -72,10 +72,12 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
         // Large arrays can fill the heap without any collection in between.
         var heapBytes = Math.Max(GC.GetGCMemoryInfo().TotalCommittedBytes, GC.GetTotalMemory(forceFullCollection: false));
 
-        // On other systems released slabs stay in RAM, and would count as the program's.
+        // Only Linux takes back the RAM of the blocks (slabs) that the cache has released. Elsewhere they would count as native memory.
         ResidentBytes = OperatingSystem.IsLinux() ? Environment.WorkingSet : 0;
         var nativeBytes = Math.Max(0, ResidentBytes - heapBytes - slabBytes);
         HeapHeadroom.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes, nativeBytes);
+
+        // Native memory that the allocator merely keeps for reuse would shrink the cache, so ask the allocator to give it back.
         if (HeapLimit.Plan.SqueezesCache(nativeBytes) && RealMachine.Instance.NowMs - _trimmedAtMs >= TrimPauseMs)
         {
             _trimmedAtMs = RealMachine.Instance.NowMs;

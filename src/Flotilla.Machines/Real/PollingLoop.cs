@@ -10,8 +10,9 @@ namespace Flotilla.Machines.Real;
 /// <list type="number">
 /// <item>While a thread waits for the disk, it is not the loop's thread: <see cref="EventLoop.Current"/> is null there, and it uses the
 /// loop as any other thread does.</item>
-/// <item>Each wait has a number, which is stored in <see cref="_wait"/> while no thread runs the loop. The thread that removes the number
-/// runs the loop from then on. So exactly one thread runs it, and sees all that the previous one has written.</item>
+/// <item>Each wait for the disk has a number, which is stored in <see cref="_currentDiskWait"/> while no thread runs the loop. The
+/// waiting thread and a replacement thread both try to clear that number atomically, and the winner runs the loop from then on. So
+/// exactly one thread runs the loop, and sees all that the previous one has written.</item>
 /// </list>
 /// </summary>
 internal sealed class PollingLoop : EventLoop
@@ -27,8 +28,8 @@ internal sealed class PollingLoop : EventLoop
     private readonly string _name;
     private readonly Watchdog _watchdog;
     private int _state;
-    private long _wait;
-    private long _waits;
+    private long _currentDiskWait;
+    private long _diskWaitCount;
 
     private PollingLoop(string name, IPoller poller, Watchdog watchdog)
     {
@@ -39,10 +40,10 @@ internal sealed class PollingLoop : EventLoop
     }
 
     /// <summary>The number of the present wait for the disk; 0 while there is none.</summary>
-    public long Wait => Volatile.Read(ref _wait);
+    public long Wait => Volatile.Read(ref _currentDiskWait);
 
     /// <summary>The number of waits for the disk so far.</summary>
-    public long Waits => Volatile.Read(ref _waits);
+    public long Waits => Volatile.Read(ref _diskWaitCount);
 
     /// <summary>Starts loops, and their watchdog.</summary>
     /// <param name="count">The number of loops.</param>
@@ -61,10 +62,10 @@ internal sealed class PollingLoop : EventLoop
     }
 
     /// <summary>Continues the loop on a new thread, unless this wait has ended by then.</summary>
-    public void Rescue(long wait) =>
+    public void Rescue(long waitNumber) =>
         new Thread(() =>
         {
-            if (TryResume(wait))
+            if (TryClaimLoop(waitNumber))
             {
                 Run();
             }
@@ -108,11 +109,13 @@ internal sealed class PollingLoop : EventLoop
         for (var isLast = false; !isLast;)
         {
             Enter();
-            Notice(Sleep());
+            var eventCount = Sleep();
+            Notice(eventCount);
             isLast = !Pass();
-            if (Leave() is { } diskWork && !WaitForDisk(diskWork))
+            var diskWork = Leave();
+            if (diskWork is not null && !WaitForDisk(diskWork))
             {
-                return;
+                return; // The disk took too long, and the watchdog has given the loop to a new thread.
             }
         }
 
@@ -147,16 +150,16 @@ internal sealed class PollingLoop : EventLoop
         }
     }
 
-    /// <summary>Returns false if another thread runs the loop by now.</summary>
+    /// <summary>Runs work that waits for the disk. Returns false if another thread has taken over the loop meanwhile.</summary>
     private bool WaitForDisk(Action work)
     {
-        _waits++;
-        var wait = _waits;
-        _ = Interlocked.Exchange(ref _wait, wait);
+        _diskWaitCount++;
+        var waitNumber = _diskWaitCount;
+        _ = Interlocked.Exchange(ref _currentDiskWait, waitNumber);
         _watchdog.Watch();
         work();
-        return TryResume(wait);
+        return TryClaimLoop(waitNumber);
     }
 
-    private bool TryResume(long wait) => Interlocked.CompareExchange(ref _wait, 0, wait) == wait;
+    private bool TryClaimLoop(long waitNumber) => Interlocked.CompareExchange(ref _currentDiskWait, 0, waitNumber) == waitNumber;
 }

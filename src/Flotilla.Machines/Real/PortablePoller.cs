@@ -64,6 +64,8 @@ internal sealed class PortablePoller : IPoller
         lock (_gate)
         {
             Remove(socket.Socket);
+
+            // Wait until a Select that may still include this socket has returned (item 3 above).
             var endedBefore = _endedWaits;
             while (_isWaiting && _endedWaits == endedBefore)
             {
@@ -73,7 +75,7 @@ internal sealed class PortablePoller : IPoller
         }
     }
 
-    /// <summary>Reads from a socket, and reports the bytes or the end that follow.</summary>
+    /// <summary>Reads from a socket, and watches it again, so that further bytes or the end of the connection are reported.</summary>
     public int Receive(Socket socket, Span<byte> buffer, SocketFlags flags, out SocketError failure)
     {
         lock (_gate)
@@ -81,7 +83,7 @@ internal sealed class PortablePoller : IPoller
             var watched = _watched.GetValueOrDefault(socket);
             if (watched is { Failure: not SocketError.Success })
             {
-                failure = watched.Failure;
+                failure = watched.Failure; // The poller's peek has taken this error from the socket (item 2 above).
                 return 0;
             }
 

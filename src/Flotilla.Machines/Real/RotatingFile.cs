@@ -42,10 +42,17 @@ internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogF
         }
     }
 
+    // Whether somebody has moved, deleted or emptied the file. The path then no longer has the length that was written.
+    private bool WasChangedByOthers(FileStream file)
+    {
+        var onDisk = new FileInfo(path);
+        return !onDisk.Exists || onDisk.Length != file.Position;
+    }
+
+    // Returns the file to append to. Reopens or rotates it first if necessary.
     private FileStream Open()
     {
-        // Somebody may have moved, deleted or emptied the file.
-        if (_file is not null && !(new FileInfo(path) is { Exists: true, Length: var length } && length == _file.Position))
+        if (_file is not null && WasChangedByOthers(_file))
         {
             Dispose();
         }
@@ -56,6 +63,7 @@ internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogF
             return _file;
         }
 
+        // The file is full. Rename "log.1" to "log.2" and so on, the oldest first, and finally "log" to "log.1".
         Dispose();
         for (var age = kept; age > 0; age--)
         {

@@ -14,7 +14,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
 
     private readonly object _gate = new();
     private int _isWatching;
-    private int _running = loops.Count;
+    private int _runningLoops = loops.Count;
 
     /// <summary>A loop has begun to wait for the disk.</summary>
     public void Watch()
@@ -36,7 +36,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     {
         lock (_gate)
         {
-            _running--;
+            _runningLoops--;
             Monitor.Pulse(_gate);
         }
     }
@@ -67,12 +67,12 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     {
         lock (_gate)
         {
-            while (Volatile.Read(ref _isWatching) == 0 && _running > 0)
+            while (Volatile.Read(ref _isWatching) == 0 && _runningLoops > 0)
             {
                 Monitor.Wait(_gate);
             }
 
-            return _running > 0;
+            return _runningLoops > 0;
         }
     }
 
@@ -81,27 +81,29 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     /// </summary>
     private bool Check(long[] lastWaitNumbers)
     {
-        var isNeeded = false;
+        var hasAnyWaited = false;
         for (var i = 0; i < lastWaitNumbers.Length; i++)
         {
-            var (wait, waits) = (loops[i].Wait, loops[i].Waits);
-            if (wait != 0 && wait == lastWaitNumbers[i])
+            // A loop numbers its waits 1, 2, 3 and so on, so the count of its waits is also the number of its latest one.
+            var currentWait = loops[i].Wait; // 0 if the loop is not waiting now.
+            var latestWait = loops[i].Waits;
+            if (currentWait != 0 && currentWait == lastWaitNumbers[i])
             {
-                Rescue(loops[i], wait);
+                Rescue(loops[i], currentWait);
             }
 
-            isNeeded |= wait != 0 || waits != lastWaitNumbers[i];
-            lastWaitNumbers[i] = waits;
+            hasAnyWaited |= currentWait != 0 || latestWait != lastWaitNumbers[i];
+            lastWaitNumbers[i] = latestWait;
         }
 
-        return isNeeded;
+        return hasAnyWaited;
     }
 
-    private static void Rescue(PollingLoop loop, long wait)
+    private static void Rescue(PollingLoop loop, long currentWait)
     {
         try
         {
-            loop.Rescue(wait);
+            loop.Rescue(currentWait);
         }
         catch (Exception e) when (e is OutOfMemoryException or ThreadStartException)
         {

@@ -10,7 +10,7 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>A compaction that fails before it writes the <c>MANIFEST</c> has changed nothing, and its files are deleted. So its error is
 /// cleared, even that of a sync. RocksDB starts it again after a second, with new files. On a full disk it then waits at
 /// the <see cref="CompactionGuard"/>.</item>
-/// <item>Damage and errors of the <c>MANIFEST</c> stay, since no retry is safe (hazard 9).</item>
+/// <item>Damage and errors of the <c>MANIFEST</c> stay, since a repeated sync may report success for lost data (hazard 9).</item>
 /// </list>
 /// </remarks>
 internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard guard)
@@ -30,7 +30,7 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
     /// <summary>Listens to the database that is opened with these options.</summary>
     public void Listen(RocksHandle options)
     {
-        // Every event needs a function. In C's calling convention one without parameters fits all.
+        // RocksDB needs a callback for every event. C's calling convention lets one empty function serve for the unused ones.
         delegate* unmanaged<void> ignore = &Ignore;
         var state = GCHandle.ToIntPtr(GCHandle.Alloc(this));
         var listener = Rocks.CreateListener(
@@ -60,18 +60,19 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
     private static void Destroy(nint state) => GCHandle.FromIntPtr(state).Free();
 
     [UnmanagedCallersOnly]
-    private static void CompactionBegins(nint state, nint database, nint compaction) => Of(state)._guard.Pass(InputsOf(compaction));
+    private static void CompactionBegins(nint state, nint database, nint compaction) =>
+        Of(state)._guard.WaitToBegin(InputsOf(compaction));
 
     [UnmanagedCallersOnly]
     private static void CompactionEnded(nint state, nint database, nint compaction)
     {
-        Of(state)._guard.Leave(InputsOf(compaction));
+        Of(state)._guard.NoteEnded(InputsOf(compaction));
         nint error = 0;
         Rocks.GetCompactionError(compaction, ref error);
         if (error == 0)
         {
             Of(state).OfCompaction = null;
-            Of(state)._guard.Open();
+            Of(state)._guard.StopHoldingBack();
         }
 
         Rocks.Free(error);
@@ -94,11 +95,12 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
             return;
         }
 
+        // Clear the error inside RocksDB, so that it repeats the compaction.
         errors.OfCompaction = failure;
         Rocks.ResetStatus(status);
         if (failure.HResult == NoSpace.DiskFull)
         {
-            errors._guard.Close();
+            errors._guard.HoldBack();
         }
     }
 }

@@ -5,8 +5,9 @@ namespace Flotilla.Machines.RocksDb;
 
 /// <summary>Holds compactions back after one has filled the disk, since each retry would take the log's free space. Thread-safe.</summary>
 /// <remarks>
-/// A compaction proceeds once the disk has as much free space as the size of its input. RocksDB has the same rule, but applies it to manual
-/// compactions too. Those usually write far less than they read, and nothing else frees the space of deleted records.
+/// A compaction proceeds once the disk has as much free space as the size of its input. RocksDB's own option for this is not used,
+/// because it blocks manual compactions too. Those usually write far less than they read, and nothing else frees the space of deleted
+/// records.
 /// </remarks>
 internal sealed class CompactionGuard(FileDisk files)
 {
@@ -16,28 +17,30 @@ internal sealed class CompactionGuard(FileDisk files)
     private const int DeletedAfterMs = 1000;
 
     private readonly object _gate = new();
-    private readonly ConcurrentDictionary<string, (long Bytes, long UntilMs)> _inputs = new(StringComparer.Ordinal);
+
+    // The input files of compactions, by path. DeletedAtMs is long.MaxValue while the compaction runs.
+    private readonly ConcurrentDictionary<string, (long Bytes, long DeletedAtMs)> _inputs = new(StringComparer.Ordinal);
     private bool _isHoldingBack;
-    private int _manualCompactions;
+    private int _bypasses;
 
     /// <summary>The size of the input files of admitted compactions, until these files are deleted.</summary>
     public long InputBytes =>
-        _inputs.Values.Where(static input => input.UntilMs > Environment.TickCount64).Sum(static input => input.Bytes);
+        _inputs.Values.Where(static input => input.DeletedAtMs > Environment.TickCount64).Sum(static input => input.Bytes);
 
     /// <summary>Starts holding compactions back, because one has failed for lack of disk space.</summary>
-    public void Close() => ChangeAndNotify(() => _isHoldingBack = true);
+    public void HoldBack() => ChangeAndNotify(() => _isHoldingBack = true);
 
     /// <summary>Stops holding compactions back, because one has succeeded.</summary>
-    public void Open() => ChangeAndNotify(() => _isHoldingBack = false);
+    public void StopHoldingBack() => ChangeAndNotify(() => _isHoldingBack = false);
 
-    /// <summary>Admits all compactions until <see cref="EndRequest"/>, because a manual one may have to wait for the others.</summary>
-    public void BeginRequest() => ChangeAndNotify(() => _manualCompactions++);
+    /// <summary>Admits all compactions until <see cref="EndBypass"/>, because a manual one may have to wait for the others.</summary>
+    public void BeginBypass() => ChangeAndNotify(() => _bypasses++);
 
-    public void EndRequest() => ChangeAndNotify(() => _manualCompactions--);
+    public void EndBypass() => ChangeAndNotify(() => _bypasses--);
 
     /// <summary>Blocks the thread of a compaction until the compaction may begin.</summary>
     /// <param name="inputs">The paths of the compaction's input files.</param>
-    public void Pass(IReadOnlyList<string> inputs)
+    public void WaitToBegin(IReadOnlyList<string> inputs)
     {
         try
         {
@@ -52,12 +55,13 @@ internal sealed class CompactionGuard(FileDisk files)
     }
 
     /// <summary>Records that the compaction of these files has ended, successfully or not.</summary>
-    public void Leave(IReadOnlyList<string> inputs)
+    public void NoteEnded(IReadOnlyList<string> inputs)
     {
+        // Forget the files that are deleted by now, and set the time at which the files of this compaction will be.
         var now = Environment.TickCount64;
         foreach (var input in _inputs)
         {
-            if (input.Value.UntilMs <= now)
+            if (input.Value.DeletedAtMs <= now)
             {
                 _inputs.TryRemove(input);
             }
@@ -72,7 +76,7 @@ internal sealed class CompactionGuard(FileDisk files)
     {
         lock (_gate)
         {
-            while (_isHoldingBack && _manualCompactions == 0 && files.FreeBytes < bytes)
+            while (_isHoldingBack && _bypasses == 0 && files.FreeBytes < bytes)
             {
                 _ = Monitor.Wait(_gate, PollIntervalMs);
             }

@@ -20,7 +20,8 @@ internal static class ManifestCheck
     /// <exception cref="DamagedRecordsException">The folder must not be opened.</exception>
     public static void Run(string folder, IDisk files)
     {
-        var (names, block) = (files.List(), new byte[BlockBytes]);
+        var names = files.List();
+        var block = new byte[BlockBytes];
         if (!names.Contains("CURRENT", StringComparer.Ordinal))
         {
             // RocksDB would begin a new database, and delete these as unused.
@@ -28,10 +29,13 @@ internal static class ManifestCheck
             return;
         }
 
+        // The file CURRENT holds the name of the MANIFEST.
         using var current = files.Open("CURRENT");
         var name = Encoding.ASCII.GetString(block, 0, current.Read(0, block)).TrimEnd('\n');
         Require(names.Contains(name, StringComparer.Ordinal), "the file CURRENT names no MANIFEST that is there");
         using var manifest = files.Open(name);
+
+        // Check the type of each record, one block at a time.
         for (var offset = 0L; manifest.Read(offset, block) is > 0 and var length; offset += length)
         {
             var at = 0;

@@ -157,7 +157,8 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_ingest_external_file", StringMarshalling = StringMarshalling.Utf8)]
     public static partial void Ingest(RocksHandle db, string[] paths, nint count, RocksHandle options, ref nint error);
 
-    // Beside the program, or one folder up: Flotilla.Local has two builds of the program.
+    // Loads the native library from the folder "runtimes" beside the program. The package Flotilla.Local has two builds of the program,
+    // which share that folder, so a build in a subfolder that is named after the platform looks one level up.
     private static nint Load()
     {
         var (system, file, needs) = LibraryOfSystem();
@@ -165,9 +166,14 @@ internal static unsafe partial class Rocks
         var name = Path.Combine("runtimes", machine, "native", file);
         var folder = new DirectoryInfo(AppContext.BaseDirectory);
         var path = Path.Combine(folder.FullName, name);
+        if (!File.Exists(path) && folder.Name == machine)
+        {
+            path = Path.Combine(folder.Parent!.FullName, name);
+        }
+
         try
         {
-            return NativeLibrary.Load(!File.Exists(path) && folder.Name == machine ? Path.Combine(folder.Parent!.FullName, name) : path);
+            return NativeLibrary.Load(path);
         }
         catch (DllNotFoundException e)
         {

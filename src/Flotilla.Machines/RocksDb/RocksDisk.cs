@@ -9,14 +9,17 @@ namespace Flotilla.Machines.RocksDb;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>Only a folder without sorted files gets a new database.</item>
-/// <item>No file is opened for writing twice. Ingestion links it, so a leftover of a crash may be another name of live data.</item>
-/// <item>A truncated <c>MANIFEST</c> looks like a crash, and opens at an earlier commit. The caller must check the age.</item>
+/// <item>A new database is created only in a folder without SST files, because RocksDB would delete them.</item>
+/// <item>No file is opened for writing twice. Ingestion makes a hard link, so a file that a crash has left may be live data.</item>
+/// <item>RocksDB takes a truncated <c>MANIFEST</c> (its list of files) for a crash, and opens at an earlier commit. So the caller must
+/// check that the records are recent enough for its log.</item>
 /// <item>Ingestion ignores RocksDB's write stalls. The caller must heed <see cref="Backlog"/>.</item>
-/// <item>If the <c>MANIFEST</c> fails, RocksDB deletes the ingested file, although the entry for it may be on disk. So the file stays
-/// under its first name, no commit follows, and the next start puts it back if RocksDB misses it.</item>
-/// <item>A compaction deletes what only a snapshot at sequence number 0 sees. So the first ingestion is made to raise that number.
-/// Later ones are not, since RocksDB would rewrite even a file that overlaps no other, only to clear its number.</item>
+/// <item>If a write of the <c>MANIFEST</c> fails, RocksDB deletes its link to the ingested file, although the <c>MANIFEST</c> on disk may
+/// list that file. So this class keeps the file under its temporary name and refuses further commits. If RocksDB misses the file at the
+/// next start, it is put back.</item>
+/// <item>A compaction does not preserve values for a snapshot at sequence number 0. So the first ingestion runs while a snapshot exists,
+/// which makes RocksDB raise the sequence number. Later ingestions avoid that, since RocksDB would rewrite each such file only to clear
+/// its number.</item>
 /// </list>
 /// </remarks>
 public sealed partial class RocksDisk : IRecordDisk
@@ -45,7 +48,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly FileDisk _files;
     private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
     private readonly RocksHandle _db;
-    private readonly RocksView _present;
+    private readonly RocksView _currentView;
     private readonly CompactionGuard _compactions;
     private readonly BackgroundErrors _background;
     private IOException? _failure; // once set, no commit may follow
@@ -63,11 +66,11 @@ public sealed partial class RocksDisk : IRecordDisk
         // Leave the other file descriptors for connections.
         const int unlimited = -1;
         var descriptors = Machine.Current.MaxOpenFiles;
-        var files = descriptors < PlentyOfFiles ? descriptors / 16 : unlimited;
+        var maxOpenFiles = descriptors < PlentyOfFiles ? descriptors / 16 : unlimited;
 
         // New files overlap all of the first level, so each of their compactions rewrites it. A small node writes small files.
         var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
-        var settings = $"create_if_missing=true;max_open_files={files};max_bytes_for_level_base={firstLevelBytes};{Settings};"
+        var settings = $"create_if_missing=true;max_open_files={maxOpenFiles};max_bytes_for_level_base={firstLevelBytes};{Settings};"
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);
@@ -76,7 +79,7 @@ public sealed partial class RocksDisk : IRecordDisk
         _background.Listen(_options);
         var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
         _db = Open(leftovers);
-        _present = new RocksView(folder, _db, snapshot: null);
+        _currentView = new RocksView(folder, _db, snapshot: null);
         try
         {
             // Delete them only now: holding RocksDB's lock proves that no other process writes them.
@@ -122,11 +125,11 @@ public sealed partial class RocksDisk : IRecordDisk
         new DirectoryInfo(_folder).EnumerateFiles("*.sst").Where(static file => file.Exists).Sum(static file => file.Length);
 
     /// <inheritdoc/>
-    public byte[]? Find(ReadOnlySpan<byte> key) => _present.Find(key);
+    public byte[]? Find(ReadOnlySpan<byte> key) => _currentView.Find(key);
 
     /// <inheritdoc/>
     public void Read(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit) =>
-        _present.Read(from, end, visit);
+        _currentView.Read(from, end, visit);
 
     /// <inheritdoc/>
     public IDiskView TakeView() => new RocksView(
@@ -171,17 +174,17 @@ public sealed partial class RocksDisk : IRecordDisk
     public void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation)
     {
         using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
-        _compactions.BeginRequest();
+        _compactions.BeginBypass();
         Rocks.Compact(_db, from.IsEmpty ? default : from, from.Length, end.IsEmpty ? default : end, end.Length); // Null is no bound.
-        _compactions.EndRequest();
+        _compactions.EndBypass();
         _background.OfCompaction = null; // RocksDB does not repeat a compaction that was requested.
     }
 
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
-        _compactions.BeginRequest(); // Closing waits for running compactions.
-        _present.Dispose();
+        _compactions.BeginBypass(); // Closing waits for running compactions.
+        _currentView.Dispose();
         _db.Dispose();
         _options.Dispose();
     }
@@ -202,7 +205,8 @@ public sealed partial class RocksDisk : IRecordDisk
             when (leftovers.Count == 1 && SortedFileName().Match(e.Message) is { Success: true, Value: var missed }
                 && !File.Exists(_files.PathOf(missed)))
         {
-            // See invariant 5. RocksDB rejects a wrong file, by the size and the unique id in the MANIFEST.
+            // RocksDB misses an SST file, and a failed commit has left exactly one file (invariant 5), so try that one in its place.
+            // This is safe: RocksDB rejects a wrong file, by the size and the unique id in the MANIFEST. The rename is then undone.
             _files.Rename(leftovers[0], missed);
             _files.SyncDirectory();
             try
@@ -221,13 +225,15 @@ public sealed partial class RocksDisk : IRecordDisk
     private void Ingest(string path)
     {
         // The ingestion may rewrite the MANIFEST, which takes less than 1 KiB for each file of 16 MiB unless keys are very long.
-        if (_files.FreeBytes < ManifestReserveBytes + (Bytes >> 14))
+        const int recordBytesPerManifestByte = 16 << 10;
+        if (_files.FreeBytes < ManifestReserveBytes + (Bytes / recordBytesPerManifestByte))
         {
             throw new IOException($"The disk of {_folder} has no space for more records.", NoSpace.DiskFull);
         }
 
         nint error = 0;
-        // While a snapshot exists, the ingested file gets a new sequence number.
+
+        // While a snapshot exists, the ingested file gets a new sequence number (invariant 6).
         using var view = Rocks.LastSequence(_db) == 0 ? TakeView() : null;
         using var options = new RocksHandle(Rocks.CreateIngestOptions, Rocks.FreeIngestOptions);
         Rocks.SetMovesFiles(options, _hasHardLinks ? (byte)1 : (byte)0);

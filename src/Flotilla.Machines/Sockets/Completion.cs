@@ -45,6 +45,7 @@ public class Completion<T> : IValueTaskSource<T>
         (_state, _loop) = (state, EventLoop.Current);
         if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
         {
+            // The result was set before the task could register, so Set has not resumed it.
             EventLoop.Continue(_loop, new(continuation, state));
         }
     }

@@ -8,13 +8,13 @@ namespace Flotilla.Machines.Sockets;
 /// </summary>
 /// <remarks>
 /// A task stays on the loop while it awaits a <see cref="LoopSocket"/> or a <see cref="Completion{T}"/>. Anything else continues it on the
-/// thread pool, where slow work belongs, until it next waits for its socket. The machine's loop calls <see cref="Enter"/>,
+/// thread pool, where slow work belongs, until it next waits for its socket. A subclass calls <see cref="Enter"/>,
 /// <see cref="Pass"/> and <see cref="Leave"/> again and again, and waits for <see cref="WaitMs"/> in between.
 /// </remarks>
 public abstract class EventLoop : IDisposable
 {
     /// <summary>Clients get 3 ms at a time. The remaining ones stay queued, so a large number of clients delays no heartbeat.</summary>
-    private const long ClientNs = 3_000_000;
+    private const long ClientSliceNs = 3_000_000;
 
     [ThreadStatic]
     private static EventLoop? _current;
@@ -22,7 +22,8 @@ public abstract class EventLoop : IDisposable
     private readonly Lock _gate = new();
     private readonly Machine _machine = Machine.Current;
 
-    // Only the loop's thread uses the three queues and _sends. Other threads add to _posted, under the lock.
+    // The ready turns by priority: streams of other nodes, clients that send little at a time, and all other clients. Only the loop's
+    // thread uses these queues and _sends. Other threads add their turns to _posted, under the lock.
     private readonly Queue<Turn> _urgent = new();
     private readonly Queue<Turn> _light = new();
     private readonly Queue<Turn> _clients = new();
@@ -176,20 +177,22 @@ public abstract class EventLoop : IDisposable
     protected int WaitMs()
     {
         var waitMs = Work?.WaitMs() ?? Timeout.Infinite;
-        return _urgent.Count + _light.Count + _clients.Count > 0 || Volatile.Read(ref _isClosed) ? 0 : waitMs;
+        var hasReadyTurns = _urgent.Count + _light.Count + _clients.Count > 0;
+        return hasReadyTurns || Volatile.Read(ref _isClosed) ? 0 : waitMs;
     }
 
     /// <summary>Makes a pass. Returns false if it was the last one; <see cref="End"/> must follow.</summary>
     protected bool Pass()
     {
-        var began = _passBegan = _machine.GetTimestamp();
+        var began = _machine.GetTimestamp();
+        _passBegan = began;
         var isLast = TakePosted();
         Run(_urgent, long.MaxValue); // The frames of other nodes.
-        Run(_light, began + ClientNs); // Single short requests, which should not wait behind pipelines.
-        Run(_clients, began + ClientNs); // Other requests.
+        Run(_light, began + ClientSliceNs); // Single short requests, which should not wait behind pipelines.
+        Run(_clients, began + ClientSliceNs); // Other requests.
         Work?.Step();
         Send(); // One frame for each node.
-        Run(_clients, _machine.GetTimestamp() + ClientNs); // Answers, which should not wait for the disk.
+        Run(_clients, _machine.GetTimestamp() + ClientSliceNs); // Answers from this step, before the thread waits for the disk.
         Send();
         Volatile.Write(ref _workedNs, _workedNs + _machine.GetTimestamp() - began);
         return !isLast;

@@ -9,6 +9,8 @@ namespace Flotilla.Machines.Sockets;
 /// A connection of an <see cref="EventLoop"/>. Each read waits for a pass of the loop, so a client that sends without a pause delays no
 /// other. A read into an empty buffer only waits. A write sends on the calling thread. One read and one write may be under way at a time;
 /// they take no cancellation, but end with <see cref="Abort"/>.
+/// <para>A <i>pass</i> is one iteration of the loop. In each pass, a socket with new bytes gets one <i>turn</i>, in which its reader may
+/// read a limited amount. The loop reports only changes of the socket (edge-triggered), not bytes that are still unread.</para>
 /// </summary>
 public sealed class LoopSocket : ConnectionStream
 {
@@ -23,7 +25,7 @@ public sealed class LoopSocket : ConnectionStream
     private readonly bool _isUrgent;
     private readonly Signal _readable;
     private readonly Signal _writable;
-    private int _mayRead; // The bytes that may be read before the reader waits for the next pass. A client reads once per pass.
+    private int _allowance; // The bytes that may be read before the reader waits for the next pass. A client reads once per pass.
     private bool _isLight;
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
@@ -67,7 +69,7 @@ public sealed class LoopSocket : ConnectionStream
         if (buffer.IsEmpty)
         {
             // Only wait until it is this reader's turn.
-            return _mayRead > 0 ? default : new ValueTask<int>(_readable, 0);
+            return _allowance > 0 ? default : new ValueTask<int>(_readable, 0);
         }
 
         var received = TryReceive(buffer.Span, peeks: false);
@@ -82,7 +84,7 @@ public sealed class LoopSocket : ConnectionStream
         if (MayHaveMore)
         {
             _readable.Reset();
-            _mayRead = bytes;
+            _allowance = bytes;
         }
     }
 
@@ -195,12 +197,11 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>Null if the reader must wait for its next turn.</summary>
     private int? TryReceive(Span<byte> buffer, bool peeks)
     {
-        if (_mayRead <= 0)
+        if (_allowance <= 0)
         {
             return null;
         }
 
-        // A short read has taken all bytes, so the next ones bring an event. This saves a call that would find nothing.
         var hasEnded = _hasEnded;
         var count = _socket.Receive(buffer, peeks, out var error);
         if (count > 0)
@@ -208,11 +209,13 @@ public sealed class LoopSocket : ConnectionStream
             _isLight = count <= LightBytes;
         }
 
+        // A read that did not fill the buffer has taken all bytes. The turn then ends without another system call, because new bytes
+        // will bring an event. At the end of the stream no event will come, so the reader must go on.
         MayHaveMore = count == buffer.Length || hasEnded;
-        _mayRead = MayHaveMore ? _mayRead - count : 0;
-        if (MayHaveMore && _mayRead <= 0)
+        _allowance = MayHaveMore ? _allowance - count : 0;
+        if (MayHaveMore && _allowance <= 0)
         {
-            _readable.Set();
+            _readable.Set(); // The turn is used up, and unread bytes bring no event, so request the next turn here.
         }
 
         if (!WouldBlock(error))
@@ -223,6 +226,7 @@ public sealed class LoopSocket : ConnectionStream
         return hasEnded ? 0 : null;
     }
 
+    // Whether the call must be repeated later. Throws if it has failed, or if the connection was aborted.
     private bool WouldBlock(SocketError error) => (_isAborted ? SocketError.ConnectionAborted : error) switch
     {
         SocketError.Success => false,
@@ -235,7 +239,7 @@ public sealed class LoopSocket : ConnectionStream
     {
         private static readonly Action<object?> IsSet = static _ => { };
 
-        private Action<object?>? _waiter;
+        private Action<object?>? _waiter; // Null, the continuation of the waiting task, or the marker IsSet.
         private object? _state;
 
         public void Set()
@@ -271,6 +275,7 @@ public sealed class LoopSocket : ConnectionStream
             _state = state;
             if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
             {
+                // The signal was already set, so consume it and resume the task.
                 Volatile.Write(ref _waiter, null);
                 Continue(continuation);
             }
@@ -282,7 +287,7 @@ public sealed class LoopSocket : ConnectionStream
             if (this == socket._readable)
             {
                 // The reader's turn begins. An allowance of one byte permits exactly one read, of any size.
-                socket._mayRead = socket._isUrgent ? UrgentBytes : 1;
+                socket._allowance = socket._isUrgent ? UrgentBytes : 1;
             }
 
             return 0;

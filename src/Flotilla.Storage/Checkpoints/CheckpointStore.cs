@@ -20,16 +20,16 @@ namespace Flotilla.Storage.Checkpoints;
 /// <item>The file is written under another name, synced, renamed over the previous file, and the directory is synced.</item>
 /// <item>Only then does <see cref="Wal.ReleaseRegisters"/> let the log drop the records that the file includes.</item>
 /// <item>A failed write, sync or rename affects only this checkpoint. The records stay in the log, and the next checkpoint starts
-/// a new file (hazard 9).</item>
+/// a new file, because a repeated sync may report success although the data is lost (hazard 9).</item>
 /// </list>
-/// <para>So there are these cases at a start, and <see cref="Recover"/> checks them. The log has released the records up to r,
-/// and its last one is l.</para>
+/// <para>So there are these cases at a start, and <see cref="Recover"/> checks them. The log has dropped the records up to the number
+/// RELEASED, and its last record has the number LAST. The file includes the records up to THROUGH.</para>
 /// <code>
-/// released   file                     recovery
-/// nothing    none                     the log alone
-/// up to r    up to t, from r to l     the file, then the log's records after t; a crash may have left earlier ones
-/// up to r    none, or t is below r    refused: acknowledged writes would be missing
-/// any        t is above l             refused: the file belongs to another log, or to a group that was forgotten
+/// case                                  recovery
+/// no file, and nothing is released      the log alone
+/// THROUGH is from RELEASED to LAST      the file, then the log's records after THROUGH (a crash may have left earlier ones)
+/// no file, or THROUGH below RELEASED    refused: acknowledged writes would be missing
+/// THROUGH above LAST                    refused: the file belongs to another log, or to a group that was deleted from this log
 /// </code>
 /// </remarks>
 public sealed class CheckpointStore

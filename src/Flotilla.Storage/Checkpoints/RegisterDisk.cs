@@ -69,7 +69,11 @@ public static class RegisterDisk
         var blocks = new RegisterCheckpointWriter(checkpoint);
         while (blocks.TryWrite(out var block))
         {
-            await (throttle?.Invoke(writer.Bytes, block.Length) ?? Task.CompletedTask);
+            if (throttle is not null)
+            {
+                await throttle(writer.Bytes, block.Length);
+            }
+
             writer.Append(block.Span);
         }
 

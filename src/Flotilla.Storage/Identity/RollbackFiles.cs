@@ -13,8 +13,8 @@ namespace Flotilla.Storage.Identity;
 /// The files that detect a <i>rollback</i>: a data directory that was restored from an old copy. Such a node has forgotten votes and
 /// entries that it acknowledged, which breaks Raft's guarantees (<c>Raft.Promises.cs</c>).
 /// <para>The file <c>promises</c> holds what other nodes have reported to this one as durable. The file <c>rolled-back</c> (the
-/// <i>mark</i>) exists if this directory turned out to be an old copy, or another cluster's. Releases that do not know these files
-/// ignore them. Not thread-safe.</para>
+/// <i>mark</i>) exists if this directory turned out to be an old copy, or another cluster's. An <i>incarnation</i> is the random id of a
+/// data directory. Releases that do not know these files ignore them. Not thread-safe.</para>
 /// </summary>
 public sealed class RollbackFiles
 {
@@ -39,7 +39,7 @@ public sealed class RollbackFiles
         _promises = new HintFile(disk, PromisesName);
         _mark = new HintFile(disk, MarkName);
         Incarnation = incarnation;
-        Reason = Mark.Reason;
+        Reason = ReadMark().Reason;
     }
 
     /// <summary>The incarnation of the data directory.</summary>
@@ -131,9 +131,8 @@ public sealed class RollbackFiles
     }
 
     /// <summary>
-    /// Completes a rebuild that the previous process started. The log and the snapshots of a removed rolled-back directory
-    /// go into a separate folder, and the node gets a new identity in the same cluster. After a crash the next start repeats it.
-    /// Nothing is deleted.
+    /// Gives a node a fresh start after it was found to be rolled back and has left all its shards. Its old data is moved into a separate
+    /// folder, not deleted, and the node gets a new identity in the same cluster. After a crash, the next start repeats these steps.
     /// </summary>
     /// <param name="disk">The data directory.</param>
     /// <param name="folders">The folders to move.</param>
@@ -147,13 +146,13 @@ public sealed class RollbackFiles
 
         var identity = IdentityFile.Read(disk);
         var files = new RollbackFiles(disk, identity.Incarnation);
-        if (files.Mark is not { HasLeft: true } mark)
+        if (files.ReadMark() is not { HasLeft: true } mark)
         {
             return null;
         }
 
         var aside = $"{AsideName}-{mark.Incarnation}";
-        if (files.IsOwnMark)
+        if (files.IsOwnMark())
         {
             var kept = disk.Folder(aside);
             foreach (var folder in folders)
@@ -186,17 +185,18 @@ public sealed class RollbackFiles
         && Crc32C.Compute(0, file[..^ChecksumBytes]) == BinaryPrimitives.ReadUInt32LittleEndian(file[^ChecksumBytes..]);
 
     // False if the mark names another incarnation, as after a crash between writing the new identity and deleting the mark.
-    private bool IsOwnMark => Mark.Incarnation == Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture);
+    private bool IsOwnMark() => ReadMark().Incarnation == Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture);
 
-    // Reads the mark from the disk. Its first line is "left" or "found" and the incarnation, and its second line is the reason. Without
-    // a valid mark, Reason is null.
-    private (bool HasLeft, string Incarnation, string? Reason) Mark
+    // Reads the mark from the disk. Its first line has two words: "left" if the node has left all its shards or else "found", and the
+    // incarnation. Its second line is the reason. Without a valid mark, Reason is null.
+    private (bool HasLeft, string Incarnation, string? Reason) ReadMark()
     {
-        get
+        var lines = Encoding.UTF8.GetString(_mark.Read()).Split('\n');
+        if (lines[0].Split(' ') is not [var state, var incarnation])
         {
-            var lines = Encoding.UTF8.GetString(_mark.Read()).Split('\n');
-            var words = lines[0].Split(' ');
-            return words.Length == 2 ? (words[0] == HasLeftWord, words[1], lines.ElementAtOrDefault(1) ?? "") : (false, "", null);
+            return (HasLeft: false, Incarnation: "", Reason: null);
         }
+
+        return (state == HasLeftWord, incarnation, lines.ElementAtOrDefault(1) ?? "");
     }
 }

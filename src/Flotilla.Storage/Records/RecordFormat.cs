@@ -22,7 +22,7 @@ namespace Flotilla.Storage.Records;
 /// store:u32  0:u8  0xFE:u8   part:u64   a part of one of the head's sections (since format level 9)
 /// store:u32  0:u8  0xFF:u8              the numbers of these parts, in the head's order   (varints)
 /// store:u32  1:u8 (records)  key        version (four varints)  expiry:varint (ms; 0 = never)  value
-/// store:u32  2:u8, 5:u8      entry      the same, all 0: ExpiryIndex and StagedKeys say what an entry is
+/// store:u32  2:u8 or 5:u8    entry      like a record whose numbers are all 0; see ExpiryIndex and StagedKeys for the entries
 /// </code></remarks>
 internal static class RecordFormat
 {
@@ -36,14 +36,14 @@ internal static class RecordFormat
     private const byte SectionListTag = 0xFF;
 
     /// <summary>The lowest key of a store.</summary>
-    public static byte[] Key(uint store) => [(byte)(store >> 24), (byte)(store >> 16), (byte)(store >> 8), (byte)store];
+    public static byte[] Key(uint store) => BigEndian(store);
 
     public static byte[] Key(uint store, KeySpace space, ReadOnlySpan<byte> rest = default) => [.. Key(store), (byte)space, .. rest];
 
     /// <summary>The key of a group's entry in the catalog.</summary>
     public static byte[] Key(GroupId group) => [.. Key(Catalog), .. BigEndian(group.Value)];
 
-    public static byte[] HeadKey(uint store, int part) => Key(store, KeySpace.Head, Key((uint)part));
+    public static byte[] HeadKey(uint store, int part) => Key(store, KeySpace.Head, BigEndian((uint)part));
 
     public static byte[] SectionKey(uint store, ulong part) => Key(store, KeySpace.Head, [SectionTag, .. BigEndian(part)]);
 
@@ -59,8 +59,15 @@ internal static class RecordFormat
     }
 
     /// <summary>Reads a record's version and expiry time, and advances <paramref name="bytes"/> to the record's value.</summary>
-    public static (Version Version, long ExpiresAtMs) ReadStamp(ref ReadOnlySpan<byte> bytes) =>
-        (new Version((uint)Next(ref bytes), (uint)Next(ref bytes), Next(ref bytes), Next(ref bytes)), (long)Next(ref bytes));
+    public static (Version Version, long ExpiresAtMs) ReadStamp(ref ReadOnlySpan<byte> bytes)
+    {
+        var slotEpoch = (uint)ReadVarint(ref bytes);
+        var modeEpoch = (uint)ReadVarint(ref bytes);
+        var counter = ReadVarint(ref bytes);
+        var sub = ReadVarint(ref bytes);
+        var expiresAtMs = (long)ReadVarint(ref bytes);
+        return (new Version(slotEpoch, modeEpoch, counter, sub), expiresAtMs);
+    }
 
     public static ReadOnlySpan<byte> Encode(StoredState state)
     {
@@ -86,7 +93,7 @@ internal static class RecordFormat
         var numbers = new List<ulong>();
         while (!bytes.IsEmpty)
         {
-            numbers.Add(Next(ref bytes));
+            numbers.Add(ReadVarint(ref bytes));
         }
 
         return numbers;
@@ -95,19 +102,21 @@ internal static class RecordFormat
     /// <summary>Decodes an entry of the catalog.</summary>
     public static StoredState ReadState(ReadOnlySpan<byte> key, ReadOnlySpan<byte> bytes)
     {
-        var format = Next(ref bytes);
+        var format = ReadVarint(ref bytes);
         if (format != Format)
         {
             throw new IOException($"The records have format {format}, and this program knows {Format}. Run the release that wrote them.");
         }
 
         var group = new GroupId(BinaryPrimitives.ReadUInt64BigEndian(key[sizeof(uint)..]));
-        var owner = new Incarnation(Next(ref bytes));
-        var store = (uint)Next(ref bytes);
-        var index = new LogIndex(Next(ref bytes));
-        var term = new Term(Next(ref bytes));
+        var owner = new Incarnation(ReadVarint(ref bytes));
+        var store = (uint)ReadVarint(ref bytes);
+        var index = new LogIndex(ReadVarint(ref bytes));
+        var term = new Term(ReadVarint(ref bytes));
         return new StoredState(group, owner, store, index, term, ReadSizes(bytes));
     }
+
+    private static byte[] BigEndian(uint number) => [(byte)(number >> 24), (byte)(number >> 16), (byte)(number >> 8), (byte)number];
 
     private static byte[] BigEndian(ulong number)
     {
@@ -121,7 +130,7 @@ internal static class RecordFormat
         var sizes = new List<SpaceSize>();
         while (!bytes.IsEmpty)
         {
-            sizes.Add(new SpaceSize((KeySpace)Next(ref bytes), (long)Next(ref bytes), (long)Next(ref bytes)));
+            sizes.Add(new SpaceSize((KeySpace)ReadVarint(ref bytes), (long)ReadVarint(ref bytes), (long)ReadVarint(ref bytes)));
         }
 
         return sizes;
@@ -140,7 +149,7 @@ internal static class RecordFormat
     }
 
     // Reads a varint, and advances the span past it.
-    private static ulong Next(ref ReadOnlySpan<byte> bytes)
+    private static ulong ReadVarint(ref ReadOnlySpan<byte> bytes)
     {
         var number = 0UL;
         for (var i = 0; i < Math.Min(bytes.Length, Encoded.MaxVarintBytes); i++)

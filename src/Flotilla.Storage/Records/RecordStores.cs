@@ -17,11 +17,12 @@ namespace Flotilla.Storage.Records;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A replica's changes, its head and the index of its last entry are one commit (hazard 14).</item>
+/// <item>A replica's changes, its head and the index of its last entry are one commit. Otherwise a crash could leave records that do not
+/// match that index (hazard 14).</item>
 /// <item>An imported snapshot is written into a new store. One commit gives it a head and drops the old store. The first commit
 /// after a start drops stores without a head.</item>
-/// <item>A state never goes back to an earlier entry or a dropped store. A start refuses one that is older than the beginning of its
-/// log (hazard 27).</item>
+/// <item>A state never goes back to an earlier entry or a dropped store. A start refuses a state that is older than the beginning of its
+/// log, because the entries in between are lost (hazard 27).</item>
 /// </list>
 /// </remarks>
 public sealed class RecordStores
@@ -35,7 +36,7 @@ public sealed class RecordStores
     private readonly ConcurrentDictionary<uint, (IReadOnlyList<SpaceSize> Sizes, long HeadBytes)> _stores = []; // all that are not dropped
     private readonly SortedSet<uint> _abandoned = []; // dropped with the next commit, since a full disk must not prevent a start
     private readonly HashSet<GroupId> _removed = []; // groups whose state the next commit deletes
-    private readonly ConcurrentDictionary<uint, bool> _dropped = [];
+    private readonly ConcurrentDictionary<uint, bool> _dropped = []; // used as a set
     private readonly Dictionary<uint, StoredSections> _sections = []; // by store
     private readonly Func<uint, bool> _isDropped;
     private uint _lastStore;
@@ -46,6 +47,8 @@ public sealed class RecordStores
     {
         ArgumentNullException.ThrowIfNull(disk);
         (Disk, _owner, _isDropped) = (disk, owner, IsDropped);
+
+        // Load the catalog. The callback returns true to read on.
         disk.Read(RecordFormat.Key(RecordFormat.Catalog), RecordFormat.Key(RecordFormat.Catalog + 1), (key, value) =>
         {
             var state = RecordFormat.ReadState(key, value);
@@ -53,6 +56,9 @@ public sealed class RecordStores
             return state.Owner == owner ? true
                 : throw new DamagedRecordsException("The folder 'records' belongs to another data directory.");
         });
+
+        // Find all stores on the disk. Those that the catalog does not name are left from unfinished imports, and are abandoned.
+        // _lastStore ends as the highest store number in use, so that Create never reuses a number.
         while (StoreAfter(_lastStore) is { } store)
         {
             _abandoned.Add(_lastStore = store);
@@ -178,6 +184,7 @@ public sealed class RecordStores
     {
         lock (_gate)
         {
+            // A checkpoint with a head becomes its group's new state. A checkpoint without a head only adds records to an import.
             var states = checkpoints.Where(static next => next.Head is not null).ToDictionary(
                 static next => next.Group, next => new StoredState(next.Group, _owner, next.Store, next.Index, next.Term, next.Sizes));
             var dropped = _abandoned.Concat(checkpoints.Select(ReplacedBy).OfType<uint>()).ToList();
@@ -194,6 +201,8 @@ public sealed class RecordStores
                     WriteChanges(batch, next);
                 }
             });
+
+            // The commit is durable, so update the bookkeeping in memory.
             foreach (var next in checkpoints)
             {
                 _stores[next.Store] = (next.Sizes, headBytes[next.Store] + sections[next.Store].Bytes);
@@ -216,6 +225,7 @@ public sealed class RecordStores
         byte[]? next = null;
         Disk.Read(from, RecordFormat.Key(uint.MaxValue), (key, value) =>
         {
+            // Once the bytes are used up, remember this key for the next call, and stop reading.
             next = bytes > 0 ? null : key.ToArray();
             bytes -= key.Length + value.Length + BytesBesideKey;
             return next is null;
@@ -245,7 +255,7 @@ public sealed class RecordStores
         }
     }
 
-    // The store that a checkpoint drops, if any.
+    // If a checkpoint gives its group a new store, returns the group's old store, which the commit must drop. Otherwise returns null.
     private uint? ReplacedBy(ReplicaCheckpoint next)
     {
         var old = StateOf(next.Group);
@@ -285,6 +295,7 @@ public sealed class RecordStores
             bytes += part.Length;
         }
 
+        // The previous head may have had more parts than this one. Delete the surplus.
         for (; Disk.Find(RecordFormat.HeadKey(next.Store, parts)) is not null; parts++)
         {
             batch.Delete(RecordFormat.HeadKey(next.Store, parts));
@@ -304,11 +315,13 @@ public sealed class RecordStores
             }
             else if (_stores[next.Store].Sizes.Any(size => size.Space == cache.Space && size.Count > 0))
             {
+                // This key space had records at the last checkpoint and is empty now, so one range delete clears it.
                 batch.DeleteRange(prefix, RecordFormat.Key(next.Store, cache.Space + 1));
             }
         }
     }
 
+    // The lowest store number above the given one that has any key on the disk; null if there is none.
     private uint? StoreAfter(uint store)
     {
         uint? next = null;

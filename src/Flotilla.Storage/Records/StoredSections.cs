@@ -27,7 +27,10 @@ internal sealed class StoredSections
     public static IEnumerable<byte[]> Read(IRecordDisk disk, uint store) => NumbersOf(disk, store).Select(number =>
         disk.Find(RecordFormat.SectionKey(store, number)) ?? throw new DamagedRecordsException("A part of a checkpoint is missing."));
 
-    /// <summary>Replaces the sections of a store. Sections that <paramref name="last"/> already has are not written again.</summary>
+    /// <summary>
+    /// Replaces the sections of a store. <paramref name="last"/> is the result of the store's previous commit, or null if that is unknown.
+    /// The sections that it has are not written again.
+    /// </summary>
     public static StoredSections Write(
         IRecordDisk disk, IDiskBatch batch, uint store, IReadOnlyList<HeadSection> sections, StoredSections? last)
     {

@@ -43,6 +43,8 @@ internal readonly record struct PendingChange(
 /// <summary>
 /// The in-memory index of the write-ahead log: for each Raft group, where its entries are on disk, and its <i>small states</i> (term,
 /// vote and the like: everything but entries and register records). An entry is <i>released</i> once the group no longer needs it.
+/// <i>Register records</i> hold the writes of the modes <c>quorum</c> and <c>async</c>, which bypass Raft. A <i>run</i> locates
+/// consecutive entries of a group in one segment file. The <i>appending thread</i> is the one thread that writes the log.
 /// <para>A lock protects the durable state of the groups, because any thread may read it while the appending thread changes it. The
 /// lock is held for lookups and updates only, never during disk operations.</para>
 /// </summary>
@@ -51,7 +53,7 @@ internal sealed partial class GroupIndex
     private readonly IDisk _disk;
     private readonly Lock _lock = new();
     private readonly Dictionary<GroupId, GroupLog> _groups;
-    private readonly List<GroupLog> _leaving = []; // Groups that were removed by a batch that is not durable yet.
+    private readonly List<GroupLog> _beingRemoved = []; // Groups that were removed by a batch that is not durable yet.
     private ulong _currentSegment;
 
     internal GroupIndex(IDisk disk, Dictionary<GroupId, GroupLog> recovered)
@@ -64,7 +66,7 @@ internal sealed partial class GroupIndex
             log.Pending.Released = log.Released;
             log.Pending.LastRegisters = log.Registers.Last;
             log.Pending.ReleasedRegisters = log.Registers.Released;
-            log.Noted?.Finish(log.HardState.Commit);
+            log.Replayed?.Finish(log.HardState.Commit);
         }
     }
 
@@ -86,8 +88,8 @@ internal sealed partial class GroupIndex
                     log.Last,
                     [.. log.Terms],
                     log.Base,
-                    log.Noted?.CostAboveCommit ?? 0,
-                    log.Noted?.Configurations)
+                    log.Replayed?.CostAboveCommit ?? 0,
+                    log.Replayed?.Configurations)
                 : RaftRecovery.Empty;
         }
     }
@@ -133,7 +135,7 @@ internal sealed partial class GroupIndex
         {
             if (_groups.Remove(group, out var log))
             {
-                _leaving.Add(log);
+                _beingRemoved.Add(log);
             }
 
             return log;
@@ -143,6 +145,7 @@ internal sealed partial class GroupIndex
     /// <summary>See <see cref="Wal.TryRead"/>.</summary>
     public bool TryRead(GroupId group, LogIndex from, LogIndex through, int maxBytes, List<Entry> into)
     {
+        // Read one run at a time: find it under the lock, pin its segment against recycling, and read it without the lock.
         var next = from;
         long budget = Math.Max(1, maxBytes);
         var initialCount = into.Count;
@@ -207,7 +210,7 @@ internal sealed partial class GroupIndex
                         break;
                     case PendingKind.Forget:
                         change.Log.Forget();
-                        _leaving.Remove(change.Log);
+                        _beingRemoved.Remove(change.Log);
                         break;
                     default:
                         change.Log.Publish(change.Index, change.Count, change.Term, segment, offset + change.Offset, change.Bytes);
@@ -215,7 +218,7 @@ internal sealed partial class GroupIndex
                 }
 
                 // The group's entries have changed, so what recovery noted about them is out of date. Register changes skip this line.
-                change.Log.Noted = null;
+                change.Log.Replayed = null;
             }
 
             foreach (var log in dirty)
@@ -224,7 +227,7 @@ internal sealed partial class GroupIndex
                 log.Identity = log.Pending.Identity ?? log.Identity;
                 log.Pending.HardState = null;
                 log.Pending.Identity = null;
-                log.Pending.IsListed = false;
+                log.Pending.IsDirty = false;
             }
         }
     }
@@ -256,6 +259,7 @@ internal sealed partial class GroupIndex
             var oldest = ulong.MaxValue;
             foreach (var log in _groups.Values)
             {
+                // Collect the groups that need the oldest segment seen so far, and start over whenever a group needs an older one.
                 var first = Earlier(log.FirstRun?.Segment, log.Registers.FirstRun?.Segment);
                 if (first is null || first.Sequence > oldest || first.Sequence == _currentSegment)
                 {
@@ -297,7 +301,8 @@ internal sealed partial class GroupIndex
         lock (_lock)
         {
             // The durable state of a removed group counts until the removal is durable, even if the group was created again.
-            foreach (var log in _groups.Values.Where(log => !_leaving.Exists(l => l.Id == log.Id)).Concat(_leaving))
+            var staying = _groups.Values.Where(log => !_beingRemoved.Exists(removed => removed.Id == log.Id));
+            foreach (var log in staying.Concat(_beingRemoved))
             {
                 head.AddHardState(log.Id, log.HardState);
                 if (log.Identity != IdentityState.Empty)
@@ -340,5 +345,13 @@ internal sealed partial class GroupIndex
         return null;
     }
 
-    private static Segment? Earlier(Segment? a, Segment? b) => a is null || (b is not null && b.Sequence < a.Sequence) ? b : a;
+    private static Segment? Earlier(Segment? a, Segment? b)
+    {
+        if (a is null || b is null)
+        {
+            return a ?? b;
+        }
+
+        return b.Sequence < a.Sequence ? b : a;
+    }
 }

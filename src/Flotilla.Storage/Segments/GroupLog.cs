@@ -18,7 +18,7 @@ internal sealed class GroupLog(GroupId id)
 
     private readonly List<Run> _runs = [];
     private readonly List<(LogIndex First, Term Term)> _terms = [];
-    private long _bytes;
+    private long _bytes; // The size of all records that were added. The BytesBefore of a run is an earlier value of this sum.
 
     /// <summary>The group.</summary>
     public GroupId Id { get; } = id;
@@ -44,7 +44,7 @@ internal sealed class GroupLog(GroupId id)
     /// <summary>
     /// What recovery found in the group's entries; null if the group was not recovered, or if its entries have changed since.
     /// </summary>
-    public RecoveredEntries? Noted { get; set; }
+    public RecoveredEntries? Replayed { get; set; }
 
     /// <summary>The first run, in the oldest segment that the group needs; null if it needs none.</summary>
     public Run? FirstRun => _runs.Count > 0 ? _runs[0] : null;
@@ -220,6 +220,7 @@ internal sealed class GroupLog(GroupId id)
     /// <summary>The last entry in the segments up to <paramref name="sequence"/>; 0 if there is none.</summary>
     public LogIndex LastUpTo(ulong sequence)
     {
+        // Binary search: "low" ends as the number of runs in these segments.
         var runs = CollectionsMarshal.AsSpan(_runs);
         int low = 0, high = runs.Length - 1;
         while (low <= high)
@@ -322,13 +323,15 @@ internal sealed class GroupLog(GroupId id)
         run.Segment.LiveRuns++;
     }
 
-    // The last remaining run is never extended later, because the records after its last entry are replaced ones.
+    // Removes the entries from "first" on. The caller must begin a new run afterwards: in the segment, the last remaining run is
+    // followed by the records of the removed entries, which a reader of an extended run would find.
     private void Truncate(LogIndex first)
     {
         Changes++;
 
-        // A run with only released entries left is removed too, so that it does not keep its segment.
-        while (_runs.Count > 0 && (_runs[^1].First >= first || first.Previous <= Released))
+        // If all remaining entries are released, every run is removed, so that no run keeps its segment from being recycled.
+        var isRestReleased = first.Previous <= Released;
+        while (_runs.Count > 0 && (_runs[^1].First >= first || isRestReleased))
         {
             _runs[^1].Segment.LiveRuns--;
             _bytes = _runs[^1].BytesBefore;
@@ -351,8 +354,8 @@ internal sealed class GroupLog(GroupId id)
 /// <summary>The state of one group that is appended but not durable yet.</summary>
 internal sealed class PendingState
 {
-    /// <summary>The group's small states will be part of the next batch.</summary>
-    public bool IsListed { get; set; }
+    /// <summary>The group has a new hard state or identity state, which the next batch must write.</summary>
+    public bool IsDirty { get; set; }
 
     /// <summary>The new hard state, or null.</summary>
     public HardState? HardState { get; set; }

@@ -7,6 +7,9 @@ namespace Flotilla.Storage.Segments;
 /// Rebuilds the in-memory index of all Raft groups on startup, by applying the batches of the write-ahead log in order.
 /// <para>Each method returns null on success, or else a description of the problem. The batches have passed their checksums, so a
 /// problem means a bug, or corruption from before the checksum was calculated.</para>
+/// <para>The log is a series of <i>segment</i> files, and a <i>batch</i> is the records of one write. Entries are <i>released</i> when
+/// their group no longer needs them. <i>Register records</i> hold the writes of the modes <c>quorum</c> and <c>async</c>, which bypass
+/// Raft, and are numbered separately from the entries.</para>
 /// </summary>
 internal sealed class LogReplay
 {
@@ -76,7 +79,7 @@ internal sealed class LogReplay
 
             case RecordKind.HardState when reader.TryReadHardState(out var group, out var state):
                 Group(group).HardState = state;
-                Noted(group).Commit(state.Commit);
+                Replayed(group).Commit(state.Commit);
                 return null;
 
             case RecordKind.Identity when reader.TryReadIdentity(out var group, out var identity):
@@ -85,7 +88,7 @@ internal sealed class LogReplay
 
             case RecordKind.Released when reader.TryReadReleased(out var group, out var through):
                 Group(group).Release(through);
-                Noted(group).Release(through.Index);
+                Replayed(group).Release(through.Index);
                 return null;
 
             case RecordKind.Reset when kind == BatchKind.Data && reader.TryReadReset(out var group, out var to):
@@ -133,11 +136,11 @@ internal sealed class LogReplay
         }
 
         var cursor = reader.Entries;
-        var noted = Noted(id);
-        noted.Truncate(first);
+        var replayed = Replayed(id);
+        replayed.Truncate(first);
         for (var index = first; cursor.TryNext(); index = index.Next)
         {
-            noted.Add(index, term, cursor.Kind, cursor.Payload);
+            replayed.Add(index, term, cursor.Kind, cursor.Payload);
         }
 
         if (cursor.Left > 0)
@@ -157,7 +160,7 @@ internal sealed class LogReplay
         }
 
         group.Reset(to);
-        Noted(group.Id).Reset();
+        Replayed(group.Id).Reset();
         return null;
     }
 
@@ -193,6 +196,7 @@ internal sealed class LogReplay
         return null;
     }
 
+    // As in ApplyLast, the first batch sets the initial numbers, and later records must match what was read.
     private string? ApplyRegistersReleased(GroupLog group, ulong through, ulong last)
     {
         if (!_isPastFirstBatch)
@@ -210,13 +214,13 @@ internal sealed class LogReplay
         return null;
     }
 
-    private RecoveredEntries Noted(GroupId id) => Group(id).Noted!;
+    private RecoveredEntries Replayed(GroupId id) => Group(id).Replayed!;
 
     private GroupLog Group(GroupId id)
     {
         if (!_groups.TryGetValue(id, out var group))
         {
-            group = new GroupLog(id) { Noted = new RecoveredEntries() };
+            group = new GroupLog(id) { Replayed = new RecoveredEntries() };
             _groups.Add(id, group);
         }
 

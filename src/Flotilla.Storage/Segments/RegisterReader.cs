@@ -27,7 +27,7 @@ internal static class RegisterReader
         var offset = run.Offset;
         for (var next = run.First; next <= run.Last;)
         {
-            if (!TryRead(window, group, offset, next, after, out var length, out var isNext, out var bytes))
+            if (ReadRecord(window, group, offset, next, after) is not { } record)
             {
                 throw new WalCorruptException(
                     $"The log is damaged: {disk.PathOf(run.Segment.Slot.Name)}, offset {offset}: "
@@ -35,61 +35,59 @@ internal static class RegisterReader
                     + $"{Rebuilding.Advice}");
             }
 
-            if (bytes is not null)
+            if (record.Content is { } bytes)
             {
                 yield return new RegisterBlob(next, bytes);
             }
 
-            if (isNext)
+            if (record.IsExpected)
             {
                 next++;
             }
 
-            offset += length;
+            offset += record.Length;
         }
     }
 
-    // Reads the log record at an offset, which may be of any kind and group. Returns false if it is damaged, or if it is a register
-    // record of this group with an unexpected number. Sets isNext if it is the expected record, and bytes only if its number is also
-    // above "after".
-    private static bool TryRead(
-        RecordWindow window,
-        GroupId group,
-        long offset,
-        ulong next,
-        ulong after,
-        out int length,
-        out bool isNext,
-        out byte[]? bytes)
+    // Reads the log record at an offset, which may be of any kind and group. Returns null if it is damaged, or if it is a register
+    // record of this group with an unexpected number.
+    private static ScannedRecord? ReadRecord(RecordWindow window, GroupId group, long offset, ulong expected, ulong after)
     {
-        bytes = null;
-        isNext = false;
         var head = window.Read(offset, HeadBytes);
-        length = head.Length < RecordHead.MinRecordBytes ? 0 : RecordHead.Length(head);
+        var length = head.Length < RecordHead.MinRecordBytes ? 0 : RecordHead.Length(head);
         if (length == 0)
         {
-            return false;
+            return null;
         }
 
         var reader = new RecordReader(head);
         if (reader.Kind != RecordKind.Registers || !reader.TryReadRegistersHead(out var owner, out var number, out _) || owner != group)
         {
-            return true;
+            return new ScannedRecord(length, IsExpected: false, Content: null);
         }
 
-        isNext = number == next;
-        if (!isNext || number <= after)
+        if (number != expected)
         {
-            return isNext;
+            return null;
+        }
+
+        if (number <= after)
+        {
+            return new ScannedRecord(length, IsExpected: true, Content: null);
         }
 
         var record = window.Read(offset, length);
-        if (record.Length < length || !RecordHead.Verify(record) || !new RecordReader(record).TryReadRegisters(out var found))
+        if (record.Length < length || !RecordHead.Verify(record) || !new RecordReader(record).TryReadRegisters(out var content))
         {
-            return false;
+            return null;
         }
 
-        bytes = found.ToArray();
-        return true;
+        return new ScannedRecord(length, IsExpected: true, content.ToArray());
     }
+
+    /// <summary>A log record that the scan has passed.</summary>
+    /// <param name="Length">Its size in the segment.</param>
+    /// <param name="IsExpected">It is the next register record of the run, and not a record of another kind or group.</param>
+    /// <param name="Content">Its content; null if the record is skipped.</param>
+    private readonly record struct ScannedRecord(int Length, bool IsExpected, byte[]? Content);
 }

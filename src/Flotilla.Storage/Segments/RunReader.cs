@@ -32,15 +32,16 @@ internal readonly ref struct RunReader
 
     /// <summary>
     /// Reads the entries of the run from <paramref name="from"/> through <paramref name="through"/>, while
-    /// <paramref name="budget"/> lasts, and reduces it by their cost. If the list still has only <paramref name="initialCount"/> items,
-    /// one entry is added whatever it costs. Returns the index after the last entry.
+    /// <paramref name="budget"/> lasts, and reduces the budget by their cost (about their size in bytes). Returns the index after the last
+    /// entry. <paramref name="initialCount"/> is the length of the list before the caller's first run. While nothing has been added since,
+    /// one entry is added whatever it costs, so that every read makes progress.
     /// </summary>
     public LogIndex Read(LogIndex from, LogIndex through, ref long budget, List<Entry> into, int initialCount)
     {
         through = LogIndex.Min(through, _run.Last);
-        var next = _run.First;
+        var expectedFirst = _run.First; // The index with which the group's next record must begin.
         var offset = _run.Offset;
-        while (next <= through && budget > 0)
+        while (expectedFirst <= through && budget > 0)
         {
             var head = _window.Read(offset, RecordPeekBytes);
             var length = head.Length < RecordHead.MinRecordBytes ? 0 : RecordHead.Length(head);
@@ -54,13 +55,15 @@ internal readonly ref struct RunReader
                 && reader.TryReadEntriesHead(out var group, out var first, out var term, out var count)
                 && group == _group)
             {
-                if (first != next)
+                if (first != expectedFirst)
                 {
                     throw Damaged(offset);
                 }
 
-                next = first + (ulong)count;
-                if (next > from)
+                expectedFirst = first + (ulong)count;
+
+                // Records that end before "from" are skipped without being read.
+                if (expectedFirst > from)
                 {
                     var record = _window.Read(offset, length);
                     if (record.Length < length || !RecordHead.Verify(record))
@@ -69,7 +72,7 @@ internal readonly ref struct RunReader
                     }
 
                     var nextUnread = CopyEntries(record, first, term, from, through, ref budget, into, initialCount);
-                    if (nextUnread < LogIndex.Min(next, through.Next))
+                    if (nextUnread < LogIndex.Min(expectedFirst, through.Next))
                     {
                         return nextUnread; // The budget ran out within this record.
                     }
@@ -87,7 +90,7 @@ internal readonly ref struct RunReader
     /// <summary>Returns the buffer to the pool.</summary>
     public void Dispose() => _window.Dispose();
 
-    // Copies the needed part of a record once. Its entries share the copy.
+    // Adds the requested entries of one record to the list, and returns the index after the last one that was added.
     private static LogIndex CopyEntries(
         ReadOnlySpan<byte> record,
         LogIndex first,
@@ -110,11 +113,11 @@ internal readonly ref struct RunReader
         var begin = cursor.Offset;
         var end = begin;
         var lookahead = cursor;
-        var wanted = 0;
-        while (index + (ulong)wanted <= through && lookahead.TryNext())
+        var taken = 0;
+        while (index + (ulong)taken <= through && lookahead.TryNext())
         {
-            long cost = new Entry(default, default, default, default).Cost + lookahead.Payload.Length;
-            var hasEntry = into.Count + wanted > initialCount;
+            long cost = default(Entry).Cost + lookahead.Payload.Length;
+            var hasEntry = into.Count + taken > initialCount;
             if (cost > budget && hasEntry)
             {
                 budget = 0;
@@ -123,12 +126,13 @@ internal readonly ref struct RunReader
 
             budget -= cost;
             end = lookahead.Offset;
-            wanted++;
+            taken++;
         }
 
+        // Copy the bytes of these entries once. Their payloads are slices of this copy.
         var copy = record[(RecordPeekBytes + begin)..(RecordPeekBytes + end)].ToArray();
         var at = 0;
-        for (; wanted > 0; wanted--)
+        for (; taken > 0; taken--)
         {
             _ = cursor.TryNext();
             into.Add(new Entry(index, term, cursor.Kind, copy.AsMemory(at + EntryHeadBytes, cursor.Payload.Length)));

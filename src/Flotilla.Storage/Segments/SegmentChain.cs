@@ -108,8 +108,8 @@ internal sealed class SegmentChain : IDisposable
     }
 
     /// <summary>
-    /// Writes the head of the batch whose records were copied to the current segment before it started, and makes it durable.
-    /// This makes the records valid.
+    /// Completes a batch whose records were written to the file in advance, before the file became the current segment. Writes and syncs
+    /// the batch's header, which makes those records part of the log.
     /// </summary>
     public void Write(CopiedEntries copy)
     {
@@ -126,6 +126,8 @@ internal sealed class SegmentChain : IDisposable
     public SegmentFile TakeFile(BatchWriter head, int spaceBytes)
     {
         var needed = SegmentHeader.Bytes + (long)head.Length + spaceBytes + SealBytes;
+
+        // A batch that is larger than a segment gets a file of its own size, rounded up to 4 KiB.
         return _pool.Take(needed <= _segmentBytes ? _segmentBytes : (needed + 4095) / 4096 * 4096);
     }
 
@@ -135,6 +137,7 @@ internal sealed class SegmentChain : IDisposable
     /// </summary>
     public void Retire(ulong oldest)
     {
+        // Take the unneeded segments out of the chain. The current segment always stays.
         var gone = 0;
         while (gone < _segments.Count - 1 && _segments[gone].Sequence < oldest)
         {
@@ -143,6 +146,8 @@ internal sealed class SegmentChain : IDisposable
         }
 
         _segments.RemoveRange(0, gone);
+
+        // Give their files back to the pool. A segment that a reader has pinned waits for a later call.
         for (var i = _retiring.Count - 1; i >= 0; i--)
         {
             if (!_retiring[i].IsPinned)
@@ -167,7 +172,8 @@ internal sealed class SegmentChain : IDisposable
         }
     }
 
-    // Depends on the seed, so that simulations can be repeated. Clients must not know it, because they choose the payloads.
+    // Derives a segment's generation from the seed, so that simulations can be repeated. Clients must not know the generation:
+    // they choose the payloads, and could write a value that recovery would take for a batch.
     private ulong GenerationOf(ulong sequence)
     {
         var random = new SplitMix64(_generationSeed ^ (sequence * 0x9E3779B97F4A7C15UL));

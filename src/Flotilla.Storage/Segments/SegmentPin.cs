@@ -2,7 +2,11 @@ using Flotilla.Raft;
 
 namespace Flotilla.Storage.Segments;
 
-/// <summary>A group that still needs the oldest segment of the log, so that no later segment can be recycled either.</summary>
+/// <summary>
+/// A Raft group that still needs the oldest segment file of the write-ahead log. Segments are recycled oldest first, so the group keeps
+/// all later segments alive too, until it <i>releases</i> (gives up) its records there. These are Raft entries, and <i>register
+/// records</i>, which hold the writes of the modes <c>quorum</c> and <c>async</c>.
+/// </summary>
 /// <param name="Group">The group.</param>
 /// <param name="Through">
 /// Its last entry in that segment. After a release up to here, its entries no longer need the segment. 0 if it has none there.

@@ -23,8 +23,8 @@ internal sealed class SegmentPool : IDisposable
 
     private readonly IDisk _disk;
     private readonly long _segmentBytes;
-    private readonly Lock _preparing = new();
-    private readonly Lock _state = new();
+    private readonly Lock _preparing = new(); // Held during slow disk work, so that one file is prepared at a time.
+    private readonly Lock _state = new(); // Guards _free, _spare and _disposed. Never held while a file is written.
     private readonly Queue<SegmentFile> _free;
     private SegmentFile? _spare;
     private int _lastNumber;
@@ -174,6 +174,7 @@ internal sealed class SegmentPool : IDisposable
         }
     }
 
+    // Takes a free file, unless that would leave fewer than "keep" of them.
     private SegmentFile? TakeFree(int keep)
     {
         lock (_state)
@@ -182,6 +183,7 @@ internal sealed class SegmentPool : IDisposable
         }
     }
 
+    // Prepares a file for a segment: a free one if possible, or else a new one.
     private SegmentFile MakeReady()
     {
         while (TakeFree(0) is { } file)
@@ -235,6 +237,7 @@ internal sealed class SegmentPool : IDisposable
         }
     }
 
+    // Extends the file with zeros to the given length.
     private void Fill(SegmentFile file, long bytes)
     {
         var from = file.File.Length;

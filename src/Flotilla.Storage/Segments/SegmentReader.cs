@@ -65,6 +65,9 @@ internal sealed class SegmentReader : IDisposable
     public bool TryFindWitness(long end, ulong generation, out long witness, out ulong durable, out bool clean)
     {
         clean = true;
+
+        // Batch boundaries are unknown after an invalid batch. So search for the generation's bytes, and try to read a batch header
+        // around each hit. A window is not searched while only zeros have been seen.
         Span<byte> pattern = stackalloc byte[sizeof(ulong)];
         System.Buffers.Binary.BinaryPrimitives.WriteUInt64LittleEndian(pattern, generation);
         var at = end;

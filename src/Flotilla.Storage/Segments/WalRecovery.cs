@@ -39,14 +39,14 @@ internal sealed class WalRecovery : IDisposable
 {
     private readonly IDisk _disk;
     private readonly WalOptions _options;
-    private readonly List<SegmentFile> _free = [];
-    private readonly List<SegmentFile> _blank = [];
+    private readonly List<SegmentFile> _free = []; // Files that hold no needed segment.
+    private readonly List<SegmentFile> _blank = []; // The free files whose header is, or must become, zeros.
     private readonly List<SegmentFile> _opened = [];
-    private readonly List<(Segment Segment, uint Seed)> _found = [];
+    private readonly List<(Segment Segment, uint Seed)> _found = []; // Seed is the header's checksum, which the first batch continues.
     private readonly LogReplay _replay = new();
-    private Segment? _unfinished;
-    private long _lastBatch;
-    private int _lastNumber;
+    private Segment? _unfinished; // The newest segment, if a crash left it without its first batch.
+    private long _lastBatch; // The offset of the last valid batch in its segment.
+    private int _lastNumber; // The highest number in a file's name.
     private bool _succeeded;
 
     private WalRecovery(IDisk disk, WalOptions options)
@@ -140,6 +140,7 @@ internal sealed class WalRecovery : IDisposable
         return ReadAll(reader);
     }
 
+    // Reads the header of each file, and sorts the files into _found, _free and _blank. Returns a file with a damaged header, if any.
     private SegmentFile? Classify()
     {
         SegmentFile? damaged = null;
@@ -184,6 +185,7 @@ internal sealed class WalRecovery : IDisposable
         return damaged;
     }
 
+    // Handles a directory without any segment: the log is new, unless there is evidence that a log has existed.
     private Result RecoverNothing(SegmentFile? damaged)
     {
         if (damaged is not null)
@@ -234,9 +236,9 @@ internal sealed class WalRecovery : IDisposable
     }
 
     /// <summary>
-    /// Durably erases the headers of unused files before their sequence numbers are used again. The zeros that were read may be
-    /// in the page cache only, with an old header on the disk: that of a segment that had just started, and whose erasure did not
-    /// reach the disk. After a loss of power two segments would have the same number.
+    /// Durably erases the headers of unused files, before their sequence numbers are used again. A header that reads as zeros is erased
+    /// too: the previous process may have died before its erasure reached the disk, so the zeros may be in the page cache only. A loss
+    /// of power would then bring the old header back, and two segments would have the same number.
     /// </summary>
     private void WipeBlank()
     {
@@ -254,6 +256,7 @@ internal sealed class WalRecovery : IDisposable
         }
     }
 
+    // Replays all segments, checks that nothing durable is missing, and makes the end of the log durable.
     private Result ReadAll(SegmentReader reader)
     {
         long end = 0;
@@ -271,6 +274,7 @@ internal sealed class WalRecovery : IDisposable
                     $"it does not continue {_disk.PathOf(_found[i - 1].Segment.Slot.Name)}: a file of another log, or of another time");
             }
 
+            // The next segment's header says where this segment ends. The newest segment has no such bound.
             var stop = i + 1 < _found.Count ? (long)_found[i + 1].Segment.Header.PredecessorEnd : long.MaxValue;
             (end, checksum) = ReadSegment(reader, segment, seed, stop);
             if (stop == long.MaxValue)
@@ -288,6 +292,7 @@ internal sealed class WalRecovery : IDisposable
             }
         }
 
+        // The newest segment ends at its first invalid batch. Look for evidence that the log once went further.
         var last = _found[^1].Segment;
         if (reader.TryFindWitness(end, last.Header.Generation, out var witness, out var durable, out var clean))
         {
@@ -367,6 +372,7 @@ internal sealed class WalRecovery : IDisposable
         var checksum = seed;
         while (offset < stop && reader.TryReadBatch(offset, segment.Header.Generation, checksum, out var header, out var records))
         {
+            // The first batch of a segment must be of kind Head, and no other batch may be.
             if ((header.Kind == BatchKind.Head) != (offset == SegmentHeader.Bytes))
             {
                 throw Corrupt(segment, offset, $"a batch of kind {header.Kind} stands in the wrong place");

@@ -14,7 +14,8 @@ internal static class SnapshotCatalog
     internal const string ReceivedExtension = ".part";
 
     /// <summary>
-    /// Adds the snapshots to <paramref name="files"/> by group and index, and deletes those that are retired or in a checkpoint.
+    /// Adds the snapshots to <paramref name="files"/> by group and index. Deletes those that are no longer needed, because their group
+    /// was removed from this node, or because the group's checkpoint in RocksDB is at least as new.
     /// Throws as <see cref="SnapshotStore.Open"/> does.
     /// </summary>
     public static void Load(IDisk disk, SortedDictionary<ulong, List<SnapshotFile>> files, SnapshotOptions options)
@@ -52,6 +53,7 @@ internal static class SnapshotCatalog
             var kept = new List<SnapshotFile>(found.Count);
             for (var i = 0; i < found.Count; i++)
             {
+                // Only damage to the newest snapshot stops the node. An older one is not needed, so it is merely marked for deletion.
                 var isNewest = i == found.Count - 1;
                 var (bytes, damage) = Inspect(disk, found[i]);
                 if (damage is not null && isNewest)
@@ -96,7 +98,12 @@ internal static class SnapshotCatalog
             return (bytes, SnapshotFit.Corrupt(disk, named.FileName, 0, $"it says that it is {info}, which is not what its name says"));
         }
 
-        return (bytes, BlockFormat.HasFooter(file, SnapshotFormat.HeaderBytes, out var at) ? null
-            : SnapshotFit.Corrupt(disk, named.FileName, at, "it does not end in a valid footer: it was truncated or extended"));
+        if (!BlockFormat.HasFooter(file, SnapshotFormat.HeaderBytes, out var at))
+        {
+            const string what = "it does not end in a valid footer: it was truncated or extended";
+            return (bytes, SnapshotFit.Corrupt(disk, named.FileName, at, what));
+        }
+
+        return (bytes, null);
     }
 }

@@ -47,16 +47,16 @@ public sealed class SnapshotImport : IDisposable
 
             if (block.Length < bytes.Length)
             {
-                block = new byte[2 * bytes.Length];
+                block = new byte[2 * bytes.Length]; // Twice the size, so that the buffer rarely grows again.
             }
 
             bytes.CopyTo(block);
             _import.Add(block.AsMemory(0, bytes.Length));
         }
 
-        var part = _import.TakePart();
-        _stores.Commit(part);
-        part.Changes.Committed();
+        var records = _import.TakePart();
+        _stores.Commit(records);
+        records.Changes.Committed();
     }
 
     /// <summary>Copies the rest, and returns the state.</summary>

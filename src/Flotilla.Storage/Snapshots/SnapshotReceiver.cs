@@ -23,8 +23,9 @@ public enum ChunkOutcome
 
 /// <summary>
 /// Receives a snapshot file from another node in chunks, verifies the whole file, and then moves it to its final name. All chunks
-/// belong to one file, which a random id identifies. Chunks of another file go to another receiver (hazard 25). Each group has at
-/// most one receiver. Holds only the current chunk in memory. Not thread-safe.
+/// belong to one file, which a random id identifies. Chunks of another file go to another receiver, so that the chunks of two
+/// transfers never mix (hazard 25). Each group has at most one receiver.
+/// Holds only the current chunk in memory. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// After an <see cref="IOException"/> the received bytes are deleted. Everything else stays as it is, and the transfer may start

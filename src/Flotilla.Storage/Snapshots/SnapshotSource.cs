@@ -4,7 +4,7 @@ namespace Flotilla.Storage.Snapshots;
 
 /// <summary>
 /// Reads a snapshot file for sending, at any offset. The file is pinned until <see cref="Dispose"/>, so it can be sent to its end
-/// even if there is a newer one (hazard 28). Thread-safe.
+/// even if there is a newer one. Otherwise a slow transfer might restart forever (hazard 28). Thread-safe.
 /// </summary>
 public sealed class SnapshotSource : IDisposable
 {

@@ -9,6 +9,8 @@ namespace Flotilla.Storage.Snapshots;
 /// The snapshots of all groups of a node, one file each, in a separate directory. This class does not interpret their content.
 /// Thread-safe. It holds its lock during no disk operation except those on file names. Overview: <c>docs/internals/storage.md</c>. Format:
 /// <see cref="SnapshotFormat"/>.
+/// <para>A <i>retired</i> snapshot is no longer needed, and is deleted once no reader has <i>pinned</i> it. A <i>parked</i> snapshot is
+/// partly received, and waits for its transfer to resume.</para>
 /// </summary>
 /// <remarks>
 /// Why log and snapshot together always have the whole state:
@@ -60,6 +62,7 @@ public sealed class SnapshotStore
     {
         get
         {
+            // If another thread holds the lock, return the previous result.
             if (_lock.TryEnter())
             {
                 field = _files.Values.Sum(static files => files.Sum(static f => f.Info.Bytes));
@@ -205,6 +208,8 @@ public sealed class SnapshotStore
         lock (_lock)
         {
             var files = FilesOf(info.Group);
+
+            // The snapshot may go if it was never used, or if a checkpoint or another snapshot is at least as new.
             if (files.Find(f => f.Info == info) is { } file
                 && (isUnused || info.Index <= _checkpointOf(info.Group)
                     || files.Exists(f => f != file && !f.IsRetired && f.Info.Index >= info.Index)))

@@ -80,7 +80,10 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
         return [.. BackupFormat.Magic, .. frame.WrittenSpan];
     }
 
-    /// <summary>The checksum that the next frame continues. It is the same in all formats from 2 on.</summary>
+    /// <summary>
+    /// The checksum that the frame after this head continues (the checksums of frames are chained). For formats above 2 it is computed as
+    /// if the format were 2, so it is the same in all of them.
+    /// </summary>
     public uint ChecksumBehind()
     {
         var normalized = this with { Format = Math.Min(Format, BackupFormat.AllSlots) };

@@ -24,6 +24,14 @@ public enum BatchKind : byte
 /// of a log record, so a reader can skip it like any record. It has a checksum of its own, so recovery recognizes it even if the batch
 /// before it is damaged.
 /// </summary>
+/// <remarks><code>
+/// at  bytes  (little-endian)             at  bytes
+///  0  4      checksum of this header     16  8      Generation
+///  4  4      length of this header, 48   24  8      Durable
+///  8  1      RecordKind.Batch            32  4      BatchBytes
+///  9  1      Kind                        36  4      Previous
+/// 12  4      Records                     40  4      Checksum
+/// </code>All other bytes are 0.</remarks>
 /// <param name="Kind">The kind of the batch.</param>
 /// <param name="Records">How many records follow.</param>
 /// <param name="Generation">The segment's generation, which tells old bytes of a recycled file from new ones.</param>

@@ -23,7 +23,7 @@ public sealed class BatchWriter
     // Large batches reuse one buffer until the next full garbage collection. Keeping that buffer forever could take a fifth of a small
     // node's working memory.
     private readonly WeakReference<byte[]> _large = new([]);
-    private byte[]? _retained;
+    private byte[]? _retained; // The buffer of RetainedBytes that replaces a large one after Clear.
     private byte[] _buffer = new byte[1 << 10];
     private uint _records;
 
@@ -61,6 +61,8 @@ public sealed class BatchWriter
         offset = Length;
         var term = entries[start].Term;
         var first = entries[start].Index;
+
+        // Write the entries first, after the space for the record's head. The head follows below, once their number and size are known.
         var at = offset + EntriesHeadBytes;
         var count = 0;
         while (start + count < entries.Count)
@@ -107,25 +109,27 @@ public sealed class BatchWriter
     /// <summary>Adds a group's identity state.</summary>
     public void AddIdentity(GroupId group, IdentityState identity)
     {
-        var bytes = 32;
+        const int fixedBytes = 32; // The record's head, the group, and the flag "admitted".
+        const int peerHeadBytes = 16; // What precedes the name of each peer.
+        var bytes = fixedBytes;
         for (var i = 0; i < identity.Known.Count; i++)
         {
-            bytes = checked(bytes + 16 + Encoding.UTF8.GetByteCount(identity.Known[i].Peer.Value ?? ""));
+            bytes = checked(bytes + peerHeadBytes + Encoding.UTF8.GetByteCount(identity.Known[i].Peer.Value ?? ""));
         }
 
         var record = BeginRecord(RecordKind.Identity, (uint)identity.Known.Count, bytes);
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         record[24..].Clear();
         record[24] = identity.Admitted ? (byte)1 : (byte)0;
-        var rest = record[32..];
+        var rest = record[fixedBytes..];
         for (var i = 0; i < identity.Known.Count; i++)
         {
             var peer = identity.Known[i];
-            var nameBytes = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", rest[16..]);
+            var nameBytes = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", rest[peerHeadBytes..]);
             BinaryPrimitives.WriteUInt64LittleEndian(rest, peer.Incarnation.Value);
             BinaryPrimitives.WriteInt32LittleEndian(rest[8..], nameBytes);
             rest[12] = peer.ReportedEmpty ? (byte)1 : (byte)0;
-            rest = rest[(16 + nameBytes)..];
+            rest = rest[(peerHeadBytes + nameBytes)..];
         }
 
         RecordHead.WriteChecksum(record);
@@ -232,6 +236,7 @@ public sealed class BatchWriter
     {
         if (bytes > _buffer.Length)
         {
+            // Reuse the last large buffer if it still exists and is big enough. Otherwise at least double the size.
             var larger = _large.TryGetTarget(out var large) && large.Length >= bytes
                 ? large
                 : new byte[Math.Min(Array.MaxLength, Math.Max(bytes, _buffer.Length * 2L))];

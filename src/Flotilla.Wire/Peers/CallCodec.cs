@@ -12,6 +12,8 @@ namespace Flotilla.Wire.Peers;
 /// <summary>
 /// Converts <i>calls</i> to and from protobuf. A call is a request that one node sends to another over their stream, such as a client's
 /// read or write that is forwarded to a shard's leader. Decoding validates every field.
+/// <para>A <i>change</i> is an administrative request, a <i>watch</i> fetches the events of a change feed, and an <i>inquiry</i> is a
+/// question to the receiving process itself.</para>
 /// </summary>
 internal static class CallCodec
 {
@@ -167,9 +169,8 @@ internal static class CallCodec
     {
         Check.That(change.Kind <= byte.MaxValue && Enum.IsDefined((ChangeKind)change.Kind), "a change is of no kind that is known here");
         var kind = (ChangeKind)change.Kind;
-        Check.That(
-            kind == ChangeKind.SetMode ? change.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async : change.Mode == 0,
-            "a switch names no mode, or something else does");
+        var namesMode = change.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async;
+        Check.That(kind == ChangeKind.SetMode ? namesMode : change.Mode == 0, "a switch names no mode, or something else does");
         Check.That(
             !change.Force || kind is ChangeKind.SetMode or ChangeKind.RemoveMember, "something else than a switch or a removal is forced");
         Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");

@@ -3,6 +3,8 @@ namespace Flotilla.Wire.Peers;
 /// <summary>
 /// The numbers of administrative requests on the wire. Only the codecs in Flotilla.Node use them: all other code has a record for each
 /// request. Explicit and append-only.
+/// <para>The <i>ring</i> assigns hash slots to shards. A <i>format level</i> is a version of the data formats. A <i>register epoch</i> is a
+/// period in which a shard's writes bypass Raft.</para>
 /// </summary>
 public enum ChangeKind : byte
 {

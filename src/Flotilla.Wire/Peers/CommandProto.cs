@@ -22,6 +22,8 @@ internal static class CommandProto
             CommandKind.OpenSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Opening },
             CommandKind.CloseSession => command is { Key.IsEmpty: true, WriteIdentity: WriteIdentity.Closing { Session.Index.Value: > 0 } },
             CommandKind.Settle => command is { Key.IsEmpty: true, WriteIdentity: null },
+
+            // The commands that act on a key.
             >= CommandKind.Put and <= CommandKind.Transact and not CommandKind.Check =>
                 !command.Key.IsEmpty
                     && command.TtlMs >= 0
@@ -125,7 +127,8 @@ internal static class CommandProto
         WriteIdentity.InSession s => s.Session.Index.Value > 0 && s.Sequence >= s.Mark,
         WriteIdentity.ByKey k => k.Key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes && k.Terms.LifeMs >= 0 && k.UntilMs >= 0,
         WriteIdentity.SameWrite w => IsValid(w.Name),
-        WriteIdentity.ByRegister { Name: var name } => name is not { } given || IsValid(given),
+        WriteIdentity.ByRegister { Name: { } name } => IsValid(name),
+        WriteIdentity.ByRegister => true,
         WriteIdentity.NameWanted => true,
         _ => false,
     };
@@ -146,7 +149,7 @@ internal static class CommandProto
             case Proto.Command.OnceOneofCase.None:
                 return null;
             case Proto.Command.OnceOneofCase.InSession:
-                // The sequence number is sent as its distance from the mark.
+                // The sequence number is sent as its distance from the session's mark, because a small number takes fewer bytes.
                 var (mark, ahead) = (proto.InSession.Mark, proto.InSession.Ahead);
                 Check.That(ahead <= ulong.MaxValue - mark, "a sequence is beyond 64 bits");
                 return new WriteIdentity.InSession(

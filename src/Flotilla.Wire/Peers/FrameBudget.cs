@@ -105,22 +105,29 @@ internal static class FrameBudget
                 case LengthDelimited when TryVarint(ref reader, out var claimed) && claimed <= (ulong)(end - reader.Consumed):
                     skip = (long)claimed;
                     var inside = Inside(level, tag >> WireTypeBits);
-                    if (inside != Level.None && ++parts > MaxParts)
+                    if (inside == Level.None)
+                    {
+                        break;
+                    }
+
+                    parts++;
+                    if (parts > MaxParts)
                     {
                         throw new PeerFormatException($"a frame has more than {MaxParts} parts");
                     }
 
-                    if (inside > Level.Leaf)
+                    if (inside == Level.Leaf)
                     {
-                        if (!Walk(ref reader, skip, inside, ref parts))
-                        {
-                            return false;
-                        }
-
-                        continue;
+                        break;
                     }
 
-                    break;
+                    // Walking the nested message consumes it, so there is nothing left to skip.
+                    if (!Walk(ref reader, skip, inside, ref parts))
+                    {
+                        return false;
+                    }
+
+                    continue;
                 default:
                     return false;
             }

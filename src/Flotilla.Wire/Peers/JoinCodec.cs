@@ -127,6 +127,8 @@ public static class JoinCodec
         Check.That(proto.Members.Count <= MaxNodes && proto.Nodes.Count <= MaxNodes, "an answer names too many nodes");
         Check.That(proto.FirstNodes.Count <= MaxNodes, "an answer names too many first nodes");
         Check.That(proto.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async, "an answer names a mode in which no cluster begins");
+
+        // Earlier releases send no ring version and no format levels. These then arrive as 0, which Math.Max turns into the first one.
         return new JoinAnswer(
             proto.ClusterId,
             [.. proto.Members.Select(Member)],

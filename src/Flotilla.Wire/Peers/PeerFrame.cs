@@ -10,6 +10,8 @@ namespace Flotilla.Wire.Peers;
 /// <summary>
 /// Everything that a node sends to another one at once, for all shards (docs/internals/wire.md). A frame is filled, written, cleared and
 /// used again. Not thread-safe.
+/// <para><i>Register messages</i> replicate the writes of the modes <c>quorum</c> and <c>async</c>, which bypass Raft. A <i>register
+/// epoch</i> is a period that a shard spends in such a mode. A <i>loop</i> is one of a node's event loops.</para>
 /// </summary>
 public sealed class PeerFrame
 {

@@ -99,6 +99,8 @@ internal static class WatchCodec
                 };
             case ShardEventKind.Ended:
                 Check.That(proto.Key.Length == 0, "a notice makes no sense");
+
+                // In this kind of notice, Move is not a log index, but a flag: 0 or 1.
                 return new ShardEvent(kind, after, default, default, Version.None, default, new LogIndex(Math.Min(proto.Move, 1)));
             case ShardEventKind.Put or ShardEventKind.Delete or ShardEventKind.Expire:
                 return new ShardEvent(

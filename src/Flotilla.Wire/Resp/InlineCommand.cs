@@ -44,7 +44,7 @@ internal ref struct InlineCommand(Span<byte> line)
                     return false;
                 }
 
-                break;
+                break; // A closing quote ends the argument.
             }
 
             if (next is (byte)' ' or (byte)'\t' or (byte)'\r')

@@ -62,6 +62,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     {
         while (_received.Length > 0 && TryReadRanges(_received.Bytes))
         {
+            // An empty command, or one that is being dropped, is consumed without being returned.
             var ranges = _ranges.AsSpan(0, _isDropping ? 0 : _argumentsRead);
             command = ranges.IsEmpty ? default : RespCommand.Copy(_received.Bytes, ranges);
             _received.Remove(_at);
@@ -204,7 +205,12 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         _argumentCount = (int)Math.Max(count, 0);
-        return _argumentCount <= Limits.MaxArguments || FailCount();
+        if (_argumentCount > Limits.MaxArguments)
+        {
+            return FailCount();
+        }
+
+        return true;
     }
 
     private bool TryReadLength(ReadOnlySpan<byte> bytes)
@@ -216,7 +222,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
                 return false;
             }
 
-            // An empty line begins with its end.
+            // For an empty line, Redis reports its CR as the unexpected byte.
             var kind = line.IsEmpty ? '\r' : (char)line[0];
             if (kind != '$')
             {
@@ -229,6 +235,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
         }
 
+        // An oversized command can be skipped only once its name is known, and only if Redis itself would accept the length.
         var mayDrop = Limits.MayDrop && _argumentsRead > 0 && length <= RespLimits.HighestArgumentBytes;
         if (length > Limits.MaxArgumentBytes && !mayDrop)
         {
@@ -236,7 +243,8 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         _argumentLength = (int)length;
-        if (_isDropping || (length <= Limits.MaxArgumentBytes && _at + length + 2 <= Limits.MaxCommandBytes))
+        var isWithinLimits = length <= Limits.MaxArgumentBytes && _at + length + 2 <= Limits.MaxCommandBytes;
+        if (_isDropping || isWithinLimits)
         {
             return true;
         }
@@ -283,17 +291,24 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     private bool TryReadLine(ReadOnlySpan<byte> bytes, string tooLong, out ReadOnlySpan<byte> line)
     {
         line = default;
-        if (!TryFindEnd(bytes, (byte)'\r', tooLong, out var length) || _at + length + 1 == bytes.Length)
+        if (!TryFindEnd(bytes, (byte)'\r', tooLong, out var length))
         {
             return false;
         }
 
-        line = bytes.Slice(_at, bytes[_at + length + 1] == '\n' ? length : length + 1);
+        var afterCr = _at + length + 1;
+        if (afterCr == bytes.Length)
+        {
+            return false; // The LF has not arrived yet.
+        }
+
+        line = bytes.Slice(_at, bytes[afterCr] == '\n' ? length : length + 1);
         _at += length + 2;
         _searched = 0;
         return true;
     }
 
+    // Searches the line at _at for the byte "end", continuing where the last search stopped. "length" excludes that byte.
     private bool TryFindEnd(ReadOnlySpan<byte> bytes, byte end, string tooLong, out int length)
     {
         var line = bytes[_at..];
@@ -306,7 +321,12 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         _searched = line.Length;
-        return line.Length > MaxLineBytes && Fail(tooLong);
+        if (line.Length > MaxLineBytes)
+        {
+            return Fail(tooLong);
+        }
+
+        return false;
     }
 
     private bool TryReadInline(Span<byte> bytes)
@@ -337,7 +357,12 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         _at = length + 1;
-        return !typed.IsUnbalanced || Fail("Protocol error: unbalanced quotes in request");
+        if (typed.IsUnbalanced)
+        {
+            return Fail("Protocol error: unbalanced quotes in request");
+        }
+
+        return true;
     }
 
     private void AddRange(ArgumentRange range)

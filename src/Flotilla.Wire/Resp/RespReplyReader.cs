@@ -17,7 +17,7 @@ public sealed class RespReplyReader : IDisposable
     private const int MaxStringBytes = 1 << 30;
     private const NumberStyles DoubleStyle = NumberStyles.AllowLeadingSign | NumberStyles.AllowDecimalPoint | NumberStyles.AllowExponent;
 
-    private readonly Stack<Group> _open = [];
+    private readonly Stack<Aggregate> _open = []; // The aggregates (arrays, maps and the like) that still lack items, innermost on top.
     private ByteQueue _received;
     private IReadOnlyList<RespReply> _attributes = []; // Of the next reply.
     private int _searched; // Bytes at the front that have no line end.
@@ -141,7 +141,7 @@ public sealed class RespReplyReader : IDisposable
         var value = rest[..length];
         if (line[0] == '=')
         {
-            // The format, like "txt:".
+            // A verbatim string begins with its format, such as "txt:", which is not part of the value.
             value = length >= 4 && value[3] == ':' ? value[4..] : throw Unexpected("a format of three bytes and a colon", value);
         }
 
@@ -164,7 +164,8 @@ public sealed class RespReplyReader : IDisposable
                 throw new RespFormatException($"more than {MaxDepth} arrays, maps, sets or attributes are inside each other");
             }
 
-            _open.Push(new Group(kind, kind is '%' or '|' ? count * 2 : count, _attributes));
+            var itemCount = kind is '%' or '|' ? count * 2 : count; // Maps and attributes count pairs.
+            _open.Push(new Aggregate(kind, itemCount, _attributes));
             _attributes = [];
             return null;
         }
@@ -196,13 +197,13 @@ public sealed class RespReplyReader : IDisposable
 
     private static bool TryReadDouble(ReadOnlySpan<byte> text, out double value)
     {
-        value = text switch
+        if (text.SequenceEqual("inf"u8) || text.SequenceEqual("-inf"u8))
         {
-            [(byte)'i', (byte)'n', (byte)'f'] => double.PositiveInfinity,
-            [(byte)'-', (byte)'i', (byte)'n', (byte)'f'] => double.NegativeInfinity,
-            _ => 0,
-        };
-        return value != 0 || double.TryParse(text, DoubleStyle, CultureInfo.InvariantCulture, out value);
+            value = text[0] == '-' ? double.NegativeInfinity : double.PositiveInfinity;
+            return true;
+        }
+
+        return double.TryParse(text, DoubleStyle, CultureInfo.InvariantCulture, out value);
     }
 
     /// <summary>Reads the number behind a type. −1 means "no value", which only strings and arrays have.</summary>
@@ -225,22 +226,23 @@ public sealed class RespReplyReader : IDisposable
     {
         reply.Attributes = _attributes;
         _attributes = [];
-        while (_open.TryPeek(out var group))
+        while (_open.TryPeek(out var aggregate))
         {
-            group.Items.Add(reply);
-            if (group.Items.Count < group.Count)
+            aggregate.Items.Add(reply);
+            if (aggregate.Items.Count < aggregate.Count)
             {
                 return false;
             }
 
             _ = _open.Pop();
-            if (group.Kind == '|')
+            if (aggregate.Kind == '|')
             {
-                _attributes = [.. group.Attributes, .. group.Items];
+                // Attributes are no reply of their own: they are kept for the reply that follows.
+                _attributes = [.. aggregate.Attributes, .. aggregate.Items];
                 return false;
             }
 
-            reply = new RespReply((RespReplyKind)group.Kind) { Items = group.Items, Attributes = group.Attributes };
+            reply = new RespReply((RespReplyKind)aggregate.Kind) { Items = aggregate.Items, Attributes = aggregate.Attributes };
         }
 
         return true;
@@ -255,7 +257,7 @@ public sealed class RespReplyReader : IDisposable
     }
 
     /// <summary>A reply whose items are being read.</summary>
-    private sealed record Group(char Kind, int Count, IReadOnlyList<RespReply> Attributes)
+    private sealed record Aggregate(char Kind, int Count, IReadOnlyList<RespReply> Attributes)
     {
         public List<RespReply> Items { get; } = [];
     }

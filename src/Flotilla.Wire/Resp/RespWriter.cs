@@ -149,6 +149,7 @@ public sealed class RespWriter : IDisposable
             return;
         }
 
+        // Translate one element at a time. The items of an aggregate simply follow its header, so no recursion is needed.
         while (!reply.IsEmpty)
         {
             var end = reply.IndexOf("\r\n"u8);
@@ -157,7 +158,7 @@ public sealed class RespWriter : IDisposable
             var rest = reply[(end + 2)..];
             switch (kind)
             {
-                case '%' or '~' or '>':
+                case '%' or '~' or '>': // A map, a set or a push becomes an array.
                     _ = RespInteger.TryParse(text, out var items);
                     WriteHead('*', kind == '%' ? 2 * items : items);
                     break;
@@ -167,10 +168,10 @@ public sealed class RespWriter : IDisposable
                 case '#':
                     WriteBoolean(text[0] == 't');
                     break;
-                case ',' or '(':
+                case ',' or '(': // A double or a big number.
                     WriteBulkString(text);
                     break;
-                case '$' or '=':
+                case '$' or '=': // A bulk string or a verbatim string.
                     _ = RespInteger.TryParse(text, out var length);
                     var formatBytes = kind == '$' ? 0 : 4; // A verbatim string begins with its format, such as "txt:".
                     WriteBulkString(rest[formatBytes..(int)length]);

@@ -62,7 +62,8 @@ internal sealed class ProtocolCheck
             var count = await connection.ReadAsync(buffer, cancellation);
             var other = buffer.Span[..count] switch
             {
-                // A frame begins with three bytes of length, and the first one is shorter than 64 KiB (RFC 9113, section 4.2).
+                // An HTTP/2 frame begins with three bytes of length and its type. A server's first frame is shorter than 64 KiB (RFC 9113,
+                // section 4.2), so its first byte is 0. A GOAWAY frame of 8 bytes is how Kestrel refuses HTTP/2 on an HTTP/1.1 port.
                 [not 0, ..] => OtherProtocol.NameOf(buffer.Span[..count]),
                 [0, 0, 8, (byte)FrameType.GoAway, ..] => Http1Only,
                 _ => null,
@@ -75,7 +76,8 @@ internal sealed class ProtocolCheck
 
             if (count > 0)
             {
-                (_isChecked, check._spokeHttp2) = (true, true);
+                _isChecked = true;
+                check._spokeHttp2 = true;
             }
 
             return count;

@@ -14,7 +14,7 @@ public sealed class RpcCall : IDisposable
 
     private readonly long _deadline;
     private readonly HttpContext _context;
-    private CancellationTokenSource? _source;
+    private CancellationTokenSource? _deadlineTimer;
     private CancellationToken? _cancellation;
 
     internal RpcCall(HttpContext context, TimeSpan? timeout)
@@ -35,13 +35,22 @@ public sealed class RpcCall : IDisposable
     public CancellationToken Cancellation => _cancellation ??= StartDeadlineTimer();
 
     /// <summary>The time until the caller's deadline, 0 or more; null if the caller set none.</summary>
-    public TimeSpan? Remaining =>
-        _deadline == NoDeadline
-            ? null
-            : TimeSpan.FromTicks(Math.Max(0, -Machine.Current.GetElapsedTime(_deadline).Ticks));
+    public TimeSpan? Remaining
+    {
+        get
+        {
+            if (_deadline == NoDeadline)
+            {
+                return null;
+            }
+
+            var sinceDeadline = Machine.Current.GetElapsedTime(_deadline); // Negative while the deadline is in the future.
+            return sinceDeadline < TimeSpan.Zero ? -sinceDeadline : TimeSpan.Zero;
+        }
+    }
 
     /// <summary>The deadline has passed. The timer decides this, not the clock, because a timer may fire a little early.</summary>
-    public bool IsPastDeadline => _source is { IsCancellationRequested: true } && !_context.RequestAborted.IsCancellationRequested;
+    public bool IsPastDeadline => _deadlineTimer is { IsCancellationRequested: true } && !_context.RequestAborted.IsCancellationRequested;
 
     /// <summary>Called once, after the answer was sent or the caller has disconnected. May be null.</summary>
     public Action? AtEnd { get; set; }
@@ -78,7 +87,7 @@ public sealed class RpcCall : IDisposable
     /// <inheritdoc/>
     public void Dispose()
     {
-        _source?.Dispose();
+        _deadlineTimer?.Dispose();
         AtEnd?.Invoke();
     }
 
@@ -89,7 +98,7 @@ public sealed class RpcCall : IDisposable
             return _context.RequestAborted;
         }
 
-        _source = new TimeLimit(time, Machine.Current, _context.RequestAborted);
-        return _source.Token;
+        _deadlineTimer = new TimeLimit(time, Machine.Current, _context.RequestAborted);
+        return _deadlineTimer.Token;
     }
 }

@@ -107,10 +107,12 @@ public sealed class RpcChannel : IDisposable
         HttpResponseMessage? response = null;
         try
         {
+            // C# allows no "yield return" inside a try block with a catch. So only the waiting is in the inner try block, and the first
+            // iteration also sends the request there.
             RpcMessageReader? reader = null;
             while (true)
             {
-                var more = false;
+                var hasMessage = false;
                 try
                 {
                     if (reader is null)
@@ -119,14 +121,14 @@ public sealed class RpcChannel : IDisposable
                         reader = Reader(await response.Content.ReadAsStreamAsync(limit.Token));
                     }
 
-                    more = await reader.WaitAsync(limit.Token);
+                    hasMessage = await reader.WaitAsync(limit.Token);
                 }
                 catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e))
                 {
                     throw ToRpcException(e, limit, cancellation);
                 }
 
-                if (!more)
+                if (!hasMessage)
                 {
                     ThrowUnlessOk(StatusOf(response!));
                     yield break;

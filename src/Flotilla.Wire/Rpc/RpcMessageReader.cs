@@ -41,6 +41,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
             ? length
             : null;
 
+    // Reads from the pipe until the buffer has the next message, or only its length prefix. Returns false at the end of the stream.
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     private async ValueTask<bool> FillAsync(bool needsWholeMessage, CancellationToken cancellation)
     {
@@ -56,6 +57,7 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
                         return true;
                     }
 
+                    // The buffer has too few bytes. Give it back as examined but not consumed, so that the next read waits for more.
                     var truncated = _completed && !_buffer.IsEmpty;
                     input.AdvanceTo(_buffer.Start, _buffer.End);
                     _holdsBuffer = false;

@@ -21,6 +21,8 @@ internal abstract class RpcMethod
         where T : class, IMessage<T>
     {
         var reader = new RpcMessageReader(context.Request.BodyReader, maxBytes, "the caller");
+
+        // Using call.Cancellation starts a timer, which is not needed if the whole request has already arrived.
         var cancellation = reader.HasAll() ? CancellationToken.None : call.Cancellation;
         if (call.Admission is { } admission)
         {

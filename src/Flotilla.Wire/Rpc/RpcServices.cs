@@ -154,6 +154,8 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         {
             var unknown = RpcStatus.WithCode(RpcCode.Unimplemented, "not_implemented", $"there is no method {path}");
             var refusal = RefusalOf(path, context);
+
+            // If the node is still starting, wait for its full set of services, and let those handle the call.
             if (refusal is null && Later is { } later)
             {
                 await ((Task)later).Until(context.RequestAborted).Quietly();
@@ -179,7 +181,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
                     RpcCode.ResourceExhausted,
                     "overloaded",
                     "this node has reached its limit of client connections: nothing was done; try again later, or at another node"));
-            extra.GiveWay();
+            extra.GiveWay(); // Lets the listener close this connection for a new one.
             return;
         }
 

@@ -52,7 +52,10 @@ internal sealed class DialledStream : StreamConnection
     /// <inheritdoc/>
     protected override byte[]? Trailers => null;
 
-    /// <summary>Whether a connection begins with a TLS handshake for such a stream: the name of its protocol is in clear.</summary>
+    /// <summary>
+    /// Whether a connection begins with a TLS handshake for such a stream. The client's first message names the application protocol (ALPN)
+    /// unencrypted, so a search for that name is enough.
+    /// </summary>
     public static bool BeginsTls(ReadOnlySpan<byte> begin) =>
         !begin.IsEmpty && begin[0] == TlsConnections.FirstByte && begin.IndexOf(Protocol.Protocol.Span) >= 0;
 
@@ -85,11 +88,12 @@ internal sealed class DialledStream : StreamConnection
     /// <inheritdoc/>
     protected override void OnHeaders(List<KeyValuePair<string, string>> headers, bool endStream)
     {
-        var status = headers.Find(static header => header.Key == ":status").Value;
-        if (status is not (null or "200"))
+        // This is called for the response headers, which accept the stream, and for the trailers, which end it and have no HTTP status.
+        var httpStatus = headers.Find(static header => header.Key == ":status").Value;
+        if (httpStatus is not (null or "200"))
         {
-            var code = status == "404" ? RpcCode.Unimplemented : RpcCode.Unknown;
-            throw RpcException.Protocol(code, $"{Target} answered HTTP {status}: is this its RPC address?");
+            var code = httpStatus == "404" ? RpcCode.Unimplemented : RpcCode.Unknown;
+            throw RpcException.Protocol(code, $"{Target} answered HTTP {httpStatus}: is this its RPC address?");
         }
 
         if (!endStream)

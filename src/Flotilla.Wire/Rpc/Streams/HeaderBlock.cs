@@ -23,7 +23,7 @@ internal static class HeaderBlock
         using var block = new MemoryStream();
         foreach (var (name, value) in headers)
         {
-            block.WriteByte(0);
+            block.WriteByte(0); // A literal header with a literal name, which is not added to any table.
             WriteText(block, name);
             WriteText(block, value);
         }
@@ -42,8 +42,8 @@ internal static class HeaderBlock
             if ((first & Indexed) != 0)
             {
                 // Both the name and the value are in the static table.
-                var index = ReadNumber(ref block, bits: 7) - FirstStatus;
-                headers.Add(new(NameAt(index), (uint)index < (uint)Statuses.Length ? Statuses[index] : ""));
+                var index = ReadNumber(ref block, bits: 7);
+                headers.Add(new(NameAt(index), IsStatus(index) ? Statuses[index - FirstStatus] : ""));
             }
             else if ((first & IncrementalIndexing) == 0 && (first & TableSizeUpdate) != 0)
             {
@@ -53,7 +53,7 @@ internal static class HeaderBlock
             {
                 // The value is a literal. The name is a literal too if the index is 0, and otherwise in the static table.
                 var index = ReadNumber(ref block, bits: (first & IncrementalIndexing) != 0 ? 6 : 4);
-                var name = index == 0 ? ReadText(ref block) : NameAt(index - FirstStatus);
+                var name = index == 0 ? ReadText(ref block) : NameAt(index);
                 headers.Add(new(name, ReadText(ref block)));
             }
         }
@@ -61,7 +61,9 @@ internal static class HeaderBlock
         return headers;
     }
 
-    private static string NameAt(int index) => (uint)index < (uint)Statuses.Length ? ":status" : "";
+    private static bool IsStatus(int index) => index >= FirstStatus && index < FirstStatus + Statuses.Length;
+
+    private static string NameAt(int index) => IsStatus(index) ? ":status" : "";
 
     // Writes the length as an integer with a prefix of 7 bits (RFC 7541, section 5.1), and then the bytes.
     private static void WriteText(MemoryStream block, string text)
@@ -74,6 +76,7 @@ internal static class HeaderBlock
         }
         else
         {
+            // A full prefix means that the remainder follows, 7 bits per byte. The high bit says that another byte follows.
             block.WriteByte(127);
             for (rest -= 127; rest >= 128; rest >>= 7)
             {
@@ -120,6 +123,7 @@ internal static class HeaderBlock
             return number;
         }
 
+        // The prefix is full, so the remainder follows, 7 bits per byte. Three bytes are enough for any header here.
         for (var shift = 0; shift <= 14 && !block.IsEmpty; shift += 7)
         {
             var next = block[0];

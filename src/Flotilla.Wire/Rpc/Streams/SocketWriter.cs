@@ -16,9 +16,9 @@ internal sealed class SocketWriter(LoopSocket socket)
 
     private readonly Lock _gate = new();
     private readonly WaitingBytes _toSend = new();
-    private WaitingBytes? _toEncrypt;
+    private WaitingBytes? _toEncrypt; // Frames that wait for encryption; null without TLS.
     private SslStream? _tls;
-    private Task? _draining;
+    private Task? _draining; // Sends _toSend as the kernel's buffer gets free space; null while nothing is left over.
 
     /// <summary>Encrypts all frames from now on. <paramref name="tls"/> must write to <see cref="Send"/>.</summary>
     public void Encrypt(SslStream tls)
@@ -47,6 +47,7 @@ internal sealed class SocketWriter(LoopSocket socket)
 
             if (_tls is not null)
             {
+                // TLS passes the encrypted bytes to Send within this call, which may set _draining.
                 var bytes = frames.All;
                 frames.Remove(bytes.Count);
                 _tls.Write(bytes.Array!, bytes.Offset, bytes.Count);
@@ -141,10 +142,11 @@ internal sealed class SocketWriter(LoopSocket socket)
         {
             if (_bytes.Length - _end < bytes)
             {
+                // Move the waiting bytes to the front of this buffer, or of a larger one if they would not fit with the new bytes.
                 var waiting = Length;
-                var larger = waiting + bytes > _bytes.Length ? new byte[Math.Max(2 * _bytes.Length, waiting + bytes)] : _bytes;
-                _bytes.AsSpan(_start, waiting).CopyTo(larger);
-                (_bytes, _start, _end) = (larger, 0, waiting);
+                var target = waiting + bytes > _bytes.Length ? new byte[Math.Max(2 * _bytes.Length, waiting + bytes)] : _bytes;
+                _bytes.AsSpan(_start, waiting).CopyTo(target);
+                (_bytes, _start, _end) = (target, 0, waiting);
             }
 
             _end += bytes;

@@ -32,7 +32,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     protected static ReadOnlySpan<byte> Preface => "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8;
 
     private const int SpareBytes = 2 << 20;
-    private const int FirstWindow = 65535;
+    private const int DefaultWindow = 65535;
     private const int SettingBytes = 6; // An id of 2 bytes and a value of 4.
     private const ushort TableSizeSetting = 1;
     private const ushort PushSetting = 2;
@@ -40,7 +40,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
     private readonly Lock _gate = new();
 
-    // Both pipes run their reader on the thread that writes. The window limits the received bytes, and the writer those to send.
+    // Both pipes run their reader on the thread that writes. _received needs no size limit, because flow control bounds it. A flush
+    // of _toSend waits while 1 MiB is unsent.
     private readonly Pipe _received = new(new PipeOptions(
         readerScheduler: PipeScheduler.Inline, pauseWriterThreshold: 0, useSynchronizationContext: false));
 
@@ -56,9 +57,11 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private Stream _in = null!;
     private LoopSocket? _socket;
     private ConnectionSecurity _security = new();
-    private long _streamWindow = FirstWindow;
-    private long _connectionWindow = FirstWindow;
-    private long _firstStreamWindow = FirstWindow;
+
+    // How many more bytes the other side allows this side to send, on the stream and on the connection.
+    private long _streamWindow = DefaultWindow;
+    private long _connectionWindow = DefaultWindow;
+    private long _initialStreamWindow = DefaultWindow; // The other side's SETTINGS_INITIAL_WINDOW_SIZE.
     private long _bytesSinceWindowUpdate;
     private bool _waitsForWindow;
     private bool _isAborted;
@@ -158,7 +161,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     {
         _out.Begin(preface);
         _out.Write(FrameType.Settings, 0, 0, settings, more: true);
-        _out.Write(FrameType.WindowUpdate, 0, 0, BigEndian(WindowBytes - FirstWindow), more: true);
+        _out.Write(FrameType.WindowUpdate, 0, 0, BigEndian(WindowBytes - DefaultWindow), more: true);
         _out.Write(FrameType.Headers, FrameHead.EndHeaders, StreamNumber, headers);
         _ = SendAsync();
     }
@@ -176,8 +179,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
             cause = e;
         }
 
-        End(cause as RpcException
-            ?? ClosedError($"the connection to {Target} was lost{(cause is null ? "" : $": {cause.Message}")}", cause));
+        var reason = cause is null ? "" : $": {cause.Message}";
+        End(cause as RpcException ?? ClosedError($"the connection to {Target} was lost{reason}", cause));
         Close();
     }
 
@@ -261,9 +264,10 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private async Task ReadFramesAsync()
     {
         var buffer = new byte[4 * FrameHead.MaxLength];
-        var (start, end) = (0, 0);
+        var (start, end) = (0, 0); // The received bytes that are not parsed yet.
         while (true)
         {
+            // Handle all complete frames.
             while (end - start >= FrameHead.Bytes)
             {
                 var head = FrameHead.Read(buffer.AsSpan(start));
@@ -291,6 +295,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 }
             }
 
+            // Move the incomplete frame to the front, and receive more after it.
             buffer.AsSpan(start, end - start).CopyTo(buffer);
             (start, end) = (0, end - start);
             var count = await _in.ReadAsync(buffer.AsMemory(end), CancellationToken.None);
@@ -338,6 +343,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 break;
             case FrameType.ResetStream when !_hasEnded: // Kestrel sends one after the status to say that it reads no more.
                 throw ClosedError($"{Target} reset the stream");
+
+            // GOAWAY names the last stream that the other side has processed, and then an error code.
             case FrameType.GoAway when BinaryPrimitives.ReadInt32BigEndian(payload) < StreamNumber:
                 throw BinaryPrimitives.ReadInt32BigEndian(payload[4..]) == RpcException.Http11Required
                     ? RpcException.WrongPort(Target)
@@ -358,10 +365,11 @@ internal abstract class StreamConnection : RpcDuplexEnd
         {
             if (BinaryPrimitives.ReadUInt16BigEndian(settings) == WindowSetting)
             {
-                var first = BinaryPrimitives.ReadInt32BigEndian(settings[2..]);
-                var more = first - _firstStreamWindow;
-                _firstStreamWindow = first;
-                OpenWindow(StreamNumber, more);
+                // A new initial size changes the open stream's window by the difference (RFC 9113, section 6.9.2).
+                var initialSize = BinaryPrimitives.ReadInt32BigEndian(settings[2..]);
+                var difference = initialSize - _initialStreamWindow;
+                _initialStreamWindow = initialSize;
+                OpenWindow(StreamNumber, difference);
             }
         }
     }

@@ -28,8 +28,12 @@ public struct HybridClock
     /// <summary>A counter for a write that is issued now.</summary>
     /// <param name="wallMs">The wall clock; a negative value counts as 0.</param>
     /// <exception cref="OverflowException">The highest possible counter was seen.</exception>
-    public ulong Issue(long wallMs) =>
-        Last = Math.Max(checked(Last + 1), (ulong)Math.Clamp(wallMs, 0, long.MaxValue >> LogicalBits) << LogicalBits);
+    public ulong Issue(long wallMs)
+    {
+        var fromWallClock = (ulong)Math.Clamp(wallMs, 0, long.MaxValue >> LogicalBits) << LogicalBits;
+        Last = Math.Max(checked(Last + 1), fromWallClock);
+        return Last;
+    }
 
     /// <summary>A counter was received. Later ones are above it.</summary>
     public void Saw(ulong counter) => Last = Math.Max(Last, counter);

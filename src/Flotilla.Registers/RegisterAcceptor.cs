@@ -27,6 +27,9 @@ public enum EpochStanding
 /// <i>seals</i> it, which stops writes, and then <i>merges</i> the overlays into the state through the Raft log. The replica records on its
 /// disk when it has opened, sealed and ended an epoch e. These <i>milestones</i> are written <c>opened(e)</c>, <c>sealed(e)</c> and
 /// <c>ended(e)</c>. A <i>persist</i> is a numbered write to the disk.</para>
+/// <para>An epoch is identified by the log index of its Open entry. If the merge cannot finish, a <i>Reopen</i> entry lets writes continue
+/// in the same overlays, as an epoch with a higher index. The <i>origin</i> of an epoch is the index of the Open that it continues, so it
+/// stays the same across Reopens.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants:</para>
@@ -47,9 +50,8 @@ public enum EpochStanding
 /// </remarks>
 internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovered)
 {
-    // The persist that contains the sealed milestone, and the bytes that were stored for reads since the disk became full.
-    private ulong _sealedIn;
-    private long _keptWhileFull;
+    private ulong _sealedPersist; // The persist that contains the sealed milestone.
+    private long _bytesStoredWhileFull; // The bytes that were stored for reads since the disk became full.
 
     public EpochStanding Standing { get; private set; }
 
@@ -65,7 +67,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
         set
         {
             field = value;
-            _keptWhileFull = value ? _keptWhileFull : 0;
+            _bytesStoredWhileFull = value ? _bytesStoredWhileFull : 0;
         }
     }
 
@@ -77,13 +79,16 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
 
     public bool Serves(RegisterEpoch epoch) => Standing == EpochStanding.Open && Terms!.Epoch == epoch;
 
-    /// <summary>Opens or reopens an epoch. Returns true if the overlay is a new one.</summary>
+    /// <summary>
+    /// Opens or reopens an epoch. Returns false if it continues the epoch that this process already has (the origin is the same). Returns
+    /// true otherwise, also if this replica cannot take part: the caller must then discard its coordinator.
+    /// </summary>
     public bool Open(EpochTerms terms)
     {
         var milestones = context.Milestones;
         if (terms.Self is null || terms.Epoch <= milestones.Ended)
         {
-            Close();
+            Close(); // This replica is not a voter, or the epoch has already ended here.
             return true;
         }
 
@@ -92,14 +97,17 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             "an epoch has 1 to 64 voters, and this replica is one of them");
         Invariant.Require(terms.Origin <= terms.Epoch, "an epoch goes on with an earlier one, or with none");
 
-        // An epoch is new if this replica has never opened it. It is known if this process already has its terms, perhaps from before a
-        // Reopen.
-        var isNew = milestones.Opened < terms.Origin;
-        var isKnown = Terms?.Origin == terms.Origin;
+        // The disk and this process may know different things. The milestones show whether this replica has ever opened the origin, even
+        // before a restart. Terms shows what this process has opened.
+        var needsNewOverlay = milestones.Opened < terms.Origin;
+        var continuesCurrentEpoch = Terms?.Origin == terms.Origin;
         if (milestones.Opened < terms.Epoch)
         {
-            Invariant.Require(!isNew || milestones.Ended >= milestones.Opened, "an epoch begins after the one before it has ended here");
-            Overlay = isNew ? new Overlay() : Overlay;
+            // The epoch is not on the disk yet. The replica serves it once the milestone is durable, unless it was sealed or replaced by
+            // then.
+            Invariant.Require(
+                !needsNewOverlay || milestones.Ended >= milestones.Opened, "an epoch begins after the one before it has ended here");
+            Overlay = needsNewOverlay ? new Overlay() : Overlay;
             var number = context.Record(new RegisterRecord.Milestone(MilestoneKind.Opened, terms.Epoch, terms.Epoch.Value, terms.Origin));
             Standing = EpochStanding.Opening;
             context.When(
@@ -123,7 +131,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             Overlay.KeepDigests();
         }
 
-        return !isKnown;
+        return !continuesCurrentEpoch;
     }
 
     /// <summary>Seals an epoch. Returns true if this replica is one of its voters.</summary>
@@ -136,7 +144,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
 
         if (context.Milestones.Sealed < epoch)
         {
-            _sealedIn = context.Record(new RegisterRecord.Milestone(MilestoneKind.Sealed, epoch, index));
+            _sealedPersist = context.Record(new RegisterRecord.Milestone(MilestoneKind.Sealed, epoch, index));
         }
 
         Standing = EpochStanding.Sealed;
@@ -146,6 +154,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     /// <summary>Ends an epoch, and deletes its overlay.</summary>
     public void End(RegisterEpoch epoch, ulong index)
     {
+        // Has no effect for an epoch before the last opened one, or if that one has already ended.
         if (epoch >= context.Milestones.Opened && context.Milestones.Opened > context.Milestones.Ended)
         {
             _ = context.Record(new RegisterRecord.Milestone(MilestoneKind.Ended, epoch, index));
@@ -186,9 +195,9 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             : Overlay.UnsyncedIn(item.Key);
 
     /// <summary>
-    /// Whether the disk has space for an item (hazard 16). A replica with a full disk accepts no new writes. It keeps a little
-    /// space for reads. When disks become full, a write may be on too few of them, and reads cannot return it until a majority
-    /// has it.
+    /// Whether an item may be stored. A replica with a full disk accepts no new writes, since it could not make them durable (hazard 16).
+    /// But a write may then be on too few disks, and reads cannot return it until a majority has it. So the replica still accepts a few
+    /// bytes for reads (<paramref name="forRead"/>), and this method deducts the item from that allowance.
     /// </summary>
     public bool Takes(in Item item, bool forRead)
     {
@@ -197,12 +206,12 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             return true;
         }
 
-        if (!forRead || _keptWhileFull + item.Cost > context.Options.FullDiskBytes)
+        if (!forRead || _bytesStoredWhileFull + item.Cost > context.Options.FullDiskBytes)
         {
             return false;
         }
 
-        _keptWhileFull += item.Cost;
+        _bytesStoredWhileFull += item.Cost;
         return true;
     }
 
@@ -257,7 +266,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
         {
             var items = new List<Item>();
             var isLast = Overlay.Read(query.After.Span, query.Known, context.Options.MaxMergeItems, context.Options.MaxBytes, items);
-            reply(new MergeReply(query.Epoch, query.Question, items, isLast), _sealedIn);
+            reply(new MergeReply(query.Epoch, query.Question, items, isLast), _sealedPersist);
         }
     }
 

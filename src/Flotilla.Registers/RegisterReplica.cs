@@ -187,19 +187,20 @@ public sealed class RegisterReplica
             End(new RegisterInput.End(Milestones.Opened, terms.Origin.Value, Merged: null));
         }
 
-        var before = Terms?.Epoch;
-        var isAnother = _acceptor.Open(terms);
-        _merge = Terms?.Epoch == _merge?.Epoch ? _merge : null;
-        if (Terms is null || isAnother)
+        var previousEpoch = Terms?.Epoch;
+        var isAnotherEpoch = _acceptor.Open(terms);
+        _merge = Terms?.Epoch == _merge?.Epoch ? _merge : null; // A merge of another epoch is dropped.
+        if (Terms is null || isAnotherEpoch)
         {
-            // This replica missed the end of an epoch, and cannot learn the results of its calls.
+            // If a coordinator is left, this replica has missed the end of its epoch, and cannot learn the results of its calls. The new
+            // epoch gets a coordinator for its mode, unless this replica takes no part in it.
             _coordinator?.Ended(null);
             _coordinator = Terms is null ? null
                 : terms.Kind == RegisterKind.Quorum ? new QuorumCoordinator(_context, _acceptor)
                 : new AsyncCoordinator(_context, _acceptor);
             _coordinator?.Saw(Overlay.HighestCounter);
         }
-        else if (before != terms.Epoch)
+        else if (previousEpoch != terms.Epoch)
         {
             (_coordinator as QuorumCoordinator)?.Reopened();
         }

@@ -26,6 +26,8 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
         ArgumentNullException.ThrowIfNull(flushed);
         ArgumentNullException.ThrowIfNull(replicaOf);
         (_workBehind, _workOfOthers) = (0, 0);
+
+        // The order only matters if some replica has a backlog.
         foreach (var one in flushed)
         {
             if (replicaOf(one).Turn != 0)

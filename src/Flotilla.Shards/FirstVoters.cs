@@ -52,6 +52,7 @@ internal static class FirstVoters
         var voters = new List<NodeId>();
         while (voters.Count < count)
         {
+            // Tuples compare by their first item first, so the zone counts before the node's load.
             var next = candidates.Except(voters).MinBy(node => (voters.Count(voter => zones[voter] == zones[node]), replicasAt[node]));
             voters.Add(next);
             replicasAt[next]++;
@@ -78,8 +79,8 @@ internal static class FirstVoters
         }
 
         var sizes = zones.Values.CountBy(static zone => zone, StringComparer.Ordinal).Select(static zone => zone.Value).ToList();
-        var hasNodeInEach = sizes.Count == nodes.Length; // If each node has its own zone, any choice spreads the voters.
+        var hasOneNodePerZone = sizes.Count == nodes.Length; // If each node has its own zone, any choice spreads the voters.
         var isWorthSpreading = sizes.Count >= 3 || (sizes.Count == 2 && sizes[0] == sizes[1]);
-        return isWorthSpreading && !hasNodeInEach ? zones : null;
+        return isWorthSpreading && !hasOneNodePerZone ? zones : null;
     }
 }

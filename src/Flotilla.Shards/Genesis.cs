@@ -18,8 +18,9 @@ public readonly record struct ClusterMember(NodeId Node, string Rpc);
 /// <para>Suppose that the first nodes lose their disks and restart with the same flags. They must not begin the same groups again, in
 /// the same terms, while other nodes still hold the decisions of the first ones (hazard 17). So the random bootstrap id is part of the
 /// cluster id and of every group id. A second bootstrap is then another cluster, and nodes of the first one refuse its messages.</para>
-/// <para>Clusters of earlier releases have no bootstrap. No later bootstrap has their id either, since the format level is part of it.
-/// Their nonce is random if one node began them, and otherwise stands for <c>--initial-cluster-token</c>.</para>
+/// <para>Clusters of earlier releases have no bootstrap. A newer cluster never gets the id of such a cluster, since the format level is
+/// part of the id. These older clusters are told apart by a <em>nonce</em>: a random number if the cluster began with one node, and
+/// otherwise a hash of <c>--initial-cluster-token</c>.</para>
 /// </remarks>
 /// <param name="ClusterId">Never 0.</param>
 /// <param name="Members">Ordered by node id.</param>
@@ -57,10 +58,10 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         var slots = SlotsByShard(
             new Ring([.. Enumerable.Range(1, shards).Select(s => new ShardId(s))], ring), shards);
         var voters = FirstVoters.Of([.. sorted.Select(static member => member.Node)], shards, replicas, bootstrap);
-        var made = new ShardGenesis[shards];
+        var shardsAtGenesis = new ShardGenesis[shards];
         for (var s = 1; s <= shards; s++)
         {
-            made[s - 1] = new ShardGenesis(
+            shardsAtGenesis[s - 1] = new ShardGenesis(
                 new ShardId(s), GroupOf(clusterId, new ShardId(s)), voters[s - 1], slots[s - 1])
             {
                 Mode = mode,
@@ -69,7 +70,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
             };
         }
 
-        return new Genesis(clusterId, sorted, made);
+        return new Genesis(clusterId, sorted, shardsAtGenesis);
     }
 
     /// <summary>The cluster id that <see cref="Compute"/> gives. It needs no ring, which takes long for many shards.</summary>
@@ -119,8 +120,8 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         return new GroupId(hash.Value == 0 ? 1 : hash.Value);
     }
 
-    // Hash the target itself, not the resulting number of replicas. A cluster that starts with other flags is another
-    // cluster, even if it has the same replicas at first.
+    // The hash has the requested number of replicas, not the number that the first nodes allow. A cluster that starts with other flags is
+    // another cluster, even if it has the same replicas at first.
     private static ulong ClusterIdOf(
         ClusterMember[] sorted, int shards, int replicas, ulong nonce, ShardMode mode, int ring, int level, Bootstrap? bootstrap)
     {

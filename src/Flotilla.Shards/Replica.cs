@@ -34,7 +34,8 @@ namespace Flotilla.Shards;
 /// which entries are committed. The <see cref="LogApplier"/> has an <see cref="EntryRun"/> apply them to the
 /// <see cref="StateMachine"/>.</para>
 /// <para>A leader stamps its entries with the time (<c>LogClock</c>). All state that depends on time follows from the
-/// stamps, on every replica alike (hazard 8). Reads check the clock to find out whether the stamps are too old.</para>
+/// stamps, so it is the same on every replica although their clocks differ (hazard 8). Reads check the clock to find out whether the stamps
+/// are too old.</para>
 /// </remarks>
 public sealed class Replica
 {
@@ -356,7 +357,7 @@ public sealed class Replica
         Admission.NoteEndedObstacles();
         Clocks.Follow(clock);
 
-        Drive(clock);
+        ProposeOwnEntries(clock);
         Registers.TakeEffects(clock);
         Raft.StateBytes = Records.Bytes;
         Saves.Save();
@@ -366,12 +367,13 @@ public sealed class Replica
     }
 
     // The entries that a leader proposes by itself.
-    private void Drive(ClockReading clock)
+    private void ProposeOwnEntries(ClockReading clock)
     {
         _inSync.KeepInSync();
         var hasProposed = Registers.Drive(clock);
 
-        // Heartbeats show which members are in sync. Requests to the registers need no log.
+        // An idle Raft group stops its heartbeats, unless something needs it. The modes sync and chain do, since heartbeats show which
+        // members are in sync. Requests in the leaderless modes do not, since they bypass the log.
         Raft.StaysAwake = Admission.NeedsRaft || Ownership.HasMoves || Ownership.NeedsAllInSync || Registers.Driver.IsBusy;
         hasProposed |= _timeEntries.Drive(clock);
         hasProposed |= Quotas.Drive(clock);
@@ -394,6 +396,7 @@ public sealed class Replica
 
     private bool IsEpochOpening() => Registers.Driver.IsOpening;
 
+    // Handles the effects of Raft that concern this replica, and passes the others on to the host.
     private void CarryOut(IReadOnlyList<Effect> effects)
     {
         for (var i = 0; i < effects.Count; i++)

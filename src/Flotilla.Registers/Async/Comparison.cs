@@ -35,13 +35,13 @@ internal sealed class Comparison
     private readonly Queue<ushort> _slots = new(); // The slots that differ. The first one is being compared.
     private int _turn; // The index in _peers of the current or next peer.
     private long _nextAtUs; // When the next comparison starts.
-    private (Voter With, QuestionId Question, int Tries, long AgainAtUs)? _underWay; // The unanswered request; null if none.
+    private (Voter With, QuestionId Question, int Tries, long AgainAtUs)? _pendingRequest; // The unanswered request; null if none.
     private bool _comparesKeys; // The comparison has passed from digests to pages of keys.
     private bool _hasMoreGroups; // The peer has reported as many differing groups as it may, so there may be others.
     private ReadOnlyMemory<byte> _after; // The next page starts after this key; empty at the start of a slot.
-    private int _pause = 1; // A multiple of the usual pause.
+    private int _pauseFactor = 1; // A multiple of the usual pause.
     private int _equalInARow; // The number of successive comparisons without a difference.
-    private ulong _changes; // The overlay's number of changes at the last tick.
+    private ulong _changesAtLastTick; // Shows whether the overlay has changed since.
 
     public Comparison(RegisterContext context, RegisterAcceptor acceptor, SortedDictionary<Voter, Outbox> outboxes, Func<Item, ulong> store)
     {
@@ -50,18 +50,18 @@ internal sealed class Comparison
         _nextAtUs = context.Now.NowUs + (long)(context.Options.CompareMs * 1000);
     }
 
-    public long NextDueUs => _peers.Length == 0 ? Clocks.Never : _underWay?.AgainAtUs ?? _nextAtUs;
+    public long NextDueUs => _peers.Length == 0 ? Clocks.Never : _pendingRequest?.AgainAtUs ?? _nextAtUs;
 
     private SlotDigests Digests => _acceptor.Overlay.Digests!;
 
-    private bool IsPaused(Voter peer) => _acceptor.IsOverfull(peer) || _acceptor.IsOverfull(_acceptor.Terms!.Self!.Value);
+    private bool IsEitherOverfull(Voter peer) => _acceptor.IsOverfull(peer) || _acceptor.IsOverfull(_acceptor.Terms!.Self!.Value);
 
     private RegisterEpoch Epoch => _acceptor.Terms!.Epoch;
 
     /// <summary>Compares with this peer next, without a pause.</summary>
     public void Hurry(Voter peer)
     {
-        if (_underWay is null)
+        if (_pendingRequest is null)
         {
             (_turn, _nextAtUs) = (Array.IndexOf(_peers, peer), _context.Now.NowUs);
         }
@@ -74,32 +74,32 @@ internal sealed class Comparison
             return;
         }
 
-        if (_changes != Digests.Changes)
+        if (_changesAtLastTick != Digests.Changes)
         {
-            _changes = Digests.Changes;
+            _changesAtLastTick = Digests.Changes;
             ResetPause();
         }
 
-        if (IsPaused(_underWay?.With ?? _peers[_turn]))
+        if (IsEitherOverfull(_pendingRequest?.With ?? _peers[_turn]))
         {
-            if (_underWay is not null || _nextAtUs <= _context.Now.NowUs)
+            if (_pendingRequest is not null || _nextAtUs <= _context.Now.NowUs)
             {
                 Finish(keepsPeer: false);
                 ResetPause(); // There may be differences, so compare soon after there is memory again.
             }
         }
-        else if (_underWay is { } underWay)
+        else if (_pendingRequest is { } request)
         {
-            if (underWay.AgainAtUs <= _context.Now.NowUs)
+            if (request.AgainAtUs <= _context.Now.NowUs)
             {
-                if (underWay.Tries >= MaxTries)
+                if (request.Tries >= MaxTries)
                 {
                     Finish(keepsPeer: false);
                     ResetPause(); // There may be differences, so compare soon after the peer is reachable again.
                 }
                 else
                 {
-                    Send(underWay.With, underWay.Question, underWay.Tries + 1);
+                    Send(request.With, request.Question, request.Tries + 1);
                 }
             }
         }
@@ -113,7 +113,7 @@ internal sealed class Comparison
 
     public void Receive(Voter from, RegisterMessage message)
     {
-        if (IsPaused(from))
+        if (IsEitherOverfull(from))
         {
             return;
         }
@@ -140,13 +140,13 @@ internal sealed class Comparison
     }
 
     private bool IsAwaited(Voter from, QuestionId question) =>
-        _underWay is { } underWay && underWay.With == from && underWay.Question == question;
+        _pendingRequest is { } request && request.With == from && request.Question == question;
 
     private void Send(Voter to, QuestionId question, int tries)
     {
         _context.Send(to, _comparesKeys ? PageOf(question) : new Compare(Epoch, question, Digests.Groups()));
         var waitMs = Math.Min(_context.Options.SlowRetryMs, _context.Options.RetryMs * Math.Pow(2, tries));
-        _underWay = (to, question, tries, _context.Now.NowUs + (long)(waitMs * 1000));
+        _pendingRequest = (to, question, tries, _context.Now.NowUs + (long)(waitMs * 1000));
     }
 
     private void Continue(Voter with)
@@ -165,13 +165,14 @@ internal sealed class Comparison
     /// <summary>Ends the comparison and schedules the next one: soon with the same peer, or after the pause with the next peer.</summary>
     private void Finish(bool keepsPeer)
     {
-        _underWay = null;
+        _pendingRequest = null;
 
         // After a whole round of peers without a difference, the pause doubles.
+        // (A comparison that finds a difference resets this count, in ResetPause.)
         _equalInARow++;
         if (_equalInARow > _peers.Length)
         {
-            (_equalInARow, _pause) = (0, Math.Min(LongestPause, _pause * 2));
+            (_equalInARow, _pauseFactor) = (0, Math.Min(LongestPause, _pauseFactor * 2));
         }
 
         if (!keepsPeer)
@@ -179,14 +180,14 @@ internal sealed class Comparison
             _turn = (_turn + 1) % _peers.Length;
         }
 
-        var waitMs = keepsPeer ? _context.Options.RetryMs : _pause * _context.Options.CompareMs;
+        var waitMs = keepsPeer ? _context.Options.RetryMs : _pauseFactor * _context.Options.CompareMs;
         _nextAtUs = _context.Now.NowUs + (long)(waitMs * 1000);
     }
 
     // There was a write or a difference, so return to the usual pause.
     private void ResetPause()
     {
-        (_equalInARow, _pause) = (0, 1);
+        (_equalInARow, _pauseFactor) = (0, 1);
         _nextAtUs = Math.Min(_nextAtUs, _context.Now.NowUs + (long)(_context.Options.CompareMs * 1000));
     }
 
@@ -254,9 +255,8 @@ internal sealed class Comparison
     {
         var groups = new List<int>();
         var slots = new List<SlotDigest>();
-        for (var group = 0;
-            group < Math.Min(compare.Groups.Count, SlotDigests.GroupCount) && groups.Count < _context.Options.MaxGroups;
-            group++)
+        var groupCount = Math.Min(compare.Groups.Count, SlotDigests.GroupCount);
+        for (var group = 0; group < groupCount && groups.Count < _context.Options.MaxGroups; group++)
         {
             if (compare.Groups[group] == Digests.OfGroup(group))
             {
@@ -310,16 +310,16 @@ internal sealed class Comparison
             var isInMine = !mineEnded && order <= 0;
             var isInTheirs = !theirsEnded && order >= 0;
             through = isInMine ? mine[i] : page.Keys[j].Key;
-            var here = isInMine ? _acceptor.Overlay.StampOf(through.Span) : Stamp.None;
-            var there = isInTheirs ? page.Keys[j].Stamp : Stamp.None;
-            if (here > there)
+            var myStamp = isInMine ? _acceptor.Overlay.StampOf(through.Span) : Stamp.None;
+            var theirStamp = isInTheirs ? page.Keys[j].Stamp : Stamp.None;
+            if (myStamp > theirStamp)
             {
                 _ = _acceptor.Overlay.TryGet(through, out var item);
                 newer.Add(item);
                 bytes += item.Cost;
                 persist = Math.Max(persist, _acceptor.Overlay.UnsyncedIn(through));
             }
-            else if (there > here)
+            else if (theirStamp > myStamp)
             {
                 wanted.Add(through);
             }

@@ -200,11 +200,12 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
     public Version VersionOf(ReadOnlySpan<byte> key)
     {
         var version = records.VersionOf(key);
-        return _tombstones.Count > 0
-            && _tombstones.TryGetValue(key.ToArray(), out var tombstone)
-            && tombstone.Version.CompareTo(version) > 0
-                ? tombstone.Version
-                : version;
+        if (_tombstones.Count == 0 || !_tombstones.TryGetValue(key.ToArray(), out var tombstone))
+        {
+            return version;
+        }
+
+        return tombstone.Version.CompareTo(version) > 0 ? tombstone.Version : version;
     }
 
     /// <summary>The description of the current epoch for a replica.</summary>

@@ -42,8 +42,8 @@ internal sealed class MergeReader
     private int _needed;
 
     // Whether the leader is ready for the next part, and whether the merge was cancelled.
-    private bool _isWaitedFor = true;
-    private bool _isOff;
+    private bool _leaderWantsPart = true;
+    private bool _isCancelled;
 
     public MergeReader(RegisterContext context, RegisterAcceptor acceptor, int needed, IReadOnlyList<Voter>? among)
     {
@@ -76,15 +76,16 @@ internal sealed class MergeReader
     }
 
     /// <summary>The previous part is in the log, so the next one may be returned.</summary>
-    public void Continue() => _isWaitedFor = true;
+    public void Continue() => _leaderWantsPart = true;
 
     /// <summary>Cancels the merge. Answers of this replica's own disk that are still to come are ignored.</summary>
-    public void Stop() => _isOff = true;
+    public void Stop() => _isCancelled = true;
 
     public void Receive(Voter from, MergeReply reply)
     {
+        // A reply is used only if it answers the pending request, and its items do not go beyond the requested range.
         var source = _sources[from.Number];
-        if (!_isOff
+        if (!_isCancelled
             && source.Requested is { } requested
             && requested.Question == reply.Question
             && (reply.Items.Count == 0 || requested.Known?.EndsBefore(reply.Items[^1].Key.Span) != true))
@@ -106,6 +107,7 @@ internal sealed class MergeReader
         HandOut();
         foreach (var source in _sources)
         {
+            // A pending request is repeated after its timeout. Otherwise a new one is sent if the voter may be read further.
             if (source.Requested is not null ? source.RetryAtUs <= _context.Now.NowUs : MayQuery(source))
             {
                 Request(source);
@@ -113,9 +115,10 @@ internal sealed class MergeReader
         }
     }
 
-    // A voter is read further if less than one part of it is left, and this replica's own overlay was read beyond it.
+    // A voter is read further if less than one part of its items is buffered. Another voter is read only where this replica's own overlay
+    // has already been read, because the request carries digests of that range.
     private bool MayQuery(Source source) =>
-        !_isOff
+        !_isCancelled
         && !source.IsDone
         && source.Count < _context.Options.MaxMergeItems
         && source.Cost < _context.Options.MaxBytes
@@ -149,20 +152,20 @@ internal sealed class MergeReader
     private void HandOut()
     {
         // The furthest position that the required number of voters have reached.
-        var read = _counted.Select(static s => s.Through).OrderDescending().ElementAt(_needed - 1);
-        if (_isOff || !_isWaitedFor || (read <= _handedOut && !read.IsEnd))
+        var readThrough = _counted.Select(static s => s.Through).OrderDescending().ElementAt(_needed - 1);
+        if (_isCancelled || !_leaderWantsPart || (readThrough <= _handedOut && !readThrough.IsEnd))
         {
             return;
         }
 
         var part = new List<Item>(Math.Min(_own.Count, _context.Options.MaxMergeItems));
         var bytes = 0;
-        var isCut = false;
-        while (Newest(read) is { } item)
+        var isPartFull = false;
+        while (Newest(readThrough) is { } item)
         {
             if (part.Count >= _context.Options.MaxMergeItems || (bytes > 0 && bytes + item.Cost > _context.Options.MaxBytes))
             {
-                isCut = true;
+                isPartFull = true;
                 break;
             }
 
@@ -173,11 +176,11 @@ internal sealed class MergeReader
 
         // Keys below this position that remain came late from a slow voter. The required voters already had them, or they are not
         // needed.
-        _handedOut = isCut ? new Position(part[^1].Key) : read;
+        _handedOut = isPartFull ? new Position(part[^1].Key) : readThrough;
         Drop(_handedOut);
         if (part.Count > 0 || _handedOut.IsEnd)
         {
-            _isWaitedFor = false;
+            _leaderWantsPart = false;
             _context.Emit(new RegisterEffect.Merged(Epoch, part, _handedOut.IsEnd));
         }
     }
@@ -266,15 +269,15 @@ internal sealed class MergeReader
 
         public void RemoveFirst() => Cost -= _items[_next++].Cost;
 
-        /// <summary>Adds items that were read. Those up to the position <paramref name="below"/> are not needed any
+        /// <summary>Adds items that were read. Those up to the position <paramref name="neededAfter"/> are not needed any
         /// more.</summary>
-        public void Add(IReadOnlyList<Item> items, Position below)
+        public void Add(IReadOnlyList<Item> items, Position neededAfter)
         {
             _items.RemoveRange(0, _next);
             _next = 0;
             foreach (var item in items)
             {
-                if (new Position(item.Key) > below)
+                if (new Position(item.Key) > neededAfter)
                 {
                     _items.Add(item);
                     Cost += item.Cost;

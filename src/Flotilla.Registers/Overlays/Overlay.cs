@@ -103,7 +103,7 @@ public sealed class Overlay
         if (Digests is null)
         {
             var digests = new SlotDigests();
-            var visitor = new Filler(digests);
+            var visitor = new DigestFiller(digests);
             _items.Visit([], ref visitor);
             Digests = digests;
         }
@@ -134,13 +134,13 @@ public sealed class Overlay
         // not worth finishing, and all groups count as different.
         var digester = new Digester(after.ToArray(), new StretchDigests(known.Through), MaxDigestedReplies * maxItems);
         _items.Visit(after, ref digester);
-        var groups = digester.HasGivenUp ? ulong.MaxValue : known.DifferFrom(digester.Digests);
-        if (groups == 0)
+        var differingGroups = digester.HasGivenUp ? ulong.MaxValue : known.DifferFrom(digester.Digests); // one bit for each group
+        if (differingGroups == 0)
         {
             return true;
         }
 
-        var visitor = new Reader(after.ToArray(), maxItems, maxBytes, into, known, groups);
+        var visitor = new Reader(after.ToArray(), maxItems, maxBytes, into, known, differingGroups);
         _items.Visit(after, ref visitor);
         return !visitor.IsFull;
     }
@@ -199,7 +199,7 @@ public sealed class Overlay
     }
 
     /// <summary>Adds every visited item to the slot digests.</summary>
-    private readonly struct Filler(SlotDigests digests) : IRecordVisitor
+    private readonly struct DigestFiller(SlotDigests digests) : IRecordVisitor
     {
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
         {

@@ -66,7 +66,10 @@ public sealed class StretchDigests
         var groups = 0UL;
         for (var i = 0; i < Groups; i++)
         {
-            groups |= _sums[i] == other._sums[i] ? 0 : 1UL << i;
+            if (_sums[i] != other._sums[i])
+            {
+                groups |= 1UL << i;
+            }
         }
 
         return groups;
@@ -77,7 +80,8 @@ public sealed class StretchDigests
     {
         var hash = new StableHash(1);
         hash.Add(key);
-        return (groups >> (int)(hash.Value % Groups) & 1) != 0;
+        var group = (int)(hash.Value % Groups);
+        return (groups & (1UL << group)) != 0;
     }
 
     private static void Add(ref StableHash hash, Stamp stamp)

@@ -53,10 +53,10 @@ internal sealed class QuorumCoordinator : Coordinator
     private readonly SortedDictionary<ulong, Operation> _operations = [];
     private readonly QuorumScans _scans;
     private long _dueUs = Clocks.Never; // Never later than the next deadline or retry.
-    private ulong _full; // Voters whose last reply said that their disks are full.
+    private ulong _fullVoters; // Voters whose last reply said that their disks are full.
 
     public QuorumCoordinator(RegisterContext context, RegisterAcceptor acceptor)
-        : base(context, acceptor) => _scans = new QuorumScans(context, acceptor, Later, StoreForScan);
+        : base(context, acceptor) => _scans = new QuorumScans(context, acceptor, ReplyToSelf, StoreForScan);
 
     public override int Calls => _operations.Count + _scans.Count;
 
@@ -78,6 +78,7 @@ internal sealed class QuorumCoordinator : Coordinator
     {
         if (write.Given is null)
         {
+            // The write has no version yet, so it begins with the first phase.
             var operation = Begin(write.Call, write.Key, write.DeadlineUs);
             operation.Write = write;
             operation.Best = Item.Gone(write.Key, Stamp.None);
@@ -85,6 +86,7 @@ internal sealed class QuorumCoordinator : Coordinator
         }
         else if (NameOf(write, wallMs: 0) is { } name)
         {
+            // The write already has a version of this epoch, so it begins with the second phase.
             var operation = Begin(write.Call, write.Key, write.DeadlineUs);
             operation.Write = write;
             operation.Name = name;
@@ -100,7 +102,7 @@ internal sealed class QuorumCoordinator : Coordinator
     {
         if (message is QueryReply { NoSpace: var isFull })
         {
-            _full = isFull ? _full | Bit(from) : _full & ~Bit(from);
+            _fullVoters = isFull ? _fullVoters | Bit(from) : _fullVoters & ~Bit(from);
         }
 
         switch (message)
@@ -109,7 +111,7 @@ internal sealed class QuorumCoordinator : Coordinator
                 when _operations.TryGetValue(reply.Question.Number, out var operation)
                 && operation.Question == reply.Question
                 && IsOfThisEpoch(operation, reply):
-                Answered(operation, from, reply);
+                HandleQueryReply(operation, from, reply);
                 break;
             case Stored reply
                 when _operations.TryGetValue(reply.Question.Number, out var operation)
@@ -157,7 +159,7 @@ internal sealed class QuorumCoordinator : Coordinator
         _dueUs = Clocks.Never;
         foreach (var operation in _operations.Values)
         {
-            IsDueAt(Math.Min(operation.DeadlineUs, operation.RequestAtUs));
+            TickNoLaterThan(Math.Min(operation.DeadlineUs, operation.RequestAtUs));
         }
     }
 
@@ -178,7 +180,7 @@ internal sealed class QuorumCoordinator : Coordinator
         {
             operation.Tries = 0;
             operation.RequestAtUs = Context.Now.NowUs;
-            IsDueAt(operation.RequestAtUs);
+            TickNoLaterThan(operation.RequestAtUs);
         }
     }
 
@@ -189,7 +191,8 @@ internal sealed class QuorumCoordinator : Coordinator
         {
             Finish(
                 operation,
-                // Only a write in its second phase may have had an effect. The merged version of its key decides, if it is at hand.
+                // Only a write in its second phase may have had an effect. If the merged version of its key is not at hand, the outcome is
+                // unknown. Otherwise the write took effect if that version is at least its own (see the remarks).
                 operation is not { IsStoring: true, Write: not null } ? new RegisterAnswer.NotOpen()
                 : merged is null || !Terms.State.Fetch(operation.Key.Span) ? new RegisterAnswer.Indeterminate(operation.Name)
                 : merged.VersionOf(operation.Key.Span).CompareTo(operation.Name.Version) >= 0
@@ -204,22 +207,24 @@ internal sealed class QuorumCoordinator : Coordinator
     {
         var operation = new Operation(Context.NextQuestion(), call, key, deadlineUs);
         _operations.Add(operation.Question.Number, operation);
-        IsDueAt(deadlineUs);
+        TickNoLaterThan(deadlineUs);
         return operation;
     }
 
     /// <summary>Sends the request to all voters that have not answered, including this replica.</summary>
     private void Request(Operation operation)
     {
-        var requested = operation.IsStoring ? operation.Holders : operation.Heard;
-        if (operation is { IsStoring: true, Write: null, Tries: 0 } && Terms.Voters - BitOperations.PopCount(_full) >= Majority)
+        var skipped = operation.IsStoring ? operation.Holders : operation.Heard;
+
+        // The first attempt of a read's write-back also skips the voters with full disks, if the others still form a majority.
+        if (operation is { IsStoring: true, Write: null, Tries: 0 } && Terms.Voters - BitOperations.PopCount(_fullVoters) >= Majority)
         {
-            requested |= _full; // The space that full disks keep for reads is used only if the other voters do not answer.
+            skipped |= _fullVoters; // The space that full disks keep for reads is used only if the other voters do not answer.
         }
 
         for (ushort i = 0; i < Terms.Voters; i++)
         {
-            if ((requested & (1UL << i)) == 0)
+            if ((skipped & (1UL << i)) == 0)
             {
                 Send(new Voter(i), operation);
             }
@@ -227,10 +232,10 @@ internal sealed class QuorumCoordinator : Coordinator
 
         var waitMs = Math.Min(Context.Options.SlowRetryMs, Context.Options.RetryMs * Math.Pow(2, operation.Tries++));
         operation.RequestAtUs = Context.Now.NowUs + (long)(waitMs * 1000);
-        IsDueAt(operation.RequestAtUs);
+        TickNoLaterThan(operation.RequestAtUs);
     }
 
-    private void IsDueAt(long us) => _dueUs = Math.Min(_dueUs, us);
+    private void TickNoLaterThan(long us) => _dueUs = Math.Min(_dueUs, us);
 
     private void Send(Voter to, Operation operation)
     {
@@ -243,16 +248,16 @@ internal sealed class QuorumCoordinator : Coordinator
         }
         else if (message is Store store)
         {
-            Acceptor.Receive(store, Later);
+            Acceptor.Receive(store, ReplyToSelf);
         }
         else
         {
-            Acceptor.Receive((Query)message, Later);
+            Acceptor.Receive((Query)message, ReplyToSelf);
         }
     }
 
     // A reply of this replica to itself waits for its disk, as replies to others do.
-    private void Later(RegisterMessage reply, ulong after)
+    private void ReplyToSelf(RegisterMessage reply, ulong after)
     {
         var epoch = Terms.Epoch;
         var self = Self;
@@ -276,7 +281,7 @@ internal sealed class QuorumCoordinator : Coordinator
     }
 
     /// <summary>Handles a voter's reply to the first phase, and begins the second phase once a majority has replied.</summary>
-    private void Answered(Operation operation, Voter from, QueryReply reply)
+    private void HandleQueryReply(Operation operation, Voter from, QueryReply reply)
     {
         Saw(reply.Stamp);
         if (operation.IsStoring)

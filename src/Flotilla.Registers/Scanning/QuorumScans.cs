@@ -31,6 +31,7 @@ internal sealed class QuorumScans(
     {
         foreach (var scan in Running)
         {
+            // A scan without a question has no request in flight.
             if (scan.Question != default && scan.Question == reply.Question && scan.Replies[from] is null)
             {
                 scan.Replies[from] = reply;
@@ -76,12 +77,14 @@ internal sealed class QuorumScans(
     {
         if (scan.Question == default)
         {
+            // No request is in flight, so the next range is requested.
             scan.Question = Context.NextQuestion();
             scan.Replies = new RangeReply?[Terms.Voters];
             scan.Tries = 0;
         }
         else if (HasMajority(scan))
         {
+            // The replies have arrived, but Decide had to wait for records from the disk.
             Decide(scan);
             return;
         }
@@ -181,7 +184,11 @@ internal sealed class QuorumScans(
                 {
                     var item = reply.Items[at[i]];
                     var order = best is { } other ? KeyOrder.Instance.Compare(item.Key, other.Key) : -1;
-                    best = order < 0 || (order == 0 && item.Stamp > best!.Value.Stamp) ? item : best;
+                    var isNewerOfSameKey = order == 0 && item.Stamp > best!.Value.Stamp;
+                    if (order < 0 || isNewerOfSameKey)
+                    {
+                        best = item;
+                    }
                 }
             }
 

@@ -106,7 +106,7 @@ internal sealed class RangePage
         long wallMs)
     {
         private int _nextOverlay; // The index of the next overlay item.
-        private int _passed;
+        private int _passedInStep;
         private bool _stopped;
 
         public List<Newest> ToWriteBack { get; } = [];
@@ -131,10 +131,10 @@ internal sealed class RangePage
             var exists = expiresAtMs == 0 || expiresAtMs > terms.StateTimeMs;
             if (_nextOverlay < overlay.Count && overlay[_nextOverlay].Item.Key.Span.SequenceEqual(key))
             {
-                var held = overlay[_nextOverlay++];
-                if (!exists || new Stamp(version, Expired: false) < held.Item.Stamp)
+                var overlayItem = overlay[_nextOverlay++];
+                if (!exists || new Stamp(version, Expired: false) < overlayItem.Item.Stamp)
                 {
-                    return PassOverlayItem(held);
+                    return PassOverlayItem(overlayItem);
                 }
             }
 
@@ -163,13 +163,13 @@ internal sealed class RangePage
         }
 
         /// <summary>Passes the overlay items after the last record of the state.</summary>
-        /// <param name="unknown">From this key on the state is not in memory; null if it was passed as far as needed.</param>
-        public void Finish(byte[]? unknown)
+        /// <param name="firstOnDisk">From this key on the state is not in memory; null if it was passed as far as needed.</param>
+        public void Finish(byte[]? firstOnDisk)
         {
-            bool IsKnown(ReadOnlyMemory<byte> key) => unknown is null || key.Span.SequenceCompareTo(unknown) < 0;
+            bool IsInMemory(ReadOnlyMemory<byte> key) => firstOnDisk is null || key.Span.SequenceCompareTo(firstOnDisk) < 0;
             for (; !_stopped && _nextOverlay < overlay.Count; _nextOverlay++)
             {
-                if (!IsKnown(overlay[_nextOverlay].Item.Key) || !PassOverlayItem(overlay[_nextOverlay]))
+                if (!IsInMemory(overlay[_nextOverlay].Item.Key) || !PassOverlayItem(overlay[_nextOverlay]))
                 {
                     break;
                 }
@@ -180,13 +180,13 @@ internal sealed class RangePage
                 return;
             }
 
-            if (unknown is not null && (through is not { } last || !IsKnown(last)))
+            if (firstOnDisk is not null && (through is not { } last || !IsInMemory(last)))
             {
-                page.Next = unknown;
+                page.Next = firstOnDisk; // The state in memory ends before the range that was read from the overlays.
             }
             else if (through is not { } end)
             {
-                page.IsDone = true;
+                page.IsDone = true; // Both the state and the overlays were passed to their ends.
             }
             else if (page._items.Count == page._limit)
             {
@@ -194,37 +194,38 @@ internal sealed class RangePage
             }
             else
             {
-                page.Next = Successor(end.Span);
+                page.Next = Successor(end.Span); // The page has space left, so the next range of the overlays must be read.
             }
         }
 
         /// <summary>Passes an item of the overlays. Returns false to stop.</summary>
-        private bool PassOverlayItem(in Newest held)
+        private bool PassOverlayItem(in Newest overlayItem)
         {
-            var key = held.Item.Key.Span;
+            var key = overlayItem.Item.Key.Span;
             if (!IsOwned(key))
             {
                 return CountPassed(key);
             }
 
-            var isExpired = held.Item.IsDue(wallMs);
-            var isOnMajority = !isExpired && BitOperations.PopCount(held.Holders) >= majority;
-            var isShown = !isExpired && !held.Item.IsGone;
+            var isExpired = overlayItem.Item.IsDue(wallMs);
+            var isOnMajority = !isExpired && BitOperations.PopCount(overlayItem.Holders) >= majority;
+            var isShown = !isExpired && !overlayItem.Item.IsGone;
 
             // The page does not cover keys after its end, so nothing has to be stored for them.
-            if ((isShown && !HasCapacity(key.Length + held.Item.Value.Length)) || (page._items.Count == page._limit && !isOnMajority))
+            var doesNotFit = isShown && !HasCapacity(key.Length + overlayItem.Item.Value.Length);
+            if (doesNotFit || (page._items.Count == page._limit && !isOnMajority))
             {
                 return Stop();
             }
 
             if (!isOnMajority)
             {
-                ToWriteBack.Add(isExpired ? new Newest(held.Item.AsExpired(), 0) : held);
+                ToWriteBack.Add(isExpired ? new Newest(overlayItem.Item.AsExpired(), 0) : overlayItem);
             }
 
             if (isShown)
             {
-                Add(held.Item);
+                Add(overlayItem.Item);
             }
 
             return CountPassed(key);
@@ -254,7 +255,8 @@ internal sealed class RangePage
         private bool CountPassed(ReadOnlySpan<byte> key)
         {
             page.Passed++;
-            if (++_passed < page._options.MaxKeysPassed && ToWriteBack.Count < page._options.MaxItems)
+            _passedInStep++;
+            if (_passedInStep < page._options.MaxKeysPassed && ToWriteBack.Count < page._options.MaxItems)
             {
                 return true;
             }

@@ -15,7 +15,8 @@ namespace Flotilla.Shards.Image;
 /// The metadata that a checkpoint saves beside the records on disk: all of a replica's state that is neither a record nor an index, such as
 /// its sessions, idempotency keys and slot ownership. A replica restarts from its head without reading any records. Immutable.
 /// <para>A head is encoded as a sequence of byte strings, called <em>parts</em>. The first parts are the blocks of an <em>image</em>, which
-/// is the snapshot format, without the records.</para>
+/// is the snapshot format, without the records. A <em>section</em> holds the parts for one page of idempotency keys or one segment of watch
+/// events. It has an ID, so that a checkpoint can tell which sections are unchanged.</para>
 /// </summary>
 /// <remarks><code>
 /// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
@@ -84,6 +85,8 @@ public sealed class Head
     {
         buffer.ResetWrittenCount();
         var keys = HasSections ? new KeyImage([], 0) : _image.Keys;
+
+        // First the blocks of an image with no records. The buffer is reused for each block.
         for (var blocks = new ImageWriter(_image, new BTree(), keys); blocks.TryWrite(buffer); buffer.ResetWrittenCount())
         {
             yield return buffer.WrittenMemory;
@@ -100,7 +103,7 @@ public sealed class Head
 
         foreach (var (id, records, digests, highestKey) in _staged)
         {
-            Begin(part, StagedPart, id.Source.Value, id.Begin.Value);
+            BeginPart(part, StagedPart, id.Source.Value, id.Begin.Value);
             part.Varint((ulong)records);
             Array.ForEach(digests, part.UInt128);
             if (highestKey is not null && Level >= FormatLevel.Bookmarks)
@@ -111,6 +114,7 @@ public sealed class Head
             yield return part.Written;
         }
 
+        // A head with sections has its events there, and not here.
         foreach (var bytes in HasSections ? [] : _events.SelectMany(events => Encode(events, part)))
         {
             yield return bytes;
@@ -166,13 +170,13 @@ public sealed class Head
 
     private static IEnumerable<ReadOnlyMemory<byte>> Encode(SavedEvents events, EncodedWriter part)
     {
-        Begin(part, EventsPart, events.Before.Through.Value, events.Before.Next);
+        BeginPart(part, EventsPart, events.Before.Through.Value, events.Before.Next);
         part.Bytes(events.Segment.Span);
         part.Bytes(events.LongValue.Span);
         yield return part.Written;
     }
 
-    private static void Begin(EncodedWriter part, byte kind, ulong first, ulong second)
+    private static void BeginPart(EncodedWriter part, byte kind, ulong first, ulong second)
     {
         part.Clear();
         part.Byte(kind);
@@ -207,6 +211,7 @@ public sealed class Head
             return;
         }
 
+        // The other two kinds begin with two numbers: a position for events, and the move's ID for staged records.
         var (first, second) = (reader.Varint(ulong.MaxValue), reader.Varint(ulong.MaxValue));
         if (kind == EventsPart)
         {

@@ -27,9 +27,9 @@ public sealed class ImageReader
 {
     private readonly SessionTable _sessions = new();
     private readonly RecordLoader _records;
-    private readonly bool _passes; // whether records and idempotency keys go to handlers instead of being kept
+    private readonly bool _passesToHandlers; // whether records and idempotency keys go to handlers instead of being kept
     private SlotEpochs _slots = SlotEpochs.Empty;
-    private readonly ArrayBufferWriter<byte> _value = new(); // of the current large record
+    private readonly ArrayBufferWriter<byte> _largeValue = new(); // of the current large record
     private readonly ArrayBufferWriter<byte> _ownershipBytes = new();
     private readonly ArrayBufferWriter<byte> _transactionBytes = new();
     private readonly ArrayBufferWriter<byte> _guardBytes = new();
@@ -38,9 +38,9 @@ public sealed class ImageReader
     private SessionBlocksReader? _sessionBlocks;
     private KeyBlocksReader? _keyBlocks;
     private readonly IdempotencyTable _keys = new();
-    private (ReadOnlyMemory<byte> Key, Version Version, long ExpiresAtMs, int ValueBytes)? _large;
-    private BlockKind? _last;
-    private long _number;
+    private (ReadOnlyMemory<byte> Key, Version Version, long ExpiresAtMs, int ValueBytes)? _largeRecord; // null unless fragments follow
+    private BlockKind? _lastKind;
+    private long _blockNumber;
     private bool _isBroken;
     private bool _isComplete;
     private StateMachine? _machine;
@@ -56,7 +56,7 @@ public sealed class ImageReader
 
     private ImageReader(ImageRecordHandler? handler, Action<RestoredKey>? keyHandler, long nowMs)
     {
-        _passes = true;
+        _passesToHandlers = true;
         _keyHandler = keyHandler;
         _nowMs = nowMs;
         _records = new RecordLoader(new BTree(), passes: true, handler is null ? null : (key, value, version, expiresAtMs) =>
@@ -82,11 +82,11 @@ public sealed class ImageReader
     public bool IsComplete => _isComplete;
 
     /// <summary>Whether all blocks so far come before the records.</summary>
-    public bool IsInHead => _last is not (BlockKind.Records or BlockKind.LargeRecord or BlockKind.Fragment or BlockKind.End);
+    public bool IsInHead => _lastKind is not (BlockKind.Records or BlockKind.LargeRecord or BlockKind.Fragment or BlockKind.End);
 
     /// <summary>The state machine from the image. Throws before <see cref="IsComplete"/>, and for <see cref="Passing"/>.</summary>
     public StateMachine Machine =>
-        _machine ?? throw new InvalidOperationException(_passes ? "The records were passed on." : "The image is not complete.");
+        _machine ?? throw new InvalidOperationException(_passesToHandlers ? "The records were passed on." : "The image is not complete.");
 
     /// <summary>The number of records in the image, from its header. Known after the first block.</summary>
     public long RecordsAnnounced => _header.Records;
@@ -131,10 +131,10 @@ public sealed class ImageReader
         }
         catch (MalformedImageException e) when (e.Block < 0)
         {
-            throw new MalformedImageException(e.What, _number, e.Offset);
+            throw new MalformedImageException(e.What, _blockNumber, e.Offset);
         }
 
-        _number++;
+        _blockNumber++;
         _isBroken = false;
     }
 
@@ -157,22 +157,22 @@ public sealed class ImageReader
 
     private void Read(ref EncodedReader<MalformedImageException> reader)
     {
-        reader.Require(reader.Varint(long.MaxValue) == (ulong)_number, $"it is not block {_number}");
+        reader.Require(reader.Varint(long.MaxValue) == (ulong)_blockNumber, $"it is not block {_blockNumber}");
         var kind = (BlockKind)reader.Byte();
-        reader.Require(MayFollow(kind), $"a block of kind {kind} cannot follow one of kind {_last?.ToString() ?? "none"}");
-        _last = kind;
+        reader.Require(MayFollow(kind), $"a block of kind {kind} cannot follow one of kind {_lastKind?.ToString() ?? "none"}");
+        _lastKind = kind;
         if (_ownership is null && kind is not (BlockKind.Header or BlockKind.Slots or BlockKind.Ownership))
         {
             EndOwnership();
         }
 
-        var from = reader.At;
+        var contentStart = reader.At;
         switch (kind)
         {
             case BlockKind.Header:
                 _header = Header.Read(ref reader);
                 _sessionBlocks = new SessionBlocksReader(_sessions, _header.Format, _header.LastApplied, _header.LogTimeMs);
-                _keyBlocks = new KeyBlocksReader(_passes ? Show : _keys.Add, _header.Format, _header.LogTimeMs);
+                _keyBlocks = new KeyBlocksReader(_passesToHandlers ? PassKeyToHandler : _keys.Add, _header.Format, _header.LogTimeMs);
                 break;
             case BlockKind.Slots:
                 ReadSlots(ref reader);
@@ -207,16 +207,16 @@ public sealed class ImageReader
         }
 
         reader.Require(reader.Remaining == 0, "bytes follow its content");
-        reader.Require(reader.At > from, "it has no content");
+        reader.Require(reader.At > contentStart, "it has no content");
     }
 
     // The order is header, slots, ownership, transactions, guards, sessions, keys, records, end. The five before the end may be missing.
     // A record or session that was begun must be completed first.
-    private bool MayFollow(BlockKind kind) => _last switch
+    private bool MayFollow(BlockKind kind) => _lastKind switch
     {
         null => kind == BlockKind.Header,
         BlockKind.Header => kind == BlockKind.Slots,
-        _ when _large is not null => kind == BlockKind.Fragment,
+        _ when _largeRecord is not null => kind == BlockKind.Fragment,
         BlockKind.Sessions when !_sessionBlocks!.IsComplete => kind == BlockKind.Sessions,
         BlockKind.Slots when _header.Format > 2 => kind == BlockKind.Ownership,
         BlockKind.Ownership when kind == BlockKind.Ownership => true,
@@ -228,7 +228,7 @@ public sealed class ImageReader
         _ => kind is BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
     };
 
-    private void Show(int lane, in KeyRecord key)
+    private void PassKeyToHandler(int lane, in KeyRecord key)
     {
         if (_keyHandler is not null && OwnedSlots.Contains(key.Slot))
         {
@@ -266,20 +266,20 @@ public sealed class ImageReader
     {
         var key = ReadKey(ref reader, _records).ToArray();
         var version = reader.Version();
-        _large = (key, version, (long)reader.Varint(long.MaxValue), reader.Int32(1, int.MaxValue));
-        _value.ResetWrittenCount();
+        _largeRecord = (key, version, (long)reader.Varint(long.MaxValue), reader.Int32(1, int.MaxValue));
+        _largeValue.ResetWrittenCount();
         ReadFragment(ref reader);
     }
 
     private void ReadFragment(ref EncodedReader<MalformedImageException> reader)
     {
-        var (key, version, expiresAtMs, valueBytes) = _large!.Value;
-        reader.Require(reader.Remaining <= valueBytes - _value.WrittenCount, "a value is longer than announced");
-        _value.Write(reader.Take(reader.Remaining).Span);
-        if (_value.WrittenCount == valueBytes)
+        var (key, version, expiresAtMs, valueBytes) = _largeRecord!.Value;
+        reader.Require(reader.Remaining <= valueBytes - _largeValue.WrittenCount, "a value is longer than announced");
+        _largeValue.Write(reader.Take(reader.Remaining).Span);
+        if (_largeValue.WrittenCount == valueBytes)
         {
-            _records.Add(key.Span, _value.WrittenSpan, version, expiresAtMs);
-            _large = null;
+            _records.Add(key.Span, _largeValue.WrittenSpan, version, expiresAtMs);
+            _largeRecord = null;
         }
     }
 
@@ -301,7 +301,7 @@ public sealed class ImageReader
                 + $"and there came {_sessions.Count} sessions, {_sessions.ResultCount} results, "
                 + $"{_keyBlocks!.Count} keys and {_records.Count} records");
         _isComplete = true;
-        if (_passes)
+        if (_passesToHandlers)
         {
             return;
         }

@@ -93,8 +93,8 @@ internal sealed class KeyBlocksReader(KeyHandler handler, byte format, long logT
 {
     private const int DigestBytesOfFormat1 = 16;
 
-    private readonly byte[] _last = new byte[sizeof(ushort) + WriteIdentity.ByKey.MaxKeyBytes];
-    private int _lastBytes;
+    private readonly byte[] _lastKey = new byte[sizeof(ushort) + WriteIdentity.ByKey.MaxKeyBytes];
+    private int _lastKeyBytes;
     private int _lastLane;
 
     /// <summary>The number of decoded keys.</summary>
@@ -136,20 +136,21 @@ internal sealed class KeyBlocksReader(KeyHandler handler, byte format, long logT
     {
         var key = reader.Bytes().Span;
         reader.Require(
-            key.Length > sizeof(ushort) && key.Length <= _last.Length
+            key.Length > sizeof(ushort) && key.Length <= _lastKey.Length
                 && BinaryPrimitives.ReadUInt16BigEndian(key) < Slot.Count,
             "an idempotency key is empty or too long");
-        reader.Require(key.SequenceCompareTo(_last.AsSpan(0, _lastBytes)) > 0, "idempotency keys are out of order");
-        key.CopyTo(_last);
-        _lastBytes = key.Length;
+        reader.Require(key.SequenceCompareTo(_lastKey.AsSpan(0, _lastKeyBytes)) > 0, "idempotency keys are out of order");
+        key.CopyTo(_lastKey);
+        _lastKeyBytes = key.Length;
         var version = reader.Version();
         var dueMs = (long)reader.Varint(long.MaxValue);
         var value = reader.Bytes().Span;
+        const int NumberAt = DigestBytesOfFormat1 + 1; // after the digest and the result code
         long number = 0;
-        var hasNumber = value.Length > DigestBytesOfFormat1 + 1;
+        var hasNumber = value.Length > NumberAt;
         reader.Require(
             value.Length > DigestBytesOfFormat1
-                && (!hasNumber || IntegerText.TryParse(value[(DigestBytesOfFormat1 + 1)..], out number)),
+                && (!hasNumber || IntegerText.TryParse(value[NumberAt..], out number)),
             "an idempotency key cannot have been recorded");
         var slot = new Slot(BinaryPrimitives.ReadUInt16BigEndian(key));
         lane = KeyLane.For(Math.Max(1, dueMs - logTimeMs));

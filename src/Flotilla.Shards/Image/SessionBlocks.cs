@@ -42,7 +42,7 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
 
         to[at++] = (byte)BlockKind.Sessions;
         at = WriteRest(to, at);
-        while (_session < sessions.Length && at + MaxItemBytes + Math.Min(ValueBytes(), RecordedResult.MaxValueBytes) <= to.Length)
+        while (_session < sessions.Length && at + BytesNeededForNextItem() <= to.Length)
         {
             var session = sessions[_session];
             at = _result < 0 ? WriteHead(to, at, session) : WriteResult(to, at, session, _result);
@@ -57,7 +57,12 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
         return at;
     }
 
-    private int ValueBytes() => _result < 0 ? 0 : sessions[_session].Results[_result].Value?.Length ?? 0;
+    // Only the first MaxValueBytes of a value must fit into the current block. The rest may continue in the next blocks.
+    private int BytesNeededForNextItem()
+    {
+        var value = _result < 0 ? null : sessions[_session].Results[_result].Value;
+        return MaxItemBytes + Math.Min(value?.Length ?? 0, RecordedResult.MaxValueBytes);
+    }
 
     private int WriteHead(Span<byte> to, int at, Session session)
     {
@@ -120,6 +125,7 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
                 ReadResult(ref reader, _open);
             }
 
+            // Fills the last result's value with as many bytes as this block has.
             var part = reader.Take(Math.Min(_rest.Length, reader.Remaining));
             part.CopyTo(_rest);
             _rest = _rest[part.Length..];

@@ -54,7 +54,8 @@ public static class AtomicBatch
             return [];
         }
 
-        var (results, version) = (new List<CommandResult>(), result.Version);
+        var results = new List<CommandResult>();
+        var version = result.Version;
         var reader = new EncodedReader<MalformedPayloadException>(result.Value);
         while (reader.Remaining > 0)
         {
@@ -97,7 +98,10 @@ public static class AtomicBatch
         return commands;
     }
 
-    /// <summary>Appends the result of a command that did not fail.</summary>
+    /// <summary>
+    /// Appends the result of a command that did not fail. <paramref name="version"/> is the version that a reader of the results so far
+    /// would assume. If this result has another one, that version is written first and replaces it.
+    /// </summary>
     internal static void Write(EncodedWriter to, in CommandResult result, ref Version version)
     {
         if (!result.Version.IsNone && result.Version != version)

@@ -7,7 +7,8 @@ namespace Flotilla.Shards.Requests;
 
 /// <summary>
 /// The payload of a command entry: a time stamp and a batch of commands. It is on disk and on the wire, so the format
-/// is versioned and append-only.
+/// is versioned and append-only. In this file, <c>once</c> stands for a command's <see cref="WriteIdentity"/>: the session or idempotency
+/// key that makes a retried write take effect only once.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -71,12 +72,13 @@ public static class CommandCodec
 
     private const int MinCommandBytes = 3; // a delete with a key of one byte, or the closing of session 1.0
 
+    // The bits of a command's first byte: flags that say how retries are recognized, and below them the kind.
     private const byte InSession = 0x80;
     private const byte ByKey = 0x40;
     private const byte Retry = 0x20;
     private const byte Until = 0x20; // with ByKey alone
     private const byte KindBits = 0x1F;
-    private const byte Keeping = 0x10;
+    private const byte KeepsExpiryBit = 0x10;
 
     /// <summary>Encodes a batch into a new buffer. The buffer becomes an entry's payload, so it must never change.</summary>
     /// <param name="stampMs">The entry's stamp, not negative.</param>
@@ -152,7 +154,7 @@ public static class CommandCodec
     }
 
     /// <summary>The kind as it is encoded.</summary>
-    internal static byte KindOf(in Command command) => (byte)((byte)command.Kind | (command.KeepsExpiry ? Keeping : 0));
+    internal static byte KindOf(in Command command) => (byte)((byte)command.Kind | (command.KeepsExpiry ? KeepsExpiryBit : 0));
 
     private static int SizeUnchecked(in Command command)
     {
@@ -314,18 +316,14 @@ public static class CommandCodec
     private static Command ReadCommand(ref EncodedReader<MalformedPayloadException> reader, byte format, bool isInner = false)
     {
         var at = reader.At;
-        var head = reader.Byte();
-        var kind = (CommandKind)(format == 1 ? head : head & KindBits);
-        var keeps = format >= 5 && CommandRules.CanKeepExpiry(kind - Keeping);
-        kind = keeps ? kind - Keeping : kind;
-        var last = format == 1 ? CommandKind.CompareAndDelete : format < 5 ? CommandKind.CloseSession : CommandKind.Expire;
-        var isKnown = isInner
-            ? head <= KindBits && kind is (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.Check
-            : (kind >= CommandKind.Put && kind <= last && kind != CommandKind.Check)
-                || (format >= 5 && (kind == CommandKind.Transact || head == (byte)CommandKind.Settle));
+        var firstByte = reader.Byte();
+        var kind = (CommandKind)(format == 1 ? firstByte : firstByte & KindBits);
+        var keepsExpiry = format >= 5 && CommandRules.CanKeepExpiry(kind - KeepsExpiryBit);
+        kind = keepsExpiry ? kind - KeepsExpiryBit : kind;
+        var isKnown = isInner ? IsAllowedInAtomicBatch(kind, firstByte) : IsAllowedInEntry(kind, firstByte, format);
         if (!isKnown)
         {
-            throw new MalformedPayloadException($"there is no command kind {head} in format {format}", at);
+            throw new MalformedPayloadException($"there is no command kind {firstByte} in format {format}", at);
         }
 
         if (kind == CommandKind.Settle)
@@ -337,11 +335,11 @@ public static class CommandCodec
         {
             CommandKind.OpenSession => new WriteIdentity.Opening(ReadSessionTerms(ref reader)),
             CommandKind.CloseSession => new WriteIdentity.Closing(ReadSession(ref reader)),
-            _ => ReadOnce(ref reader, head, format),
+            _ => ReadWriteIdentity(ref reader, firstByte, format),
         };
         if (kind is CommandKind.OpenSession or CommandKind.CloseSession)
         {
-            reader.Require(head == (byte)kind, "a session's own command carries flags");
+            reader.Require(firstByte == (byte)kind, "a session's own command carries flags");
             return new Command(kind, default, default, default, 0, 0, once);
         }
 
@@ -353,8 +351,9 @@ public static class CommandCodec
             case CommandKind.Delete:
                 return new Command(kind, key, default, default, 0, 0, once);
             case CommandKind.Increment:
-                var (delta, lifeMs) = (Encoded.UnZigZag(reader.Varint(ulong.MaxValue)), keeps ? (long)reader.Varint(long.MaxValue) : 0);
-                return new Command(kind, key, default, default, lifeMs, delta, once) { KeepsExpiry = keeps };
+                var delta = Encoded.UnZigZag(reader.Varint(ulong.MaxValue));
+                var lifeMs = keepsExpiry ? (long)reader.Varint(long.MaxValue) : 0;
+                return new Command(kind, key, default, default, lifeMs, delta, once) { KeepsExpiry = keepsExpiry };
             case CommandKind.Expire:
                 return new Command(kind, key, default, default, (long)reader.Varint(long.MaxValue), 0, once);
             case CommandKind.CompareAndDelete or CommandKind.Check:
@@ -374,34 +373,54 @@ public static class CommandCodec
         }
 
         var ttlMs = (long)reader.Varint(long.MaxValue);
-        return new Command(kind, key, reader.Bytes(), expected, ttlMs, 0, once) { KeepsExpiry = keeps };
+        return new Command(kind, key, reader.Bytes(), expected, ttlMs, 0, once) { KeepsExpiry = keepsExpiry };
     }
 
-    private static WriteIdentity? ReadOnce(ref EncodedReader<MalformedPayloadException> reader, byte head, byte format)
+    private static bool IsAllowedInAtomicBatch(CommandKind kind, byte firstByte)
     {
-        switch (head & ~KindBits)
+        var hasFlags = firstByte > KindBits;
+        return !hasFlags && kind is (>= CommandKind.Put and <= CommandKind.CompareAndDelete) or CommandKind.Check;
+    }
+
+    private static bool IsAllowedInEntry(CommandKind kind, byte firstByte, byte format)
+    {
+        var lastKind = format switch
+        {
+            1 => CommandKind.CompareAndDelete,
+            < 5 => CommandKind.CloseSession,
+            _ => CommandKind.Expire,
+        };
+        var isOfTransaction = kind == CommandKind.Transact || firstByte == (byte)CommandKind.Settle; // A Settle has no flags.
+        return (kind >= CommandKind.Put && kind <= lastKind && kind != CommandKind.Check) || (format >= 5 && isOfTransaction);
+    }
+
+    // The `when` clauses reject flags that the format does not have yet: a session of another group (InSession with ByKey) needs format 3,
+    // and an end time (Until) needs format 4.
+    private static WriteIdentity? ReadWriteIdentity(ref EncodedReader<MalformedPayloadException> reader, byte firstByte, byte format)
+    {
+        switch (firstByte & ~KindBits)
         {
             case 0:
                 return null;
             case InSession or (InSession | Retry) or (InSession | ByKey) or (InSession | ByKey | Retry)
-                when format > 2 || (head & (InSession | ByKey)) == InSession:
-                var origin = new GroupId((head & ByKey) == 0 ? 0 : reader.Varint(ulong.MaxValue));
-                reader.Require((head & ByKey) == 0 || origin != default, "a session is of no group");
+                when format > 2 || (firstByte & (InSession | ByKey)) == InSession:
+                var origin = new GroupId((firstByte & ByKey) == 0 ? 0 : reader.Varint(ulong.MaxValue));
+                reader.Require((firstByte & ByKey) == 0 || origin != default, "a session is of no group");
                 var session = ReadSession(ref reader);
                 var mark = reader.Varint(ulong.MaxValue);
                 var ahead = reader.Varint(ulong.MaxValue);
                 reader.Require(ahead <= ulong.MaxValue - mark, "a sequence is beyond 64 bits");
-                return new WriteIdentity.InSession(session, mark + ahead, mark, (head & Retry) != 0, origin);
-            case ByKey or (ByKey | Until) when format > 3 || head == (head & ~Until):
+                return new WriteIdentity.InSession(session, mark + ahead, mark, (firstByte & Retry) != 0, origin);
+            case ByKey or (ByKey | Until) when format > 3 || firstByte == (firstByte & ~Until):
                 var key = reader.Bytes();
                 reader.Require(key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes, "an idempotency key is empty or too long");
                 var terms = new KeyTerms((long)reader.Varint(long.MaxValue), (long)reader.Varint(long.MaxValue));
                 reader.Require(terms.IsValid, "the terms of an idempotency key cannot be");
-                var untilMs = (head & Until) == 0 ? 0 : (long)reader.Varint(long.MaxValue);
-                reader.Require((head & Until) == 0 || untilMs > 0, "an idempotency key ends before it begins");
+                var untilMs = (firstByte & Until) == 0 ? 0 : (long)reader.Varint(long.MaxValue);
+                reader.Require((firstByte & Until) == 0 || untilMs > 0, "an idempotency key ends before it begins");
                 return new WriteIdentity.ByKey(key, terms, untilMs);
             default:
-                reader.Require(false, $"flags {head:X2} do not go together");
+                reader.Require(false, $"flags {firstByte:X2} do not go together");
                 return null;
         }
     }

@@ -42,16 +42,17 @@ internal static class CommandRules
     private static bool IsNamedLeaderlessWrite(WriteIdentity? identity) =>
         identity is WriteIdentity.SameWrite or WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: not null };
 
+    private static bool IsValid(RegisterName name) => name is { Version: { IsNone: false, Counter: < HybridClock.End }, ExpiresAtMs: >= 0 };
+
     // The arms that return null are the valid identities. The arms after them give the reason for each invalid kind.
     private static string? Refusal(WriteIdentity once) => once switch
     {
         WriteIdentity.InSession { } s when s.Sequence >= s.Mark => null,
         WriteIdentity.InSession => "A sequence must not be below the mark that comes with it.",
         WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes, UntilMs: >= 0 } k when k.Terms.IsValid => null,
-        WriteIdentity.SameWrite { Name: { Version: { IsNone: false, Counter: < HybridClock.End }, ExpiresAtMs: >= 0 } } => null,
-        WriteIdentity.NameWanted
-            or WriteIdentity.ByRegister { Name: null or { Version: { IsNone: false, Counter: < HybridClock.End }, ExpiresAtMs: >= 0 } } =>
-                null,
+        WriteIdentity.SameWrite retry when IsValid(retry.Name) => null,
+        WriteIdentity.NameWanted or WriteIdentity.ByRegister { Name: null } => null,
+        WriteIdentity.ByRegister { Name: { } name } when IsValid(name) => null,
         WriteIdentity.ByRegister => "The name of a write must be one that was drawn.",
         WriteIdentity.SameWrite => "A write that is tried again must be named.",
         WriteIdentity.ByKey =>

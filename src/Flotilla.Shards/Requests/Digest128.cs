@@ -79,7 +79,7 @@ internal ref struct Digest128
     }
 
     /// <summary>Adds the number of bytes, then the bytes, padded with zeros to a full word.</summary>
-    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)] // If it were inlined, its rounds would not be.
+    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)] // Inlining it would stop the inlining of Round.
     public void Add(ReadOnlySpan<byte> bytes)
     {
         var digest = this; // A local copy can stay in CPU registers.
@@ -103,6 +103,7 @@ internal ref struct Digest128
     /// <summary>The digest of all input. Its upper half is SipHash's second word.</summary>
     public UInt128 Finish()
     {
+        // SipHash's finalization. The last word has the input's length in its top byte, and the constants are those of the specification.
         Add(_bytes << 56);
         _v2 ^= 0xee;
         var lower = Final();

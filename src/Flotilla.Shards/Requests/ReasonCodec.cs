@@ -10,6 +10,8 @@ namespace Flotilla.Shards.Requests;
 /// <summary>
 /// Encodes a <see cref="Reason"/> in the code, version and value of a result. Sessions store only these three fields, and earlier releases
 /// forward only these. The encoding is therefore part of the format, and only this class knows it.
+/// <para>Several reasons share one code, and the fields of the version tell them apart. A <em>sentinel</em> is a version that no record can
+/// have, with a number in its counter. The <em>name</em> of a write in a leaderless mode is its version and its expiry time.</para>
 /// </summary>
 internal static class ReasonCodec
 {
@@ -17,11 +19,11 @@ internal static class ReasonCodec
     {
         Reason.Moved to => new(ResultCode.NotOwner, PlaceOf(to.Epoch, to.Shard, to.Group), default),
         Reason.Moving to => new(ResultCode.SlotMoving, PlaceOf(to.Epoch, to.Shard, to.Group), default),
-        Reason.Conflict conflict => new(ResultCode.VersionMismatch, Marked(conflict.Floor), default),
+        Reason.Conflict conflict => new(ResultCode.VersionMismatch, Sentinel(conflict.Floor), default),
         Reason.Busy busy => new(ResultCode.Overloaded, Version.None with { Sub = (ulong)busy.Cause }, default),
         Reason.TooManyRecords limit => new(ResultCode.Overloaded, Version.None with { Counter = (ulong)limit.MaxBytes }, default),
         Reason.FullMemory full => new(ResultCode.Overloaded, default, Encoding.ASCII.GetBytes(full.Nodes)),
-        Reason.OverQuota quota => new(ResultCode.Overloaded, Marked(0), Encoding.UTF8.GetBytes(quota.Text)),
+        Reason.OverQuota quota => new(ResultCode.Overloaded, Sentinel(0), Encoding.UTF8.GetBytes(quota.Text)),
         Reason.FullDisks full => new(ResultCode.NoSpace, default, Encoding.ASCII.GetBytes(full.Nodes)),
         Reason.NoSpaceHere => CommandResult.Of(ResultCode.Overloaded),
         Reason.SilentMember silent => new(ResultCode.ReplicaUnavailable, default, Encoding.ASCII.GetBytes(silent.Node.Value)),
@@ -30,7 +32,7 @@ internal static class ReasonCodec
         Reason.KeyEnded ended => new(ResultCode.KeyExpired, Version.None with { Counter = (ulong)ended.LogTimeMs }, default),
         Reason.StretchEnded ended => new(ResultCode.KeyExpired, ended.Present, default),
         Reason.OtherPath otherPath => new(ResultCode.InOtherMode, otherPath.Stretch, default),
-        Reason.NotRun notRun => new(ResultCode.Ok, Marked((ulong)notRun.Cause), default),
+        Reason.NotRun notRun => new(ResultCode.Ok, Sentinel((ulong)notRun.Cause), default),
         _ => throw new ArgumentOutOfRangeException(nameof(reason), reason, "This reason has no encoding."),
     };
 
@@ -41,8 +43,8 @@ internal static class ReasonCodec
         {
             ResultCode.NotOwner when !version.IsNone => new Reason.Moved(new(version.SlotEpoch), ShardIn(version), new(version.Sub)),
             ResultCode.SlotMoving when !version.IsNone => new Reason.Moving(new(version.SlotEpoch), ShardIn(version), new(version.Sub)),
-            ResultCode.VersionMismatch when IsMarked(version) => new Reason.Conflict(version.Counter),
-            ResultCode.Overloaded when IsMarked(version) => new Reason.OverQuota(Encoding.UTF8.GetString(result.Value.Span)),
+            ResultCode.VersionMismatch when IsSentinel(version) => new Reason.Conflict(version.Counter),
+            ResultCode.Overloaded when IsSentinel(version) => new Reason.OverQuota(Encoding.UTF8.GetString(result.Value.Span)),
             ResultCode.Overloaded when version.Counter > 0 => new Reason.TooManyRecords((long)version.Counter),
             ResultCode.Overloaded when version.Sub > 0 => new Reason.Busy((BusyCause)version.Sub),
             ResultCode.Overloaded when !result.Value.IsEmpty => new Reason.FullMemory(TextIn(in result)),
@@ -60,7 +62,7 @@ internal static class ReasonCodec
 
     // A batch that has run has at least one reply. Below FormatLevel.EntryLimits, a batch that has not run gives no cause.
     public static Reason? DecodeOfBatch(in CommandResult result) => result is { Code: ResultCode.Ok, Value.IsEmpty: true }
-        ? new Reason.NotRun(IsMarked(result.Version) ? (NotRunCause)result.Version.Counter : NotRunCause.Unknown)
+        ? new Reason.NotRun(IsSentinel(result.Version) ? (NotRunCause)result.Version.Counter : NotRunCause.Unknown)
         : Decode(in result);
 
     public static CommandResult EncodeName(ResultCode code, RegisterName name)
@@ -70,18 +72,24 @@ internal static class ReasonCodec
         return new CommandResult(code, name.Version, expiry);
     }
 
-    public static RegisterName? DecodeName(in CommandResult result) =>
-        !result.Version.IsNone && result.Version.Counter < HybridClock.End
-            && result.Value.Length == sizeof(long)
-            && BinaryPrimitives.ReadInt64LittleEndian(result.Value.Span) is >= 0 and var expiresAtMs
-            ? new RegisterName(result.Version, expiresAtMs)
-            : null;
+    public static RegisterName? DecodeName(in CommandResult result)
+    {
+        var isIssuedVersion = !result.Version.IsNone && result.Version.Counter < HybridClock.End;
+        if (!isIssuedVersion || result.Value.Length != sizeof(long))
+        {
+            return null;
+        }
+
+        var expiresAtMs = BinaryPrimitives.ReadInt64LittleEndian(result.Value.Span);
+        return expiresAtMs >= 0 ? new RegisterName(result.Version, expiresAtMs) : null;
+    }
 
     // Embeds a number in a version that no record can have.
-    private static Version Marked(ulong number) => Version.Never with { Counter = number };
+    private static Version Sentinel(ulong number) => Version.Never with { Counter = number };
 
-    private static bool IsMarked(Version version) => version == Marked(version.Counter);
+    private static bool IsSentinel(Version version) => version == Sentinel(version.Counter);
 
+    // Packs a slot's new owner into the fields of a version.
     private static Version PlaceOf(SlotEpoch epoch, ShardId shard, GroupId group) => new(epoch.Value, 0, (ulong)shard.Value, group.Value);
 
     private static ShardId ShardIn(Version place) => new(checked((int)place.Counter));

@@ -65,7 +65,7 @@ public sealed class Ownership
     /// <summary>The shard's mode.</summary>
     public ShardMode Mode { get; internal set; } = ShardMode.Raft;
 
-    /// <summary>Whether entries that are applied now need the in-sync set's acknowledgement.</summary>
+    /// <summary>Whether the mode requires all voters of the in-sync set to acknowledge a write, and not only a majority.</summary>
     internal bool NeedsAllInSync => Mode is ShardMode.Sync or ShardMode.Chain;
 
     /// <summary>Voters that were removed from the in-sync set; all others are in it. Ordered; some may no longer be voters.</summary>
@@ -108,6 +108,7 @@ public sealed class Ownership
 
     internal PurgeWalk Purge { get; } = new();
 
+    /// <summary>The highest lineage number that was assigned; 0 for none.</summary>
     internal int LastLineage { get; set; }
 
     internal IReadOnlyDictionary<ushort, Departure> Departures => _departures;
@@ -164,7 +165,10 @@ public sealed class Ownership
         return true;
     }
 
-    /// <summary>Whether none of these slots is here, or was here at a later epoch.</summary>
+    /// <summary>
+    /// Whether the shard may receive these slots: it owns none of them, and has given none of them away under a higher epoch, which would
+    /// show that the move is outdated.
+    /// </summary>
     internal bool MayTake(SlotEpochs slots)
     {
         foreach (var (slot, epoch) in slots.Entries())
@@ -266,7 +270,7 @@ public sealed class Ownership
         _accessChanges.Enqueue((version, HashOf(change)));
     }
 
-    /// <summary>Must be called after every change.</summary>
+    /// <summary>Discards the cached <see cref="Encoded"/>. Must be called after every change.</summary>
     internal void Changed() => _encoded = null;
 
     /// <summary>Computes again which slots are in which kind of move.</summary>

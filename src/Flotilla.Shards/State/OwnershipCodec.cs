@@ -29,14 +29,14 @@ namespace Flotilla.Shards.State;
 /// </code>Every count is a varint.</remarks>
 internal static class OwnershipCodec
 {
-    // Where releases up to 1.6.0 had a weight of the shard on the ring. No command set it.
-    private const int Weight = 100;
+    // Releases up to 1.6.0 stored the shard's weight on the ring in the second byte. No command changed it, so it is always 100.
+    private const int FormerWeight = 100;
 
     public static byte[] Encode(Ownership ownership, byte format = StateImage.Format, bool forBackup = false)
     {
         var to = new EncodedWriter();
         to.Byte((byte)ownership.State);
-        to.Byte(Weight);
+        to.Byte(FormerWeight);
         to.Varint(ownership.Group.Value);
         to.Varint((uint)ownership.LastLineage);
         to.Varint((uint)ownership.OutgoingByBegin.Count);
@@ -59,6 +59,8 @@ internal static class OwnershipCodec
         }
 
         WritePurge(to, ownership.Purge);
+
+        // A departure says to which shard a slot went. Slots with the same departure, or below with the same lineage, are written as a set.
         var departures = ownership.Departures.OrderBy(d => d.Key).GroupBy(d => d.Value, d => new Slot(d.Key)).ToArray();
         to.Varint((uint)departures.Length);
         foreach (var departure in departures)
@@ -83,6 +85,7 @@ internal static class OwnershipCodec
             WriteMode(to, ownership);
         }
 
+        // The remaining fields are optional and have no tags. So if one of them is written, all fields before it must be written too.
         // Earlier releases never read these fields, because they need a format level that those releases refuse.
         var withTime = !forBackup && ownership.Time != default;
         var withQuotas = withTime || (!forBackup && ownership.Quotas.Version > 0);
@@ -99,7 +102,7 @@ internal static class OwnershipCodec
         }
         else if (withQuotas)
         {
-            to.Varint(0);
+            to.Varint(0); // There is no document of users.
         }
 
         if (withQuotas)
@@ -123,7 +126,7 @@ internal static class OwnershipCodec
         var reader = new EncodedReader<MalformedImageException>(bytes);
         var state = (ShardState)reader.Byte();
         reader.Require(state is >= ShardState.Joining and <= ShardState.Retired, "there is no such state of a shard");
-        reader.Require(reader.Byte() == Weight, "the shard has a weight");
+        reader.Require(reader.Byte() == FormerWeight, "the shard has a weight");
         var ownership = new Ownership(slots)
         {
             State = state,
@@ -181,7 +184,8 @@ internal static class OwnershipCodec
             ownership.IsPaused = reader.Byte() == 1;
         }
 
-        if (reader.Remaining > 0 && reader.Varint(ulong.MaxValue) is > 0 and var accessVersion)
+        var accessVersion = reader.Remaining > 0 ? reader.Varint(ulong.MaxValue) : 0;
+        if (accessVersion > 0)
         {
             reader.Require(ownership.RestoreAccess(accessVersion, reader.Bytes()), "the users are malformed");
         }
@@ -350,7 +354,8 @@ internal static class OwnershipCodec
         {
             var node = reader.Node();
             reader.Require(last.IsNone || node.CompareTo(last) > 0, "who is out of sync stands out of order");
-            ownership.OutOfSync.Add(last = node);
+            ownership.OutOfSync.Add(node);
+            last = node;
         }
     }
 }

@@ -16,14 +16,15 @@ namespace Flotilla.Shards.State;
 /// indexes repeat those of the first. So:</para>
 /// <list type="number">
 /// <item><b>Versions rise.</b> The new mode epoch is above the shard's present one and, unless clocks are wrong, above all of the lost
-/// history: it is the Unix time in seconds, while registers and switches raise mode epochs by one. It needs neither the lost data nor
-/// the flags of the first start. The later of the log time and the leader's clock counts, so a slow clock alone does no harm. After a
-/// fast one, a restore still gets above all versions in its backup.</item>
+/// history: it is the Unix time in seconds, whereas a mode switch raises the mode epoch only by one. Choosing it needs neither the lost
+/// data nor the flags of the first start. The later of the log time and the leader's clock counts, so a slow clock alone does no harm. If
+/// an earlier renewal used a fast clock, a restore still gets above all versions in its backup.</item>
 /// <item><b>Versions differ, whatever the clocks say.</b> From then on, the last part of each version contains the renewal's
 /// <see cref="Mark"/>. Clusters that are restored within the same second have different marks, except one pair in 65,535.</item>
 /// <item><b>No write comes in between.</b> A recovery's renewal is the effect of the entry with which the recovery begins. So the
-/// survivor can't serve without it, even if it crashes at once. During a register epoch the new mode epoch waits for its end: the
-/// epoch's versions name their process, and lost processes serve no more.</item>
+/// survivor can't serve without it, even if it crashes at once. In a leaderless mode (a <em>register epoch</em>), the mode epoch
+/// rises only when that period ends. That is safe, because its versions contain the process that issued them, and lost processes issue no
+/// more.</item>
 /// <item><b>Moves keep 1 and 2.</b> With its slots, a renewed shard hands over its renewal (<see cref="ShardLogEntry.Accept"/>).
 /// A target with an older one adopts it. Otherwise a new shard would begin with mode epoch 0, and repeat versions that a lost shard
 /// gave for the same slot epoch.</item>
@@ -31,9 +32,10 @@ namespace Flotilla.Shards.State;
 /// log can have. So an old cursor is before the first event that is kept, however far either log has grown. The log of a target goes
 /// on, so a move does not change its positions.</item>
 /// <item><b>Stored records keep their versions.</b> They are the same records.</item>
-/// <item><b>Names from doubtful entries are given up.</b> The last entries of a recovery's survivor may be ones that no majority had. They
-/// count now. But where the lost nodes committed others, clients and other shards were given the same names for other things, since names
-/// are made from indexes. So the recovery's entry says up to where the log was certain
+/// <item><b>IDs from doubtful entries are given up.</b> The last entries of a recovery's survivor are <em>doubtful</em>: perhaps no
+/// majority had them. They are applied anyway. But the lost nodes may have committed other entries at the same indexes. Versions, session
+/// IDs and move IDs are made from indexes, so clients and other shards may know the same IDs with another meaning. So the recovery's entry
+/// says up to which index the log was certain
 /// (<see cref="Raft.Membership.Configuration.Confirmed"/>). Records that were written later get new versions (<see cref="Renamed"/>),
 /// sessions that were opened later end, and moves that began later are forgotten. Until a replica has applied that entry, watches and
 /// stale reads do not see the doubtful ones (<c>Replica.AwaitsRecovery</c>).</item>
@@ -61,9 +63,9 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// </summary>
     private const int EntriesPerMsBits = 20;
     private const int MsBits = 43;
-    private const ulong LongestLog = 1UL << 40;
+    private const ulong LongestLog = 1UL << 40; // more entries than any log can have
     private const int MarkBits = 16;
-    private const int RenamedShift = 32 + MarkBits; // above an offset and its mark
+    private const int RenamedShift = 32 + MarkBits; // Renamed puts its mark above the 32 bits of an offset and the 16 of a mark.
 
     /// <summary>The shard was never renewed.</summary>
     public bool IsNone => Id == 0;
@@ -82,9 +84,9 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     public Renewal Next(uint present, uint above, ulong id, long timeMs)
     {
         var seconds = (uint)Math.Clamp(timeMs / 1000, 0, LastByClock);
-        var least = Math.Max(Math.Max(present, ModeEpoch), Math.Min(above, MaxAbove)) + 1;
-        var events = (ulong)Math.Clamp(timeMs, 0, (1L << MsBits) - 1) << EntriesPerMsBits;
-        return new Renewal(Math.Max(least, seconds), id, Math.Max(events, EventsFrom + LongestLog));
+        var lowestAllowed = Math.Max(Math.Max(present, ModeEpoch), Math.Min(above, MaxAbove)) + 1;
+        var firstEventPosition = (ulong)Math.Clamp(timeMs, 0, (1L << MsBits) - 1) << EntriesPerMsBits;
+        return new Renewal(Math.Max(lowestAllowed, seconds), id, Math.Max(firstEventPosition, EventsFrom + LongestLog));
     }
 
     /// <summary>The last part of the version of the command at this offset in its entry.</summary>
@@ -92,11 +94,11 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
 
     /// <summary>The new version of a record that a doubtful entry wrote. The order of versions is preserved.</summary>
     public Version Renamed(Version version) =>
-        version with { Sub = GivenSub(version) | ((ulong)Mark << RenamedShift) };
+        version with { Sub = SubBeforeRenaming(version) | ((ulong)Mark << RenamedShift) };
 
     /// <summary>Whether a record has this version instead of <paramref name="given"/> because its entry was doubtful.</summary>
     public static bool IsRenamed(Version version, Version given) =>
-        version != given && version with { Sub = GivenSub(version) } == given;
+        version != given && version with { Sub = SubBeforeRenaming(version) } == given;
 
-    private static ulong GivenSub(Version version) => version.Sub & ((1UL << RenamedShift) - 1);
+    private static ulong SubBeforeRenaming(Version version) => version.Sub & ((1UL << RenamedShift) - 1);
 }

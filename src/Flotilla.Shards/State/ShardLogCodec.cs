@@ -11,8 +11,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// The payload of an entry with one <see cref="ShardLogEntry"/>. It is on disk and on the wire, so the format is versioned
-/// and append-only. The first byte is no format of <see cref="CommandCodec"/>, and so distinguishes steps from commands.
+/// Encodes and decodes the log entries that the cluster itself proposes, such as those of slot moves. Each holds one
+/// <see cref="ShardLogEntry"/>, called a <em>step</em>. The payload is on disk and on the wire, so the format is versioned and append-only.
+/// Its first byte differs from all that <see cref="CommandCodec"/> writes, which distinguishes steps from client commands.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -220,6 +221,7 @@ public static class ShardLogCodec
         return (stampMs, step);
     }
 
+    // An Accept has four kinds, one for each combination of its two optional fields.
     private static byte KindOf(ShardLogEntry.Accept accept) => accept switch
     {
         { ReachedWallMs: 0, Renewal.IsNone: true } => 10,
@@ -270,8 +272,10 @@ public static class ShardLogCodec
                 var accept = new ShardLogEntry.Accept(
                     reader.Id(), reader.Attempt(), (uint)reader.Varint(uint.MaxValue),
                     reader.UInt128(), (long)reader.Varint(long.MaxValue));
-                accept = kind is 10 or 28 ? accept : accept with { Renewal = reader.Renewal() };
-                accept = kind < 28 ? accept : accept with { ReachedWallMs = (long)reader.Varint(long.MaxValue) };
+                var hasRenewal = kind is 21 or 29;
+                var hasWallTime = kind is 28 or 29;
+                accept = hasRenewal ? accept with { Renewal = reader.Renewal() } : accept;
+                accept = hasWallTime ? accept with { ReachedWallMs = (long)reader.Varint(long.MaxValue) } : accept;
                 reader.Require(kind == KindOf(accept), "a wall time is 0");
                 return accept;
             case 11:

@@ -23,6 +23,7 @@ internal static class StateHash
             hash.Add(((ulong)epoch.Value << 32) | (uint)slots);
         }
 
+        // The shard's metadata comes first, then its sessions and idempotency keys, and last its records.
         hash.Add([.. machine.Ownership.Encoded, .. machine.Transactions.Snapshot().Encode().Span, .. machine.Guards.Encode().Span]);
         hash.Add((machine.ConfigurationIndex.Value << 1) | (machine.IsConfigurationJoint ? 1UL : 0));
         machine.Epochs.AddTo(ref hash);

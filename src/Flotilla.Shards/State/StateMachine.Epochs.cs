@@ -188,7 +188,7 @@ public sealed partial class StateMachine
             entry.Step = merge with { Items = [] };
         }
 
-        var next = Epochs.State.Next;
+        var nextMode = Epochs.State.Next;
         LastEpochChange = Epochs.Apply(
             entry.Step, index.Value,
             entry.Step is EpochStep.Open open && MayOpen(open.Kind, entry.Configuration));
@@ -205,7 +205,7 @@ public sealed partial class StateMachine
 
         RaiseModeEpoch();
         Sessions.Clear();
-        if (next is { } mode)
+        if (nextMode is { } mode)
         {
             MoveRules.Switch(mode);
         }

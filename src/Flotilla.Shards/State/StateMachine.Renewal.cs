@@ -42,6 +42,7 @@ public sealed partial class StateMachine
     // Gives new versions to the records written after the last entry known to be committed (item 7 in the remarks of Renewal).
     private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
     {
+        // Scans all records in passes, unless all entries are confirmed. `from` is the first key of the next pass; null ends the scan.
         for (byte[]? from = confirmed < LastApplied ? [] : null; from is not null;)
         {
             var doubtful = new DoubtfulRecords(confirmed, LastApplied, Ownership.Slots);

@@ -18,8 +18,8 @@ namespace Flotilla.Shards.State;
 
 /// <summary>
 /// The replicated state of a shard, to which <c>EntryRun</c> applies the log. Deterministic: the state and every result depend on
-/// the entries alone. It reads no clock (hazard 8). Time is the <b>log time</b>, the highest stamp applied so far. A
-/// record expires when the log time reaches its expiry time, so at the same entry on every replica. Not thread-safe.
+/// the entries alone. It reads no clock, since clocks differ between replicas (hazard 8). Time is the <b>log time</b>, the highest
+/// timestamp in the applied entries. So a record expires at the same entry on every replica. Not thread-safe.
 /// </summary>
 public sealed partial class StateMachine
 {
@@ -304,16 +304,17 @@ public sealed partial class StateMachine
                 Slots = slots,
                 Count = request.Counts && !Expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null,
                 Moment = request.TellsMoment ? ShardMoment.Of(this, slots) : default,
-                Absences = request.Keys is { } keys && Level >= FormatLevel.Transactions ? AbsencesOf(keys, page) | 1 : 0,
+                Absences = request.Keys is { } keys && Level >= FormatLevel.Transactions ? AbsencesOf(keys, page) | 1 : 0, // 0 means none
             }
             : null;
     }
 
-    /// <summary>Whether a read of one key must wait; see <see cref="Part.HoldsUp"/>.</summary>
+    /// <summary>Whether a read of one key must wait for a transaction that has locked it; see <see cref="Part.HoldsUp"/>.</summary>
     internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstBlockedAt) =>
         Transactions.HolderOf(key)?.HoldsUp(firstBlockedAt, LogTimeMs) == true;
 
-    /// <summary>A transaction part that blocks a key which the page contains, or would contain if it existed; null for none.</summary>
+    /// <summary>Prepared writes that a scan must wait for; null for none. They lock a requested key, or any key from the scan's start to
+    /// the end of the page, even one without a record. A scan that counts records waits for the locks on all keys.</summary>
     internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstBlockedAt) => request.Keys is { } keys
         ? keys.Where(key => HoldsUp(key, firstBlockedAt)).Select(Transactions.HolderOf).FirstOrDefault()
         : Transactions.Parts.FirstOrDefault(part =>
@@ -375,15 +376,16 @@ public sealed partial class StateMachine
     /// <param name="records">A view of all records, if some are on disk.</param>
     public ulong StateDigest(IRecordView? records = null) => StateHash.Of(this, records ?? _store);
 
-    // Hashes a mark for each requested key that is missing (ScanPage.Absences). The page has its records in the order of the keys.
+    // Hashes a substitute version (a mark) for each requested key that is missing (ScanPage.Absences). No key is hashed if the page is
+    // incomplete, has failed, or has all keys. The page has its records in the order of the keys, so one pass finds the missing ones.
     private ulong AbsencesOf(IReadOnlyList<ReadOnlyMemory<byte>> keys, ScanPage page)
     {
-        var (hash, next) = (new StableHash(0), 0);
+        var (hash, nextRecord) = (new StableHash(0), 0);
         foreach (var key in page.More || page.Code != ResultCode.Ok || page.Records.Count == keys.Count ? [] : keys)
         {
-            if (next < page.Records.Count && page.Records[next].Key.Span.SequenceEqual(key.Span))
+            if (nextRecord < page.Records.Count && page.Records[nextRecord].Key.Span.SequenceEqual(key.Span))
             {
-                next++;
+                nextRecord++;
                 continue;
             }
 

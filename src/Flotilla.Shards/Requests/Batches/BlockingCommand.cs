@@ -46,20 +46,30 @@ public sealed record BlockingCommand
         var keys = command.KeysAmong(arguments);
         return command.Name switch
         {
-            "xread" or "xreadgroup" => new ReadOptions(arguments) is { Error: null, BlockMs: { } ms } read
-                ? new(RecordType.Stream, keys, ms, read.GroupAt == 0 ? 0 : read.Count) { GroupAt = read.GroupAt }
-                : null,
+            "xread" or "xreadgroup" => OfStreamRead(keys, arguments),
             // These commands wait only for their source, which is the first key.
-            "blmove" or "brpoplpush" => new(type, new(1, 1), MsOf(arguments[^1]), 1),
+            "blmove" or "brpoplpush" => new(type, keys: new(1, 1), MsOf(arguments[^1]), demand: 1),
             // The timeout comes first. The last argument is a number only if there is a COUNT option.
             "blmpop" or "bzmpop" =>
                 new(type, keys, MsOf(arguments[1]), IntegerText.TryParse(arguments[^1].Span, out var count) ? count : 1),
-            _ => new(type, keys, MsOf(arguments[^1]), 1),
+            _ => new(type, keys, MsOf(arguments[^1]), demand: 1),
         };
     }
 
     /// <summary>Whether a reply says that there was no element: it is a RESP3 null, or a RESP2 null array.</summary>
     public static bool IsNothing(ReadOnlyMemory<byte> reply) => reply.Span is [(byte)'_', ..] or [(byte)'*', (byte)'-', ..];
+
+    private static BlockingCommand? OfStreamRead(KeyPositions keys, ReadOnlyMemory<byte>[] arguments)
+    {
+        var read = new ReadOptions(arguments);
+        if (read is not { Error: null, BlockMs: { } timeoutMs })
+        {
+            return null;
+        }
+
+        var hasGroup = read.GroupAt != 0;
+        return new(RecordType.Stream, keys, timeoutMs, demand: hasGroup ? read.Count : 0) { GroupAt = read.GroupAt };
+    }
 
     private static bool FindsNothing(DataCommand command, ReadOnlyMemory<byte>[] arguments, long nowMs)
     {

@@ -16,7 +16,10 @@ public sealed record DecodedBatch(
     IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Watched,
     IReadOnlyList<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Commands)
 {
-    /// <summary>Commands with up to so many keys fetch their records as they run, in a batch that <see cref="FetchesAsItRuns"/>.</summary>
+    /// <summary>
+    /// In a batch that <see cref="FetchesAsItRuns"/>, a command with at most this many keys loads its records only when it runs. The
+    /// records of commands with more keys are loaded before the batch begins.
+    /// </summary>
     private const int FewKeys = 4;
 
     /// <summary>How many commands at the start of a batch get their records beforehand, so that these reads overlap.</summary>
@@ -60,6 +63,7 @@ public sealed record DecodedBatch(
     {
         foreach (var (command, arguments) in commands)
         {
+            // For a command on the whole database, an empty key is used, which gives just the database's prefix.
             foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
             {
                 yield return (command, RedisDatabase.KeyOf(Head.Prefix, key));

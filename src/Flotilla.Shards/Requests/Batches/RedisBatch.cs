@@ -79,11 +79,14 @@ public static class RedisBatch
     {
         ArgumentNullException.ThrowIfNull(commands);
         ArgumentNullException.ThrowIfNull(watched);
-        var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? (head.Prefix.IsEmpty ? NoKey : default));
+
+        // The request is routed by its first key. Without one, it is routed by its database's prefix, or else by a placeholder.
+        var fallbackKey = head.Prefix.IsEmpty ? NoKey : default;
+        var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? fallbackKey);
         head = head with { HasScripts = commands.Any(static one => one.Count > 0 && DataCommand.Find(one[0].Span) is { IsScript: true }) };
-        var kind = head.Form == BatchForm.SubBatch && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false })
-            ? CommandKind.RedisRead
-            : CommandKind.RedisBatch;
+        var bypassesLog =
+            head.Form == BatchForm.SubBatch && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false });
+        var kind = bypassesLog ? CommandKind.RedisRead : CommandKind.RedisBatch;
         return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
     }
 
@@ -166,16 +169,16 @@ public static class RedisBatch
             return result.Value;
         }
 
-        // Each reply needs one byte, even if it is not kept.
-        var left = RecordedResult.MaxValueBytes - MaxCommands;
+        // One byte is set aside for each possible command, because a reply that is not kept is still written as an empty string.
+        var bytesLeft = RecordedResult.MaxValueBytes - MaxCommands;
         var kept = new EncodedWriter(RecordedResult.MaxValueBytes);
         var reader = new EncodedReader<MalformedPayloadException>(result.Value);
         while (reader.Remaining > 0)
         {
             var reply = reader.Bytes();
-            var fits = Encoded.BytesSize(reply.Length) <= left;
+            var fits = Encoded.BytesSize(reply.Length) <= bytesLeft;
             kept.Bytes(fits ? reply.Span : []);
-            left -= fits ? Encoded.BytesSize(reply.Length) : 0;
+            bytesLeft -= fits ? Encoded.BytesSize(reply.Length) : 0;
         }
 
         return kept.ToArray();

@@ -6,7 +6,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests.Batches;
 
-/// <summary>Encodes and decodes a <see cref="RedisBatch"/>. The remarks of that class describe the format.</summary>
+/// <summary>
+/// Encodes and decodes a <see cref="RedisBatch"/>. The remarks of that class describe the format. A batch of the form
+/// <see cref="BatchForm.Earlier"/> is from an old format level, and has no head (the header with its settings).
+/// </summary>
 internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
@@ -52,8 +55,15 @@ internal static class RedisBatchCodec
             at = Encoded.WriteVarint(bytes, at, (uint)head.ReplyBytes);
             var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag);
             bytes[at++] = (byte)flags;
-            at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Permissions.Span) : at;
-            at = head.Guard is { } guard ? Write(bytes, at, guard) : at;
+            if (head.HasScripts)
+            {
+                at = Encoded.WriteBytes(bytes, at, head.Permissions.Span);
+            }
+
+            if (head.Guard is { } guard)
+            {
+                at = Write(bytes, at, guard);
+            }
         }
 
         at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
@@ -96,7 +106,8 @@ internal static class RedisBatchCodec
         do
         {
             reader.Require(commands.Count < maxCommands, "there are too many commands");
-            var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, Math.Min(maxArguments - allArguments, reader.Remaining))];
+            var argumentCount = reader.Int32(1, Math.Min(maxArguments - allArguments, reader.Remaining));
+            var arguments = new ReadOnlyMemory<byte>[argumentCount];
             allArguments += arguments.Length;
             commands.Add((ReadCommand(ref reader, in head, arguments), arguments));
         }
@@ -157,6 +168,9 @@ internal static class RedisBatchCodec
         reader.Require(command is not null, "there is no such Redis command");
         reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
         reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.SubBatch }, "a command has no keys");
+
+        // A key may be empty only in a database with a prefix. Keys at fixed positions are checked in the loop. Keys whose positions depend
+        // on the other arguments are checked after it.
         into[0] = name;
         for (var at = 1; at < count; at++)
         {

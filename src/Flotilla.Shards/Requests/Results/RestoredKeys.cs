@@ -32,17 +32,17 @@ public static class RestoredKeys
     /// </summary>
     public const long MaxLifeMs = 7L * 24 * 3_600_000;
 
-    private static readonly ushort[] KeysBySlot = MakeKeys();
+    private static readonly ushort[] RecordKeyBySlot = FindRecordKeyForEachSlot();
 
     /// <summary>A record key of two bytes in a slot, for commands about the slot.</summary>
-    public static byte[] KeyIn(Slot slot) => Bytes(KeysBySlot[slot.Value]);
+    public static byte[] KeyIn(Slot slot) => Bytes(RecordKeyBySlot[slot.Value]);
 
     /// <summary>Encodes a key for a restore, with its expiry postponed by the given time.</summary>
     internal static RestoredKey Of(in KeyRecord key, long laterMs)
     {
         var to = new EncodedWriter(128);
         var later = key with { DueMs = key.DueMs > long.MaxValue - laterMs ? long.MaxValue : key.DueMs + laterMs };
-        KeyRecordCodec.Write(to, lane: 1, in later);
+        KeyRecordCodec.Write(to, lane: 1, in later); // Any lane will do: the receiver chooses the lane by the remaining life.
         return new RestoredKey(key.Slot, later.DueMs, to.Written.ToArray());
     }
 
@@ -77,7 +77,7 @@ public static class RestoredKeys
             : throw new MalformedPayloadException($"idempotency keys of another slot than {slot} come with them", 0);
     }
 
-    private static ushort[] MakeKeys()
+    private static ushort[] FindRecordKeyForEachSlot()
     {
         // For keys of two bytes, CRC16 takes each value exactly once. So every slot has four of them.
         var keys = new ushort[Slot.Count];

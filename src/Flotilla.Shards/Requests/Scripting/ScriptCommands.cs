@@ -10,7 +10,7 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// </summary>
 internal static class ScriptCommands
 {
-    private static readonly CommandTable<DataCommand> Own = new(
+    private static readonly CommandTable<DataCommand> ScriptOnlyCommands = new(
     [
         new("scan", -2, DataFlags.None, default, Scan),
         Keyless("echo", 2, static call => call.Reply.Bytes(call[1].Span)),
@@ -40,7 +40,7 @@ internal static class ScriptCommands
     public static bool IsMissing(ReadOnlyMemory<byte> name) => Array.Exists(Missing, one => Ascii.EqualsIgnoreCase(name.Span, one));
 
     public static DataCommand? Find(ReadOnlySpan<byte> name) =>
-        DataCommand.Find(name) is { Group: not DataCommands.ScriptingGroup } command ? command : Own.Find(name);
+        DataCommand.Find(name) is { Group: not DataCommands.ScriptingGroup } command ? command : ScriptOnlyCommands.Find(name);
 
     /// <summary>Whether a command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
     public static bool Publishes(DataCommand command) => command.Name is "publish" or "spublish";
@@ -74,14 +74,16 @@ internal static class ScriptCommands
         }
     }
 
-    // SCAN for batches without a guard. It returns all keys in one call.
+    // SCAN for batches without a ScriptGuard, which older format levels have. It returns all matching keys in one call, with the final
+    // cursor 0. So the cursor and COUNT are only validated.
     private static void Scan(DataRun call)
     {
-        (ReadOnlyMemory<byte> pattern, string? type) = ("*"u8.ToArray(), null);
+        ReadOnlyMemory<byte> pattern = "*"u8.ToArray();
+        string? type = null;
         var isValid = call.TryInteger(call[1], out _, "ERR invalid cursor");
         for (var at = 2; isValid && at < call.Count; at += 2)
         {
-            var option = at + 1 < call.Count ? call.Option(at) : "";
+            var option = at + 1 < call.Count ? call.Option(at) : ""; // An option without a value is a syntax error.
             switch (option)
             {
                 case "MATCH":

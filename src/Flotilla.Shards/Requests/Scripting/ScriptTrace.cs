@@ -49,7 +49,9 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
         }
 
         var reader = new EncodedReader<MalformedPayloadException>(logged.Arguments[1]);
-        return new(reader.Int64(), reader.Byte() == 1, reader.UInt64(), reader.Bytes(), logged.Arguments[1][reader.At..]);
+        return new(
+            NowMs: reader.Int64(), IsStopped: reader.Byte() == 1, Digest: reader.UInt64(), Reply: reader.Bytes(),
+            Calls: logged.Arguments[1][reader.At..]);
     }
 
     /// <summary>The time of a batch's traces; null if it has none.</summary>
@@ -63,6 +65,7 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
 
     public static void AddCall(EncodedWriter calls, in ScriptCall call)
     {
+        // One number holds two fields: the lowest bit is IsResp2, and the bits above it are Picks, the state of the random generator.
         calls.Varint((2UL * call.Picks) + (call.IsResp2 ? 1u : 0));
         calls.Varint((uint)call.Arguments.Length);
         foreach (var argument in call.Arguments)
@@ -93,7 +96,7 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
     private static ScriptCall TakeCall(ref ReadOnlyMemory<byte> rest)
     {
         var reader = new EncodedReader<MalformedPayloadException>(rest);
-        var head = reader.Varint(ulong.MaxValue);
+        var picksAndProtocol = reader.Varint(ulong.MaxValue);
         var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, reader.Remaining)];
         for (var i = 0; i < arguments.Length; i++)
         {
@@ -103,6 +106,6 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
         var command = ScriptCommands.Find(arguments[0].Span);
         reader.Require(command?.Accepts(arguments.Length) == true, "a script has called an unknown command");
         rest = rest[reader.At..];
-        return new(command!, arguments, IsResp2: head % 2 == 1) { Picks = (uint)(head / 2) };
+        return new(command!, arguments, IsResp2: picksAndProtocol % 2 == 1) { Picks = (uint)(picksAndProtocol / 2) };
     }
 }

@@ -37,16 +37,10 @@ public static class StoredScripts
     /// <summary>What a successful request has read; empty for a missing field.</summary>
     public static List<ReadOnlyMemory<byte>> FieldsOf(in Command request, in CommandResult result)
     {
-        // A Read is a sub-batch with one reply. A Write is a transaction, whose last reply has the fields.
-        var (fields, replies) = (new List<ReadOnlyMemory<byte>>(), result.Value);
-        if (RedisBatch.FormOf(in request) != BatchForm.SubBatch || !RedisBatch.TryTakeReply(ref replies, out var rest, out _))
-        {
-            rest = RedisBatch.RepliesOf(in result)[^1];
-        }
-
         // The reply is an array of bulk strings and nulls. The first line, which is the array's header, is skipped.
         const int LineEndBytes = 2;
-        rest = AfterLine(rest);
+        var fields = new List<ReadOnlyMemory<byte>>();
+        var rest = AfterLine(ReplyWithFields(in request, in result));
         while (!rest.IsEmpty)
         {
             var isBulkString = rest.Span[0] == '$';
@@ -60,11 +54,20 @@ public static class StoredScripts
         return fields;
     }
 
+    // A Read is a sub-batch with one reply. A Write is a transaction, whose last reply has the fields.
+    private static ReadOnlyMemory<byte> ReplyWithFields(in Command request, in CommandResult result)
+    {
+        var replies = result.Value;
+        var isRead = RedisBatch.FormOf(in request) == BatchForm.SubBatch;
+        return isRead && RedisBatch.TryTakeReply(ref replies, out var reply, out _) ? reply : RedisBatch.RepliesOf(in result)[^1];
+    }
+
     private static ReadOnlyMemory<byte> AfterLine(ReadOnlyMemory<byte> bytes) => bytes[(bytes.Span.IndexOf((byte)'\n') + 1)..];
 
     private static Command Batch(BatchForm form, params ReadOnlyMemory<byte>[][] commands) =>
         RedisBatch.Of(commands, [], new BatchHead(form, default));
 
+    // The arguments of an internal hash command on the cache's key.
     private static ReadOnlyMemory<byte>[] Of(string name, params string[] words) =>
         [Encoding.Latin1.GetBytes(DataCommands.StoredScriptsPrefix + name), Key, .. words.Select(Encoding.Latin1.GetBytes)];
 }

@@ -8,25 +8,26 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// </summary>
 internal sealed class AtomicDivision(List<Command> commands, Func<ReadOnlyMemory<byte>, int> shareOf) : Division
 {
-    private readonly List<int> _shares = commands.ConvertAll(command => shareOf(command.Key));
+    private readonly List<int> _shareByCommand = commands.ConvertAll(command => shareOf(command.Key));
     private CommandResult?[]? _results;
 
     public override IReadOnlyList<CommandResult?> Results => _results ?? [];
 
-    public override Command Share(int number) => Command.Atomic([.. commands.Where((_, i) => _shares[i] == number)]);
+    public override Command Share(int number) => Command.Atomic([.. commands.Where((_, i) => _shareByCommand[i] == number)]);
 
     // Copies the results of a share to the positions that its commands have in the whole batch. If the share has failed, the command at
     // fault gets the failure, and the other commands of the share get Ok.
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
-        var (results, failedAt, next) = (AtomicBatch.ResultsOf(in result), AtomicBatch.FailedAt(in result), 0);
+        var (results, failedAt, indexInShare) = (AtomicBatch.ResultsOf(in result), AtomicBatch.FailedAt(in result), 0);
         _results ??= new CommandResult?[commands.Count];
         for (var i = 0; i < commands.Count; i++)
         {
-            if (_shares[i] == number)
+            if (_shareByCommand[i] == number)
             {
-                _results[i] = failedAt is null ? results[next] : failedAt == next ? result : CommandResult.Of(ResultCode.Ok);
-                next++;
+                _results[i] = failedAt is null ? results[indexInShare]
+                    : failedAt == indexInShare ? result : CommandResult.Of(ResultCode.Ok);
+                indexInShare++;
             }
         }
 

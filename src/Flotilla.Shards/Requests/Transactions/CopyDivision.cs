@@ -53,7 +53,7 @@ internal sealed class CopyDivision : Division
     {
         if (RedisBatch.RepliesOf(in result) is not [var value, var expiry, var lifetime, _])
         {
-            return result;
+            return result; // The source's share has not run, so there are no replies.
         }
 
         if (value.Span[0] == '-')
@@ -98,6 +98,8 @@ internal sealed class CopyDivision : Division
             return [[Word("SET"), _target, value, Word("PXAT"), Number(expiresAtMs)]];
         }
 
+        // Sets the shortest acceptable lifetime, raises it to the source's expiry time (GT), and caps it at the longest acceptable one
+        // (LT).
         return
         [
             [Word("SET"), _target, value, Word("PX"), Number(lifetimeMs - ShardTime.StepMs)],

@@ -19,11 +19,17 @@ public abstract class Division
             return false;
         }
 
-        // A malformed request is left for the replica to reject.
-        return ParsedCommand.TryParse(in request, out var parsed)
-            && parsed.Redis is not { Head.Prefix.IsEmpty: false }
-            && HaveSeveralSlots(parsed.Keys())
-            && (parsed.Redis is null || RedisDivision.Allows(parsed.Redis));
+        if (!ParsedCommand.TryParse(in request, out var parsed))
+        {
+            return false; // A malformed request is left for the replica to reject.
+        }
+
+        if (parsed.Redis is { Head.Prefix.IsEmpty: false })
+        {
+            return false; // All keys of a Redis database with a prefix are in one slot.
+        }
+
+        return HaveSeveralSlots(parsed.Keys()) && (parsed.Redis is null || RedisDivision.Allows(parsed.Redis));
     }
 
     /// <summary>Divides a request into shares.</summary>
@@ -44,7 +50,10 @@ public abstract class Division
     /// <summary>The commands for one shard. Request the anchor's share only after the other shares are prepared.</summary>
     public abstract Command Share(int number);
 
-    /// <summary>Commands that name the anchor's keys, for a Reserve. Available before any share is prepared.</summary>
+    /// <summary>
+    /// Commands that name the anchor's keys, for the step that reserves these keys (<see cref="StepKind.Reserve"/>). Available before any
+    /// share is prepared.
+    /// </summary>
     public virtual Command ToReserve() => Share(0);
 
     /// <summary>

@@ -78,7 +78,8 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
     /// <summary>The step as a request to a replica.</summary>
     public Command ToCommand()
     {
-        var writer = new EncodedWriter(Share.Value.Length + 160);
+        const int EstimatedOverheadBytes = 160;
+        var writer = new EncodedWriter(Share.Value.Length + EstimatedOverheadBytes);
         writer.Byte((byte)Kind);
         writer.Attempt(Attempt);
         writer.Varint(Group.Value);

@@ -9,6 +9,8 @@ namespace Flotilla.Shards.State.Epochs;
 /// Encodes two things for a shard's snapshot (docs/internals/storage.md): the index of the last membership change, and the state of the
 /// <em>register epoch</em>. A register epoch is a period in a leaderless mode (quorum or async), which log entries start and end. Equal
 /// states give equal bytes.
+/// <para>A register epoch is identified by a log index. Its <em>origin</em> is the index of the entry that first opened it. Once it is
+/// <em>sealed</em>, it accepts no more writes. The <em>mode epoch</em> is something else: a counter in each record's version.</para>
 /// </summary>
 /// <remarks><code>
 /// epochs  = configuration:varint (an index)  isJoint:u8 (0, 1)  modeEpoch:varint  epoch:varint
@@ -18,6 +20,8 @@ namespace Flotilla.Shards.State.Epochs;
 /// </code>The rest is as in <see cref="EpochStepCodec"/>.</remarks>
 internal static class EpochStateCodec
 {
+    private const byte FirstFormatWithLostVoters = 6;
+
     public static byte[] Encode(EpochState state, LogIndex configuration, bool isJoint)
     {
         var writer = new EncodedWriter(64);
@@ -62,7 +66,11 @@ internal static class EpochStateCodec
             state = state with { Origin = origin, Kind = kind, IsSealed = isSealed, Next = next, Voters = reader.Voters() };
         }
 
-        state = format < 6 ? state : state with { Lost = reader.Voters(atLeast: 0) };
+        if (format >= FirstFormatWithLostVoters)
+        {
+            state = state with { Lost = reader.Voters(atLeast: 0) };
+        }
+
         reader.Require(reader.Remaining == 0, "bytes follow the epochs");
         return (state, configuration, isJoint);
     }

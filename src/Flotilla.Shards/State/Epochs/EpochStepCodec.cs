@@ -36,6 +36,13 @@ public static class EpochStepCodec
     /// <summary>The most voters of an epoch.</summary>
     internal const int MaxVoters = 64;
 
+    // The second byte, which says what kind of step follows.
+    private const byte OpenTag = 1;
+    private const byte SealTag = 2;
+    private const byte MergeTag = 3;
+    private const byte ReopenTag = 4;
+    private const byte MergeWithLostVotersTag = 5;
+
     /// <summary>Whether an entry's payload is an epoch step.</summary>
     public static bool IsStep(ReadOnlySpan<byte> payload) => !payload.IsEmpty && payload[0] == Format;
 
@@ -51,18 +58,18 @@ public static class EpochStepCodec
         switch (step)
         {
             case EpochStep.Open s:
-                writer.Byte(1);
+                writer.Byte(OpenTag);
                 writer.Varint(configuration.Value);
                 writer.Byte((byte)s.Kind);
                 writer.Voters(s.Voters);
                 break;
             case EpochStep.Seal s:
-                writer.Byte(2);
+                writer.Byte(SealTag);
                 writer.Epoch(s.Epoch);
                 writer.Mode(s.Next);
                 break;
             case EpochStep.Merge s:
-                writer.Byte((byte)(s.Lost.Count == 0 ? 3 : 5));
+                writer.Byte(s.Lost.Count == 0 ? MergeTag : MergeWithLostVotersTag);
                 writer.Epoch(s.Epoch);
                 if (s.Lost.Count == 0)
                 {
@@ -76,7 +83,7 @@ public static class EpochStepCodec
                 writer.Items(s.Items);
                 break;
             case EpochStep.Reopen s:
-                writer.Byte(4);
+                writer.Byte(ReopenTag);
                 writer.Epoch(s.Epoch);
                 break;
             default:
@@ -99,19 +106,19 @@ public static class EpochStepCodec
         EpochStep step;
         switch (kind)
         {
-            case 1:
+            case OpenTag:
                 configuration = reader.Index();
                 var registers = reader.Kind();
                 step = new EpochStep.Open(registers, reader.Voters());
                 break;
-            case 2:
+            case SealTag:
                 var epoch = reader.Epoch();
                 step = new EpochStep.Seal(epoch, reader.Mode());
                 break;
-            case 3 or 5:
-                step = ReadMerge(ref reader, namesLost: kind == 5);
+            case MergeTag or MergeWithLostVotersTag:
+                step = ReadMerge(ref reader, hasLostVoters: kind == MergeWithLostVotersTag);
                 break;
-            case 4:
+            case ReopenTag:
                 step = new EpochStep.Reopen(reader.Epoch());
                 break;
             default:
@@ -171,11 +178,11 @@ public static class EpochStepCodec
     }
 
     // Refuses items that the records could not store. In a log, such an item would stop every replica, again after each start.
-    private static EpochStep.Merge ReadMerge(ref EncodedReader<MalformedPayloadException> reader, bool namesLost)
+    private static EpochStep.Merge ReadMerge(ref EncodedReader<MalformedPayloadException> reader, bool hasLostVoters)
     {
         var epoch = reader.Epoch();
-        var lost = namesLost ? reader.Voters() : [];
-        var isLast = namesLost || reader.Flag();
+        var lost = hasLostVoters ? reader.Voters() : [];
+        var isLast = hasLostVoters || reader.Flag(); // Only the last Merge lists lost voters, so it has no flag.
         var items = reader.Items();
         for (var i = 0; i < items.Count; i++)
         {

@@ -10,7 +10,9 @@ namespace Flotilla.Shards.State.Epochs;
 /// after it. For such keys, this class remembers for one minute the version that they had at the epoch's end. Each replica learns the
 /// versions by applying entries; they are not part of the replicated state.</para>
 /// </summary>
-/// <param name="modeEpoch">The mode epoch that began with the end of the register epoch.</param>
+/// <param name="modeEpoch">
+/// The mode epoch directly after the register epoch. The mode epoch is a counter in each version, which rises with every mode switch.
+/// </param>
 internal sealed class LastEnd(uint modeEpoch)
 {
     // Clients in doubt retry at once, or as soon as another node answers.
@@ -19,20 +21,23 @@ internal sealed class LastEnd(uint modeEpoch)
     private const int BytesBesideKey = 64;
 
     private readonly SortedDictionary<ReadOnlyMemory<byte>, Version> _versions = new(BytewiseOrder.Instance);
-    private long? _beganMs; // unknown until the next entry, since log time is paused during an epoch
+    private long? _keptSinceMs; // the log time of the first call of IsOpen; log time is paused during an epoch
     private int _bytes; // never decreases: a version that did not fit stays unknown
 
     /// <summary>The mode epoch that began when the register epoch ended. A renewal may have raised it immediately.</summary>
     public uint ModeEpoch => modeEpoch;
 
-    /// <summary>Whether a version is of the register epoch that ended.</summary>
+    /// <summary>Whether a version was issued during the register epoch that ended. The end raised the mode epoch by one.</summary>
     public bool IsOf(Version version) => version.ModeEpoch + 1 == modeEpoch;
 
-    /// <summary>Whether versions are still recorded at this log time. After that period, all are forgotten.</summary>
+    /// <summary>
+    /// Whether versions are still recorded at this log time. The first call starts the minute for which they are kept, and a call after
+    /// that minute deletes them all.
+    /// </summary>
     public bool IsOpen(long nowMs)
     {
-        _beganMs ??= nowMs;
-        if (nowMs - _beganMs <= KeptMs)
+        _keptSinceMs ??= nowMs;
+        if (nowMs - _keptSinceMs <= KeptMs)
         {
             return _bytes < MaxBytes;
         }
@@ -50,7 +55,10 @@ internal sealed class LastEnd(uint modeEpoch)
         }
     }
 
-    /// <summary>Whether this write of the last epoch, or a newer one of it, took effect; null if unknown.</summary>
+    /// <summary>
+    /// Whether the write with the version <paramref name="attempt"/> took effect, which it did if the key had that version or a higher one
+    /// at the end of the epoch. Null if the write is from another epoch, or the key's version was not recorded.
+    /// </summary>
     public bool? WasDone(Version attempt, ReadOnlySpan<byte> key) =>
         IsOf(attempt) && _versions.TryGetValue(key.ToArray(), out var atEnd) ? atEnd.CompareTo(attempt) >= 0 : null;
 }

@@ -21,7 +21,7 @@ internal static class RegisterEncoding
 {
     private const byte Gone = 1;
     private const byte Expired = 2;
-    private const int MaxSetAside = 1024;
+    private const int MaxInitialCapacity = 1024;
 
     public static void Stamp(this EncodedWriter writer, Stamp stamp)
     {
@@ -32,7 +32,7 @@ internal static class RegisterEncoding
     public static Stamp Stamp<T>(ref this EncodedReader<T> reader)
         where T : IMalformed
     {
-        var version = reader.Issued();
+        var version = reader.IssuedVersion();
         return new Stamp(version, reader.Flag());
     }
 
@@ -63,7 +63,7 @@ internal static class RegisterEncoding
     {
         var key = reader.Bytes();
         reader.Require(key.Length is > 0 and <= Registers.Item.MaxKeyBytes, "a key is empty or too long");
-        var version = reader.Issued();
+        var version = reader.IssuedVersion();
         var flags = reader.Byte();
         reader.Require(flags is 0 or Gone or (Gone | Expired), "an item has flags that do not go together");
         var stamp = new Stamp(version, (flags & Expired) != 0);
@@ -90,7 +90,7 @@ internal static class RegisterEncoding
     {
         // The count may be wrong, so little memory is allocated for it in advance.
         var count = reader.Int32(0, int.MaxValue);
-        var items = new List<Item>(Math.Min(count, MaxSetAside));
+        var items = new List<Item>(Math.Min(count, MaxInitialCapacity));
         for (; count > 0; count--)
         {
             items.Add(reader.Item());
@@ -104,8 +104,8 @@ internal static class RegisterEncoding
     public static RegisterEpoch Epoch<T>(ref this EncodedReader<T> reader)
         where T : IMalformed => new(reader.Varint(ulong.MaxValue));
 
-    // A version that a clock can have issued.
-    private static Data.Version Issued<T>(ref this EncodedReader<T> reader)
+    // Reads a version, and rejects it if its counter is higher than any that a clock issues.
+    private static Data.Version IssuedVersion<T>(ref this EncodedReader<T> reader)
         where T : IMalformed
     {
         var version = reader.Version();
@@ -113,5 +113,6 @@ internal static class RegisterEncoding
         return version;
     }
 
+    /// <summary>An estimate of the encoded size in bytes, for the initial capacity of a buffer.</summary>
     public static int CostOf(IReadOnlyList<Item> items) => 64 + items.Sum(static item => item.Cost + 32);
 }

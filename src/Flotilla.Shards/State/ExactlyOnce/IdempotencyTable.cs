@@ -70,12 +70,13 @@ internal sealed class IdempotencyTable
     {
         identity = (Digest128.OfKey(slot, once.Key.Span), (ulong)Digest128.Of(in command));
         var location = _index.Find(identity.Name);
-        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var there && there.DueMs > logTimeMs)
+        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var stored && stored.DueMs > logTimeMs)
         {
-            answer = there.Digest == identity.Digest ? AnswerOf(in there) : CommandResult.Of(ResultCode.KeyReused);
+            answer = stored.Digest == identity.Digest ? AnswerOf(in stored) : CommandResult.Of(ResultCode.KeyReused);
             return false;
         }
 
+        // A write with an end time is refused if that time has passed, or lies further ahead than its result would be stored.
         var wallMs = once.WallTimeAt(logTimeMs, time);
         if (once.UntilMs != 0 && (wallMs >= once.UntilMs || once.UntilMs - wallMs > once.Terms.LifeMs))
         {
@@ -92,10 +93,10 @@ internal sealed class IdempotencyTable
     public bool TryRecall(WriteIdentity.ByKey once, in Command command, Slot slot, long logTimeMs, out CommandResult answer)
     {
         var location = _index.Find(Digest128.OfKey(slot, once.Key.Span));
-        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var there
-            && there.DueMs > logTimeMs && there.Digest == (ulong)Digest128.Of(in command))
+        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var stored
+            && stored.DueMs > logTimeMs && stored.Digest == (ulong)Digest128.Of(in command))
         {
-            answer = AnswerOf(in there);
+            answer = AnswerOf(in stored);
             return true;
         }
 
@@ -108,8 +109,11 @@ internal sealed class IdempotencyTable
         WriteIdentity.ByKey once, (UInt128 Name, ulong Digest) identity, Slot slot, in CommandResult result, long logTimeMs,
         ShardTime time = default)
     {
+        // The key expires at the end time that the client has named, or else after its lifetime. The sum is capped against overflow.
         var dueMs = once.UntilMs != 0 ? time.ToLog(once.UntilMs)
             : once.Terms.LifeMs > long.MaxValue - logTimeMs ? long.MaxValue : logTimeMs + once.Terms.LifeMs;
+
+        // The result of an increment is stored compactly as a number. Any other value is the result of a batch.
         long? number = result.Code == ResultCode.Ok && IntegerText.TryParse(result.Value.Span, out var parsed) ? parsed : null;
         var record = new KeyRecord(identity.Name, identity.Digest, slot, result.Code, result.Version, number, dueMs)
         {
@@ -132,34 +136,36 @@ internal sealed class IdempotencyTable
         var location = LaneOf(lane).Add(in key, _pages);
         Count++;
         _wideBytes += WideBytesOf(in key);
-        var old = _index.Find(key.Name);
-        if (old >= 0 && _pages[old].DueOf(KeyPages.OffsetOf(old)) > key.DueMs)
+        var existingLocation = _index.Find(key.Name);
+        if (existingLocation >= 0 && _pages[existingLocation].DueOf(KeyPages.OffsetOf(existingLocation)) > key.DueMs)
         {
             return;
         }
 
-        if (old >= 0)
+        if (existingLocation >= 0)
         {
-            _index.Remove(key.Name, old);
+            _index.Remove(key.Name, existingLocation);
         }
 
         _index.Add(key.Name, location);
     }
 
     /// <summary>
-    /// Adds a key that arrived with its slot, unless it is known and lives as long. Such keys are never refused.
+    /// Adds a key that arrived with its slot, unless the table already has that key, unexpired and with the same or a later expiry time.
+    /// Such keys are never refused for lack of space.
     /// </summary>
     /// <param name="lane">The key's lane.</param>
     /// <param name="key">The key.</param>
-    /// <param name="bornMs">If above 0, the log time at which its life begins anew, so that it ends later if need be.</param>
-    public void Learn(int lane, in KeyRecord key, long bornMs = 0)
+    /// <param name="restartAtMs">The log time from which the key lives at least the shortest lifetime of its lane; 0 to keep the key's own
+    /// expiry time.</param>
+    public void Learn(int lane, in KeyRecord key, long restartAtMs = 0)
     {
         var location = _index.Find(key.Name);
         var knownUntilMs = location < 0 ? 0 : _pages[location].DueOf(KeyPages.OffsetOf(location));
-        if (knownUntilMs < key.DueMs || knownUntilMs <= bornMs)
+        if (knownUntilMs < key.DueMs || knownUntilMs <= restartAtMs)
         {
-            var lifeMs = bornMs == 0 ? 0 : Math.Min(KeyLane.ShortestOf(lane), long.MaxValue - bornMs);
-            Add(lane, key with { DueMs = Math.Max(key.DueMs, bornMs + lifeMs) });
+            var lifeMs = restartAtMs == 0 ? 0 : Math.Min(KeyLane.ShortestOf(lane), long.MaxValue - restartAtMs);
+            Add(lane, key with { DueMs = Math.Max(key.DueMs, restartAtMs + lifeMs) });
         }
     }
 
@@ -178,7 +184,8 @@ internal sealed class IdempotencyTable
 
     /// <summary>
     /// The log time by which the leader must append another entry; <see cref="long.MaxValue"/> if there is no live key. A longer gap
-    /// between entries would count as an outage, and would extend the lifetimes of the keys (<see cref="Lifetimes"/>).
+    /// between entries would count as an outage, and would extend the lifetimes of the keys (<see cref="Lifetimes"/>). The entry is due
+    /// after 7/8 of the longest allowed gap (a <em>step</em>), which leaves a margin.
     /// </summary>
     public long NextStepMs(long logTimeMs) =>
         ShortestLived(logTimeMs) is not { } lane ? long.MaxValue : Math.Min(lane.LastDueMs, logTimeMs + (lane.StepMs / 8 * 7));
@@ -198,13 +205,15 @@ internal sealed class IdempotencyTable
     /// <summary>Extends the lifetimes of all live keys. They change lanes, so that they do not delay the removal of later keys.</summary>
     public void Prolong(long byMs, long logTimeMs)
     {
-        var before = Snapshot();
+        var oldKeys = Snapshot();
+
+        // Empties the table, and then adds the live keys again with their new expiry times.
         RemoveExpired(long.MaxValue, checked((int)Count));
-        foreach (var run in before.Runs)
+        foreach (var run in oldKeys.Runs)
         {
-            for (var location = run.From; location < run.To; location++)
+            for (var offset = run.From; offset < run.To; offset++)
             {
-                var key = run.Page[location];
+                var key = run.Page[offset];
                 if (key.DueMs > logTimeMs)
                 {
                     var dueMs = ShardTime.Shift(key.DueMs, byMs);
@@ -225,11 +234,11 @@ internal sealed class IdempotencyTable
             var first = _lanes[i].First;
             for (var page = _lanes[i].Head; page is not null; page = page.After)
             {
-                for (var location = first; location < page.Count && page.DueOf(location) <= toMs; location++)
+                for (var offset = first; offset < page.Count && page.DueOf(offset) <= toMs; offset++)
                 {
-                    if (page.DueOf(location) > toMs - skippedMs)
+                    if (page.DueOf(offset) > toMs - skippedMs)
                     {
-                        into.Add(_lanes[i].Number, page[location] with { DueMs = page.DueOf(location) + skippedMs });
+                        into.Add(_lanes[i].Number, page[offset] with { DueMs = page.DueOf(offset) + skippedMs });
                     }
                 }
 
@@ -241,11 +250,11 @@ internal sealed class IdempotencyTable
     /// <summary>Removes expired keys, before an entry with this many commands.</summary>
     public void RemoveExpired(long logTimeMs, int commands)
     {
-        var left = MaxExpiredPerEntry + commands;
-        for (var i = 0; i < _lanes.Count && left > 0;)
+        var removalsLeft = MaxExpiredPerEntry + commands;
+        for (var i = 0; i < _lanes.Count && removalsLeft > 0;)
         {
             var lane = _lanes[i];
-            for (; left > 0 && !lane.IsEmpty && lane.DueMs <= logTimeMs; left--)
+            for (; removalsLeft > 0 && !lane.IsEmpty && lane.DueMs <= logTimeMs; removalsLeft--)
             {
                 var key = lane.Head![lane.First];
                 _index.Remove(key.Name, KeyPages.LocationOf(lane.Head.Id, lane.First));
@@ -288,10 +297,10 @@ internal sealed class IdempotencyTable
         hash.Add((ulong)Count);
         foreach (var run in Snapshot().Runs)
         {
-            for (var location = run.From; location < run.To; location++)
+            for (var offset = run.From; offset < run.To; offset++)
             {
                 hash.Add((ulong)run.Lane);
-                run.Page[location].AddTo(ref hash);
+                run.Page[offset].AddTo(ref hash);
             }
         }
     }
@@ -312,9 +321,11 @@ internal sealed class IdempotencyTable
         return _lanes[at];
     }
 
-    // All keys use the same step: if some were extended by more than others, they could expire in a different order.
+    // By how much a jump of log time exceeds one step; 0 or less if it does not. All keys use the step of the shortest lifetime: if some
+    // were extended by more than others, they could expire in a different order.
     private long SkippedMs(long fromMs, long toMs) => ShortestLived(fromMs) is { } lane ? toMs - fromMs - lane.StepMs : 0;
 
+    // The lane with the shortest lifetime that may still have a live key; null for none.
     private KeyLane? ShortestLived(long logTimeMs)
     {
         foreach (var lane in _lanes)
@@ -330,11 +341,11 @@ internal sealed class IdempotencyTable
 
     private static long WideBytesOf(in KeyRecord key) => KeyPage.IsWide(in key) ? CountedWideBytes + (key.Batch?.Length ?? 0) : 0;
 
-    private static CommandResult AnswerOf(in KeyRecord there) =>
+    private static CommandResult AnswerOf(in KeyRecord stored) =>
         new(
-            there.Code,
-            there.Version,
-            there.Number is { } number ? Encoding.ASCII.GetBytes(number.ToString(CultureInfo.InvariantCulture)) : there.Batch?.ToArray());
+            stored.Code,
+            stored.Version,
+            stored.Number is { } number ? Encoding.ASCII.GetBytes(number.ToString(CultureInfo.InvariantCulture)) : stored.Batch?.ToArray());
 }
 
 /// <summary>The keys of a table at one moment, lane by lane in the order of their arrival. Immutable; any thread may read it.</summary>
@@ -349,15 +360,15 @@ internal sealed class KeyImage(KeyImage.Run[] runs, long count)
     /// <summary>The keys that were added after an older image. Keys that are missing here had expired.</summary>
     public IEnumerable<Run> Since(KeyImage? older)
     {
-        var seen = new Dictionary<KeyPage, int>();
+        var endInOlderImage = new Dictionary<KeyPage, int>();
         foreach (var run in older is null ? [] : older.Runs)
         {
-            seen[run.Page] = run.To;
+            endInOlderImage[run.Page] = run.To;
         }
 
         foreach (var run in runs)
         {
-            var from = Math.Max(run.From, seen.GetValueOrDefault(run.Page));
+            var from = Math.Max(run.From, endInOlderImage.GetValueOrDefault(run.Page));
             if (from < run.To)
             {
                 yield return run with { From = from };

@@ -12,8 +12,9 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// </summary>
 /// <remarks>
 /// The bucket of a name depends on numbers that are drawn when the process starts. Clients choose the keys, and must
-/// not be able to put thousands into one bucket (hazard 64). This is the only use of randomness in the state machine,
-/// and it has no effect on results: a lookup succeeds or not in any bucket, and the index is never enumerated.
+/// not be able to put thousands into one bucket, which would make every lookup slow (hazard 64).
+/// This is the only use of randomness in the state machine, and it has no effect on results: a lookup succeeds or not in any bucket, and
+/// the index is never enumerated.
 /// </remarks>
 internal sealed class KeyIndex(KeyPages pages)
 {
@@ -34,13 +35,13 @@ internal sealed class KeyIndex(KeyPages pages)
     /// <summary>The location of the key with this name; below 0 if there is none.</summary>
     public int Find(UInt128 name)
     {
-        var hash = HashOf(name, out var number);
-        if (_partitions.Length == 0 || _partitions[number].Buckets is not { } buckets)
+        var hash = HashOf(name, out var partitionNumber);
+        if (_partitions.Length == 0 || _partitions[partitionNumber].Buckets is not { } buckets)
         {
             return -1;
         }
 
-        for (var at = HomeOf(hash, buckets); !buckets[at].IsFree; at = After(at, buckets))
+        for (var at = HomeOf(hash, buckets); !buckets[at].IsFree; at = NextBucket(at, buckets))
         {
             var location = buckets[at].Location;
             if (buckets[at].Hash == hash && pages[location].Is(KeyPages.OffsetOf(location), name))
@@ -60,8 +61,8 @@ internal sealed class KeyIndex(KeyPages pages)
             _partitions = new Partition[PartitionCount];
         }
 
-        var hash = HashOf(name, out var number);
-        ref var partition = ref _partitions[number];
+        var hash = HashOf(name, out var partitionNumber);
+        ref var partition = ref _partitions[partitionNumber];
         partition.Count++;
         if (partition.Buckets is null || partition.Count > partition.Buckets.Length * MaxLoad)
         {
@@ -74,8 +75,8 @@ internal sealed class KeyIndex(KeyPages pages)
     /// <summary>Removes the key at a location, if it is the one that <see cref="Find"/> returns.</summary>
     public void Remove(UInt128 name, int location)
     {
-        var hash = HashOf(name, out var number);
-        if (_partitions.Length == 0 || _partitions[number].Buckets is not { } buckets)
+        var hash = HashOf(name, out var partitionNumber);
+        if (_partitions.Length == 0 || _partitions[partitionNumber].Buckets is not { } buckets)
         {
             return;
         }
@@ -83,7 +84,7 @@ internal sealed class KeyIndex(KeyPages pages)
         var at = HomeOf(hash, buckets);
         while (!buckets[at].IsFree && buckets[at].Location != location)
         {
-            at = After(at, buckets);
+            at = NextBucket(at, buckets);
         }
 
         if (buckets[at].IsFree)
@@ -91,8 +92,8 @@ internal sealed class KeyIndex(KeyPages pages)
             return;
         }
 
-        Free(at, buckets);
-        ref var partition = ref _partitions[number];
+        FreeBucket(at, buckets);
+        ref var partition = ref _partitions[partitionNumber];
         partition.Count--;
         if (partition.Count == 0)
         {
@@ -105,9 +106,9 @@ internal sealed class KeyIndex(KeyPages pages)
     }
 
     // A lookup stops at a free bucket. So each later key that the hole would separate from its home bucket is moved into the hole.
-    private static void Free(int hole, Bucket[] buckets)
+    private static void FreeBucket(int hole, Bucket[] buckets)
     {
-        for (var at = After(hole, buckets); !buckets[at].IsFree; at = After(at, buckets))
+        for (var at = NextBucket(hole, buckets); !buckets[at].IsFree; at = NextBucket(at, buckets))
         {
             if (Distance(HomeOf(buckets[at].Hash, buckets), at, buckets) >= Distance(hole, at, buckets))
             {
@@ -138,7 +139,7 @@ internal sealed class KeyIndex(KeyPages pages)
         var at = HomeOf(bucket.Hash, buckets);
         while (!buckets[at].IsFree)
         {
-            at = After(at, buckets);
+            at = NextBucket(at, buckets);
         }
 
         buckets[at] = bucket;
@@ -148,14 +149,14 @@ internal sealed class KeyIndex(KeyPages pages)
     private static uint HashOf(UInt128 name, out int partition)
     {
         var mixed = ((ulong)name * Seed0) + ((ulong)(name >> 64) * Seed1);
-        partition = (int)(mixed >> 56);
-        return (uint)(mixed >> 24) | 1;
+        partition = (int)(mixed >> 56); // the top 8 bits
+        return (uint)(mixed >> 24) | 1; // the next 32 bits
     }
 
     // The bucket at which the probing for a hash begins. The multiplication scales the hash to the number of buckets.
     private static int HomeOf(uint hash, Bucket[] buckets) => (int)((hash * (ulong)buckets.Length) >> 32);
 
-    private static int After(int at, Bucket[] buckets) => at + 1 < buckets.Length ? at + 1 : 0;
+    private static int NextBucket(int at, Bucket[] buckets) => at + 1 < buckets.Length ? at + 1 : 0;
 
     private static int Distance(int from, int to, Bucket[] buckets) => to >= from ? to - from : to - from + buckets.Length;
 

@@ -60,12 +60,29 @@ internal sealed class KeyLane(int number)
     {
         // Like a small floating-point number: the lane is the exponent of the lifetime, followed by the 3 bits after its highest bit.
         // Lifetimes below 8 ms are their own lane numbers.
-        var power = BitOperations.Log2((ulong)lifeMs);
-        return power < 3 ? (int)lifeMs : ((power - 2) * 8) + (int)((lifeMs >> (power - 3)) & 7);
+        var exponent = BitOperations.Log2((ulong)lifeMs);
+        if (exponent < 3)
+        {
+            return (int)lifeMs;
+        }
+
+        var firstLaneOfExponent = (exponent - 2) * 8; // Lane 8 begins at 2^3 ms, lane 16 at 2^4 ms, and so on.
+        var mantissa = (int)((lifeMs >> (exponent - 3)) & 7);
+        return firstLaneOfExponent + mantissa;
     }
 
     /// <summary>The shortest life in a lane, in milliseconds. The inverse of <see cref="For"/>.</summary>
-    public static long ShortestOf(int number) => number < 8 ? number : (8L + (number & 7)) << ((number >> 3) - 1);
+    public static long ShortestOf(int number)
+    {
+        if (number < 8)
+        {
+            return number;
+        }
+
+        var exponent = (number >> 3) + 2;
+        var mantissa = number & 7;
+        return (8L + mantissa) << (exponent - 3);
+    }
 
     /// <summary>Adds a key at the end, and returns its location. Adds a page to <paramref name="pages"/> if needed.</summary>
     public int Add(in KeyRecord key, KeyPages pages)
@@ -94,22 +111,23 @@ internal sealed class KeyLane(int number)
     /// <summary>Postpones the expiry of all keys in the lane.</summary>
     public void Postpone(long byMs, KeyPages pages)
     {
-        KeyPage? before = null;
+        // Snapshots may refer to the pages, so each page is replaced by a copy with later expiry times, and the list is linked anew.
+        KeyPage? previous = null;
         for (var page = _head; page is not null; page = page.After)
         {
-            var later = page.Postponed(byMs);
-            pages.Replace(later);
-            if (before is null)
+            var postponed = page.Postponed(byMs);
+            pages.Replace(postponed);
+            if (previous is null)
             {
-                _head = later;
+                _head = postponed;
             }
             else
             {
-                before.After = later;
+                previous.After = postponed;
             }
 
-            before = later;
-            _tail = later;
+            previous = postponed;
+            _tail = postponed;
         }
     }
 

@@ -65,8 +65,8 @@ internal sealed class KeyPage
         }
 
         // All times are above 0, so their difference can't overflow.
-        var due = key.DueMs - _baseMs;
-        if (Count == _keys.Length || due is < int.MinValue or > int.MaxValue)
+        var relativeDueMs = key.DueMs - _baseMs;
+        if (Count == _keys.Length || relativeDueMs is < int.MinValue or > int.MaxValue)
         {
             return false;
         }
@@ -76,10 +76,10 @@ internal sealed class KeyPage
         {
             Name = new NameHalves((ulong)key.Name, (ulong)(key.Name >> 64)),
             Digest = key.Digest,
-            Counter = isWide ? (ulong)_wideCount : key.Version.Counter,
+            CounterOrWideIndex = isWide ? (ulong)_wideCount : key.Version.Counter,
             SlotEpoch = key.Version.SlotEpoch,
             Sub = (uint)key.Version.Sub,
-            DueMs = (int)due,
+            DueMs = (int)relativeDueMs,
             Slot = key.Slot.Value,
             Code = (byte)key.Code,
             Flags = (byte)((isWide ? Packed.IsWide : 0) | (key.Number is null ? 0 : Packed.HasNumber)),
@@ -114,10 +114,14 @@ internal sealed class KeyPage
     /// Returns a page with the same keys and later expiry times. The new page replaces this one, which must not change any more: the two
     /// share their memory, and snapshots may still use this one.
     /// </summary>
-    public KeyPage Postponed(long byMs) =>
-        new(this, _baseMs > long.MaxValue - int.MaxValue - byMs ? _baseMs : _baseMs + byMs); // Some keys never expire.
+    public KeyPage Postponed(long byMs)
+    {
+        // Keys whose expiry times would overflow never expire in practice, so they keep their times.
+        var wouldOverflow = _baseMs > long.MaxValue - int.MaxValue - byMs;
+        return new(this, wouldOverflow ? _baseMs : _baseMs + byMs);
+    }
 
-    /// <summary>Whether the key at an offset has this name.</summary>
+    /// <summary>Whether the key at an offset has this name, which is the 128-bit hash by which a key is identified.</summary>
     public bool Is(int offset, UInt128 name)
     {
         ref readonly var stored = ref _keys[offset].Name;
@@ -133,19 +137,21 @@ internal sealed class KeyPage
         get
         {
             ref readonly var key = ref _keys[offset];
-            var wide = (key.Flags & Packed.IsWide) != 0
-                ? _wide[(int)key.Counter]
-                : new WideResult(new Version(key.SlotEpoch, 0, key.Counter, key.Sub), 0);
+            var isWide = (key.Flags & Packed.IsWide) != 0;
+            var wideIndex = (int)key.CounterOrWideIndex;
+            var result = isWide
+                ? _wide[wideIndex]
+                : new WideResult(new Version(key.SlotEpoch, 0, key.CounterOrWideIndex, key.Sub), 0);
             return new KeyRecord(
                 new UInt128(key.Name.High, key.Name.Low),
                 key.Digest,
                 new Slot(key.Slot),
                 (ResultCode)key.Code,
-                wide.Version,
-                (key.Flags & Packed.HasNumber) != 0 ? wide.Number : null,
+                result.Version,
+                (key.Flags & Packed.HasNumber) != 0 ? result.Number : null,
                 _baseMs + key.DueMs)
             {
-                Batch = (key.Flags & Packed.IsWide) != 0 ? _batches.ElementAtOrDefault((int)key.Counter) : null,
+                Batch = isWide ? _batches.ElementAtOrDefault(wideIndex) : null,
             };
         }
     }
@@ -162,7 +168,7 @@ internal sealed class KeyPage
 
         public NameHalves Name;
         public ulong Digest;
-        public ulong Counter; // the version's counter; with the flag IsWide, the index into _wide instead
+        public ulong CounterOrWideIndex; // the version's counter; with the flag IsWide, the index into _wide instead
         public uint SlotEpoch;
         public uint Sub;
         public int DueMs; // relative to the page's first key

@@ -72,7 +72,7 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     {
         if (_first + Count == _results.Length)
         {
-            MakeRoom();
+            CompactOrGrow();
         }
 
         // Most sequences come in order, so usually nothing has to move.
@@ -109,8 +109,14 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
         Count -= forgotten;
         if (Count == 0)
         {
-            // The next batch is probably as long as the last. A session with few writes keeps no memory from busier times.
-            _results = _results.Length > SmallCapacity * Math.Max(1, forgotten) ? [] : _results;
+            // The client's next batch of writes is probably as long as the one just dropped. The array is kept for that batch, unless it is
+            // far larger than needed.
+            var isOversized = _results.Length > SmallCapacity * Math.Max(1, forgotten);
+            if (isOversized)
+            {
+                _results = [];
+            }
+
             _first = 0;
         }
     }
@@ -144,17 +150,17 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
 
     private static int Capacity(int count) => Math.Max(SmallCapacity, count + (count / 2));
 
-    private void MakeRoom()
+    private void CompactOrGrow()
     {
         // Moving the results down is worth it if it frees at least half of the array. Otherwise a longer array is needed.
-        var into = _first > _results.Length / 2 ? _results : new RecordedResult[Capacity(Count + 1)];
-        Results.CopyTo(into);
-        if (ReferenceEquals(into, _results))
+        var destination = _first > _results.Length / 2 ? _results : new RecordedResult[Capacity(Count + 1)];
+        Results.CopyTo(destination);
+        if (ReferenceEquals(destination, _results))
         {
-            Array.Clear(into, Count, _first);
+            Array.Clear(destination, Count, _first);
         }
 
-        _results = into;
+        _results = destination;
         _first = 0;
     }
 }

@@ -39,11 +39,12 @@ internal sealed class SessionTable
 
     private readonly Dictionary<SessionKey, TimedSession> _byKey = [];
 
-    // by key: the shard's own by age, then copies
+    // All sessions, sorted by key: first the shard's own, oldest first, and then the copies by lineage.
     private readonly List<Session> _sessions = [];
 
-    // When sessions expire, or earlier. A use does not change the time here; the removal checks the session again.
-    private readonly SortedSet<(long AtMs, SessionKey Key)> _due = [];
+    // The sessions in the order of their expiry times. Using a session does not update its time here, so a time may be too early.
+    // RemoveExpired therefore checks the session itself before it removes it.
+    private readonly SortedSet<(long AtMs, SessionKey Key)> _expiryQueue = [];
 
     private long _edit = 1; // the current generation for copy-on-write; each snapshot starts a new one
 
@@ -62,6 +63,8 @@ internal sealed class SessionTable
         }
 
         Add(new Session(SessionKey.Own(id), terms, _edit) { LastUsedMs = logTimeMs });
+
+        // The session's ID is returned in the version field (SessionId.Of).
         return new CommandResult(ResultCode.Ok, new Data.Version(0, 0, id.Index.Value, id.Offset), default);
     }
 
@@ -91,6 +94,8 @@ internal sealed class SessionTable
 
         session = MakeWritable(session);
         session.LastUsedMs = logTimeMs;
+
+        // Moving the mark drops results, so the session's weight is taken out of the total and then added again.
         ResultCount -= session.Weight;
         session.MoveMark(once.Mark);
         ResultCount += session.Weight;
@@ -108,9 +113,9 @@ internal sealed class SessionTable
         }
 
         // This never refuses a retry of an executed write, since that has a stored result.
-        var isOver = once.Sequence - session.Mark >= (ulong)session.Terms.Window || ResultCount >= session.Terms.MaxResults;
-        answer = isOver ? CommandResult.Of(ResultCode.Overloaded) : default;
-        return !isOver;
+        var exceedsLimit = once.Sequence - session.Mark >= (ulong)session.Terms.Window || ResultCount >= session.Terms.MaxResults;
+        answer = exceedsLimit ? CommandResult.Of(ResultCode.Overloaded) : default;
+        return !exceedsLimit;
     }
 
     /// <summary>Finds the stored result of an executed write. Changes nothing. False if there is none.</summary>
@@ -134,7 +139,7 @@ internal sealed class SessionTable
     {
         _byKey.Clear();
         _sessions.Clear();
-        _due.Clear();
+        _expiryQueue.Clear();
         ResultCount = 0;
     }
 
@@ -164,7 +169,7 @@ internal sealed class SessionTable
     /// <summary>Stores the result of a write that was admitted and executed.</summary>
     public void Record(SessionKey key, WriteIdentity.InSession once, Slot slot, in CommandResult result)
     {
-        // The write was admitted, so its session is open and belongs to this edit.
+        // The write was admitted, so its session is open, and Admits has made it writable.
         var recorded = RecordedResult.Of(once.Sequence, slot, in result);
         _byKey[key].Session.Record(in recorded);
         ResultCount += recorded.Weight;
@@ -175,7 +180,8 @@ internal sealed class SessionTable
     /// </summary>
     public void Skip(long fromMs, long toMs)
     {
-        // The times in _due are too early then, which is allowed.
+        // A step is the most log time that one entry may deduct from a lifetime.
+        // The times in _expiryQueue are too early then, which is allowed.
         for (var i = 0; i < _sessions.Count; i++)
         {
             var skippedMs = toMs - fromMs - Lifetimes.StepMs(_sessions[i].Terms.IdleMs);
@@ -190,9 +196,9 @@ internal sealed class SessionTable
     public void RemoveExpired(long logTimeMs)
     {
         var removed = 0;
-        while (removed < MaxExpiredPerEntry && _due.Count > 0)
+        while (removed < MaxExpiredPerEntry && _expiryQueue.Count > 0)
         {
-            var first = _due.Min;
+            var first = _expiryQueue.Min;
             if (first.AtMs > logTimeMs)
             {
                 break;
@@ -202,9 +208,9 @@ internal sealed class SessionTable
             if (timed.Session.DueMs > first.AtMs)
             {
                 // The session was used after it was queued, so it is queued again with its current expiry time.
-                _due.Remove(first);
+                _expiryQueue.Remove(first);
                 timed = timed with { QueuedMs = timed.Session.DueMs };
-                _due.Add((timed.QueuedMs, first.Key));
+                _expiryQueue.Add((timed.QueuedMs, first.Key));
             }
             else
             {
@@ -248,7 +254,7 @@ internal sealed class SessionTable
         foreach (var session in Of(lineage))
         {
             ResultCount -= session.Weight;
-            _due.Remove((_byKey[session.Key].QueuedMs, session.Key));
+            _expiryQueue.Remove((_byKey[session.Key].QueuedMs, session.Key));
             _byKey.Remove(session.Key);
         }
 
@@ -296,13 +302,13 @@ internal sealed class SessionTable
     {
         _byKey.Add(session.Key, new TimedSession(session, session.DueMs));
         _sessions.Insert(IndexOf(session.Key), session);
-        _due.Add((session.DueMs, session.Key));
+        _expiryQueue.Add((session.DueMs, session.Key));
     }
 
     private void Remove(Session session)
     {
         ResultCount -= session.Weight;
-        _due.Remove((_byKey[session.Key].QueuedMs, session.Key));
+        _expiryQueue.Remove((_byKey[session.Key].QueuedMs, session.Key));
         _byKey.Remove(session.Key);
         _sessions.RemoveAt(IndexOf(session.Key));
     }
@@ -348,6 +354,6 @@ internal sealed class SessionTable
         return low;
     }
 
-    // A session and its time in _due.
+    // A session and its time in _expiryQueue.
     private readonly record struct TimedSession(Session Session, long QueuedMs);
 }

@@ -38,32 +38,41 @@ internal sealed record CopiedSession(int Lineage, GroupId Origin, SessionId Id, 
     /// The sessions in a table that serve slots of one lineage, in order. These are the copies that arrived with the
     /// slots, and the shard's own sessions that were opened after the slots had last left it.
     /// </summary>
+    /// <param name="table">The source shard's sessions.</param>
+    /// <param name="lineage">The number under which the table holds the copies that arrived with the slots; 0 if none arrived.</param>
+    /// <param name="leftAt">The log index at which the slots last left this shard; 0 if they never did.</param>
+    /// <param name="ownGroup">The source shard's group.</param>
+    /// <param name="slots">The slots. Only the results of writes to them are copied.</param>
+    /// <param name="lineageInMove">The <see cref="Lineage"/> that the new copies get.</param>
+    /// <param name="logTimeMs">The log time. Sessions that have expired by then are left out.</param>
     public static IEnumerable<CopiedSession> Of(
-        SessionTable table, int lineage, LogIndex leftAt, GroupId own, SlotSet slots, int number, long logTimeMs)
+        SessionTable table, int lineage, LogIndex leftAt, GroupId ownGroup, SlotSet slots, int lineageInMove, long logTimeMs)
     {
         var found = new List<CopiedSession>();
-        Add(table.Of(0), found, s => s.Key.Id.Index > leftAt, own, slots, number, logTimeMs);
+
+        // In the table, lineage 0 holds the shard's own sessions.
+        Add(table.Of(0), found, s => s.Key.Id.Index > leftAt, ownGroup, slots, lineageInMove, logTimeMs);
         if (lineage != 0)
         {
-            Add(table.Of(lineage), found, _ => true, own, slots, number, logTimeMs);
+            Add(table.Of(lineage), found, _ => true, ownGroup, slots, lineageInMove, logTimeMs);
         }
 
         return found;
     }
 
     private static void Add(
-        ReadOnlySpan<Session> sessions, List<CopiedSession> to, Func<Session, bool> answers,
-        GroupId own, SlotSet slots, int number, long logTimeMs)
+        ReadOnlySpan<Session> sessions, List<CopiedSession> to, Func<Session, bool> servesSlots,
+        GroupId ownGroup, SlotSet slots, int lineageInMove, long logTimeMs)
     {
         foreach (var session in sessions)
         {
-            if (session.DueMs <= logTimeMs || !answers(session))
+            if (session.DueMs <= logTimeMs || !servesSlots(session))
             {
                 continue;
             }
 
-            var origin = session.Key.Lineage == 0 ? own : session.Key.Origin;
-            var copy = new CopiedSession(number, origin, session.Key.Id, session.Terms, session.LastUsedMs, session.Mark);
+            var origin = session.Key.Lineage == 0 ? ownGroup : session.Key.Origin;
+            var copy = new CopiedSession(lineageInMove, origin, session.Key.Id, session.Terms, session.LastUsedMs, session.Mark);
             foreach (ref readonly var result in session.Results)
             {
                 if (slots.Contains(result.Slot))

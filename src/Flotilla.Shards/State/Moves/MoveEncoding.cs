@@ -56,12 +56,12 @@ internal static class MoveEncoding
     {
         var ranges = set.Ranges();
         writer.Varint((uint)ranges.Count);
-        var next = 0;
+        var firstUnusedSlot = 0;
         foreach (var range in ranges)
         {
-            writer.Varint((uint)(range.First.Value - next));
+            writer.Varint((uint)(range.First.Value - firstUnusedSlot));
             writer.Varint((uint)range.Count);
-            next = range.Last.Value + 1;
+            firstUnusedSlot = range.Last.Value + 1;
         }
     }
 
@@ -98,14 +98,15 @@ internal static class MoveEncoding
         where T : IMalformed
     {
         var ranges = new List<SlotRange>();
-        var next = 0;
-        for (var count = reader.Int32(0, (Slot.Count / 2) + 1); count > 0; count--)
+        var firstUnusedSlot = 0;
+        const int MaxRanges = (Slot.Count / 2) + 1; // Ranges never touch, so only the first range may have a gap of 0.
+        for (var count = reader.Int32(0, MaxRanges); count > 0; count--)
         {
-            var gap = reader.Int32(next == 0 ? 0 : 1, Slot.Count - 1);
+            var gap = reader.Int32(firstUnusedSlot == 0 ? 0 : 1, Slot.Count - 1);
             var length = reader.Int32(1, Slot.Count);
-            reader.Require(next + gap + length <= Slot.Count, "there are not so many slots");
-            ranges.Add(SlotRange.Of(next + gap, next + gap + length - 1));
-            next += gap + length;
+            reader.Require(firstUnusedSlot + gap + length <= Slot.Count, "there are not so many slots");
+            ranges.Add(SlotRange.Of(firstUnusedSlot + gap, firstUnusedSlot + gap + length - 1));
+            firstUnusedSlot += gap + length;
         }
 
         return SlotSet.Of(ranges);
@@ -134,10 +135,10 @@ internal static class MoveEncoding
         {
             if (leftInRun == 0)
             {
-                var before = epoch;
+                var previousEpoch = epoch;
                 epoch = (uint)reader.Varint(uint.MaxValue);
                 leftInRun = reader.Int32(1, Slot.Count);
-                reader.Require(epoch > 0 && epoch != before, "an epoch is 0, or two neighbouring runs are one");
+                reader.Require(epoch > 0 && epoch != previousEpoch, "an epoch is 0, or two neighbouring runs are one");
             }
 
             epochs[index] = epoch;

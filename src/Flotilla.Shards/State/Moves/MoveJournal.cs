@@ -10,9 +10,11 @@ namespace Flotilla.Shards.State.Moves;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A bookmark covers the keys that no entry after its <c>Through</c> has written. If such a key has no record, the target has none
-/// either. If it has a record and sorts before <c>From</c>, the target has the same record.</item>
-/// <item>The journal has the keys of all entries after <c>_since</c>. It offers no bookmark that is older.</item>
+/// <item>A bookmark has a log index, <c>Through</c>, and a key, <c>From</c>. It makes a promise about each key that no entry after
+/// <c>Through</c> has written. If such a key has no record, the target has none either. If it has a record and sorts before <c>From</c>,
+/// the target has the same record.</item>
+/// <item>The journal has the keys of all entries after <c>_completeAfter</c>. A bookmark whose <c>Through</c> is older is unusable, because
+/// some of the keys written since then are unknown.</item>
 /// <item>A wrong bookmark loses no data. The leader computes the digests from its own records, so the target would not accept the
 /// move.</item>
 /// </list>
@@ -27,7 +29,7 @@ internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
     private const int BytesBesideKey = 48;
 
     private readonly Queue<(LogIndex Entry, byte[] Key)> _writes = [];
-    private LogIndex _since = since;
+    private LogIndex _completeAfter = since;
     private long _bytes;
     private ShardLogEntry.Bookmark? _bookmark;
 
@@ -35,7 +37,7 @@ internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
     public OutgoingMove Move => move;
 
     /// <summary>The key at which a leader can continue; null if it can't.</summary>
-    public byte[]? From => _bookmark is { } bookmark && bookmark.Through >= _since ? bookmark.From.ToArray() : null;
+    public byte[]? From => _bookmark is { } bookmark && bookmark.Through >= _completeAfter ? bookmark.From.ToArray() : null;
 
     /// <summary>The keys written since the bookmark. They may repeat.</summary>
     public IEnumerable<byte[]> Written => _writes.Select(static write => write.Key);
@@ -56,7 +58,7 @@ internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
         }
     }
 
-    /// <summary>Replaces the bookmark.</summary>
+    /// <summary>Replaces the bookmark, and drops the writes that the target already has according to the new one.</summary>
     public void Keep(ShardLogEntry.Bookmark bookmark)
     {
         _bookmark = bookmark with { From = bookmark.From.ToArray() };
@@ -69,7 +71,7 @@ internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
     private void ForgetOldest()
     {
         var oldest = _writes.Dequeue();
-        _since = oldest.Entry;
+        _completeAfter = oldest.Entry;
         _bytes -= oldest.Key.Length + BytesBesideKey;
     }
 }

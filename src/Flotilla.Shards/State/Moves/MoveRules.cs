@@ -15,7 +15,8 @@ namespace Flotilla.Shards.State.Moves;
 /// repeat and be wrong.
 /// <para>The source logs Begin and copies its data in chunks, which the target <em>stages</em>: stores, but does not serve. The source then
 /// stops serving the slots (Freeze), the target takes them over (Accept), and the source gives them up (Cede). A slot's <em>epoch</em>
-/// counts its owners. A target's <em>floor</em> is the index in a source's log up to which all moves from that source are over.</para>
+/// counts its owners. A <em>lineage</em> is a group of slots whose retries are recognized by the same client sessions.
+/// A target's <em>floor</em> is the index in a source's log up to which all moves from that source are over.</para>
 /// </summary>
 /// <remarks>
 /// <para>Invariants over the states of all shards, after any applied entries (docs/internals/sharding.md):</para>
@@ -57,12 +58,12 @@ internal sealed class MoveRules(
     ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, SessionTable sessions, Lifetimes lifetimes, Ownership ownership,
     TransactionTable transactions)
 {
-    private IEnumerable<Pause> _rest = [];
+    private IEnumerable<Pause> _remainingWork = [];
 
     /// <summary>The last step's remaining work on the records, which may wait for the disk. It must finish before the next step.</summary>
     public IEnumerable<Pause> TakeRest()
     {
-        (var rest, _rest) = (_rest, []);
+        (var rest, _remainingWork) = (_remainingWork, []);
         return rest;
     }
 
@@ -80,6 +81,7 @@ internal sealed class MoveRules(
             ShardLogEntry.Freeze s => Move(s.Move, OutgoingPhase.Copying) is { } move && Freeze(move, index, logTimeMs),
             ShardLogEntry.Cede s => Move(s.Move, OutgoingPhase.Frozen) is { } move && Cede(move),
             ShardLogEntry.Unfreeze s => Move(s.Move, OutgoingPhase.Frozen) is { } move && End(move, OutgoingPhase.Cancelled),
+            // Close removes a move that has ended.
             ShardLogEntry.Close s =>
                 ownership.OutgoingByBegin.TryGetValue(s.Move, out var move)
                     && move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled
@@ -90,7 +92,7 @@ internal sealed class MoveRules(
             ShardLogEntry.Accept s => Staged(s.Id, s.Attempt) is { Phase: IncomingPhase.Prepared } move && Accept(move, s, ref logTimeMs),
             ShardLogEntry.Abort s => Abort(s.Id),
             ShardLogEntry.Settle s => Settle(s),
-            ShardLogEntry.Purge s => ownership.Purge.Step(s, store, expiry, out _rest),
+            ShardLogEntry.Purge s => ownership.Purge.Step(s, store, expiry, out _remainingWork),
             ShardLogEntry.SetState s => SetState(s.State),
             ShardLogEntry.SetRing s => SetRing(s),
             ShardLogEntry.SetMode s => SetMode(s.Mode),
@@ -178,6 +180,7 @@ internal sealed class MoveRules(
     public static List<SlotSet> LineagesOf(Ownership ownership, SlotSet slots) =>
         [.. slots.Slots().GroupBy(s => (ownership.LineageOf(s), ownership.DepartureOf(s)?.FrozenAt ?? LogIndex.Zero)).Select(SlotSet.Of)];
 
+    // Move and Staged find the outgoing or incoming move that a step refers to. They return null if the step is outdated.
     private OutgoingMove? Move(LogIndex begin, OutgoingPhase phase) =>
         ownership.OutgoingByBegin.TryGetValue(begin, out var move) && move.Phase == phase ? move : null;
 
@@ -251,23 +254,24 @@ internal sealed class MoveRules(
         return End(move, OutgoingPhase.Released);
     }
 
-    // Moves of the yielded slots can't be decided here any more. Their other slots stay here, until those are yielded too.
+    // Gives up the slots that another shard owns under higher epochs. Moves that include such a slot can no longer be decided here, so they
+    // are cancelled. The other slots of these moves stay here, until they are yielded too.
     private bool Yield(ShardLogEntry.Yield step, LogIndex index)
     {
-        var late = SlotSet.Of(step.Slots.Entries()
+        var outdatedSlots = SlotSet.Of(step.Slots.Entries()
             .Where(claim => ownership.Slots[claim.Slot] is { IsNone: false } here && here < claim.Epoch)
             .Select(static claim => claim.Slot));
-        if (late.IsEmpty)
+        if (outdatedSlots.IsEmpty)
         {
             return false;
         }
 
-        foreach (var move in ownership.Outgoing.Where(move => move.Slots.Slots.Overlaps(late)))
+        foreach (var move in ownership.Outgoing.Where(move => move.Slots.Slots.Overlaps(outdatedSlots)))
         {
             End(move, OutgoingPhase.Cancelled);
         }
 
-        Give(step.Slots.Only(late), step.OwnerShard, step.Owner, index);
+        Give(step.Slots.Only(outdatedSlots), step.OwnerShard, step.Owner, index);
         return true;
     }
 
@@ -275,7 +279,7 @@ internal sealed class MoveRules(
     {
         var lineages = slots.Slots.Slots().Select(ownership.LineageOf).Where(l => l != 0).Distinct().Order().ToArray();
         ownership.Give(slots, targetShard, target, frozenAt);
-        foreach (var lineage in lineages.Except(ownership.Lineages.Values))
+        foreach (var lineage in lineages.Except(ownership.Lineages.Values)) // the lineages that have no slot here any more
         {
             sessions.RemoveLineage(lineage);
         }
@@ -343,7 +347,7 @@ internal sealed class MoveRules(
             return false;
         }
 
-        _rest = staging.Apply(items);
+        _remainingWork = staging.Apply(items);
         move.Chunks++;
         return true;
     }
@@ -437,7 +441,7 @@ internal sealed class MoveRules(
 
     private bool SetState(ShardState state)
     {
-        var may = (ownership.State, state) switch
+        var isAllowed = (ownership.State, state) switch
         {
             (ShardState.Joining, ShardState.Active or ShardState.Leaving) => true,
             (ShardState.Active, ShardState.Leaving) => true,
@@ -446,8 +450,8 @@ internal sealed class MoveRules(
                 ownership.Slots.Count == 0 && ownership.IsSettled && transactions.IsEmpty,
             _ => false,
         };
-        ownership.State = may ? state : ownership.State;
-        return may;
+        ownership.State = isAllowed ? state : ownership.State;
+        return isAllowed;
     }
 
     private bool SetMode(ShardMode mode)
@@ -460,7 +464,8 @@ internal sealed class MoveRules(
         var changes = ownership.Mode != mode;
         if (changes && !ownership.NeedsAllInSync)
         {
-            // When the mode ends, the set remains: its members must still hold the entries proposed in that mode.
+            // When mode sync or chain is left, the in-sync set is kept, because its members must still hold the entries proposed in that
+            // mode. So the set is reset only by a later switch.
             ownership.OutOfSync.Clear();
         }
 
@@ -471,9 +476,9 @@ internal sealed class MoveRules(
 
     private bool SetQuotas(QuotaTable table)
     {
-        var takes = table.Version > ownership.Quotas.Version && StateMachine.KindOf(ownership.Mode) is null;
-        ownership.Quotas = takes ? table : ownership.Quotas;
-        return takes;
+        var isAccepted = table.Version > ownership.Quotas.Version && StateMachine.KindOf(ownership.Mode) is null;
+        ownership.Quotas = isAccepted ? table : ownership.Quotas;
+        return isAccepted;
     }
 
     private bool SetRing(ShardLogEntry.SetRing step)

@@ -28,10 +28,11 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
     /// <summary>The fixed overhead of sending one change, expressed as the number of bytes that take about as long to send.</summary>
     private const int BytesPerChange = 256;
 
+    // A placeholder in _changed, which says that the key may have had a record.
     private static readonly Version SomeVersion = new(1, 0, 1, 0);
 
-    private readonly UInt128[] _sinceStart = new UInt128[slots.Count];
-    private BTree _changed = new(); // with the version before the first write
+    private readonly UInt128[] _digestChangeSinceStart = new UInt128[slots.Count];
+    private BTree _changed = new(); // Each key has the version that it had before its first change; none if it had no record.
     private SlotSet _unsentSlots = SlotSet.Empty;
 
     /// <summary>All records of the shard.</summary>
@@ -51,7 +52,8 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
     public byte[]? Unsent { get; private set; }
 
     /// <summary>
-    /// The bytes that clients have changed since this round began, minus half of the bytes sent. This bounds the next round.
+    /// The bytes that clients have changed since this round began, minus half of the bytes sent. As long as this stays bounded, clients
+    /// write at most half as fast as the round sends, so the rounds get shorter.
     /// </summary>
     public long ChangedBytes { get; private set; }
 
@@ -97,7 +99,7 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
     }
 
     /// <summary>After the first scan: a slot's digest when the attempt began.</summary>
-    public UInt128 FirstDigest(int index) => Digests[index] - _sinceStart[index];
+    public UInt128 FirstDigest(int index) => Digests[index] - _digestChangeSinceStart[index];
 
     /// <summary>Records that a key is about to be written, or to be removed if the version is null.</summary>
     /// <returns>The size of the old value, which this call had to read.</returns>
@@ -113,7 +115,7 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
         var existed = store.TryGet(key, out var old);
         var before = existed ? ItemDigest.OfRecord(key, old.Value.Span, old.Version, AtTarget(old.ExpiresAtMs)) : 0;
         var after = version is null ? 0 : ItemDigest.OfRecord(key, value, version.Value, AtTarget(expiresAtMs));
-        _sinceStart[index] += after - before;
+        _digestChangeSinceStart[index] += after - before;
         if (Unscanned is null || key.SequenceCompareTo(Unscanned) < 0)
         {
             Digests[index] += after - before;
@@ -123,14 +125,14 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
         {
             AddedBytes += existed ? value.Length - old.Value.Length : key.Length + value.Length;
         }
-        else if (!_changed.TryGet(key, out var first))
+        else if (!_changed.TryGet(key, out var earlierChange))
         {
             _changed.Put(key, [], old.Version, 0);
             ChangedBytes += key.Length + value.Length + BytesPerChange;
         }
-        else if (first.Version.IsNone && version is null)
+        else if (earlierChange.Version.IsNone && version is null)
         {
-            _changed.Remove(key);
+            _changed.Remove(key); // The record was created and removed again, so the target need not learn of it.
         }
 
         return old.Value.Length;

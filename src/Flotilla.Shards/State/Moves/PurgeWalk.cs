@@ -15,7 +15,7 @@ namespace Flotilla.Shards.State.Moves;
 /// <remarks>No record is added to such a slot meanwhile: the shard does not own it, and no move stages a waiting slot.</remarks>
 internal sealed class PurgeWalk
 {
-    private (SlotSet Slots, RecordCursor Cursor)? _reading; // Not part of the state.
+    private (SlotSet Slots, RecordCursor Cursor)? _openCursor; // Reused while the slots stay the same. Not part of the state.
 
     /// <summary>The slots that wait, including those of the current walk.</summary>
     public SlotSet Pending { get; set; } = SlotSet.Empty;
@@ -69,37 +69,41 @@ internal sealed class PurgeWalk
 
         var from = Walking is null ? [] : At;
         var slots = Walking ?? Pending;
-        var keys = new StepEndFinder(slots, visits + 1);
-        var firstOnDisk = CursorOf(slots, store).VisitKnown(from, ref keys);
-        removes = keys.Hits;
+        var stepEnd = new StepEndFinder(slots, visits + 1); // The one further record is the first of the next step.
+        var firstOnDisk = CursorOf(slots, store).VisitKnown(from, ref stepEnd);
+        removes = stepEnd.Hits;
         if (firstOnDisk is not null && firstOnDisk.AsSpan().SequenceEqual(from))
         {
             return null;
         }
 
         var walk = Walking is null ? Walk + 1 : Walk;
-        var to = RedisDatabase.SkipOther(firstOnDisk ?? keys.Key, slots);
+        var to = RedisDatabase.SkipOther(firstOnDisk ?? stepEnd.Key, slots);
         return new ShardLogEntry.Purge(walk, from, to);
     }
 
-    // A step may end just after a Redis database that is not being purged. The records of that database need not be read.
+    // All keys of a Redis database share a prefix that ends with '}', and are in one slot. Next jumps over a database that is not being
+    // purged, so a step may end just after it. The search then stops at the database's prefix, so that its records need not be read.
     private static byte[] EndOfSearch(byte[] end, SlotSet slots)
     {
         byte[] prefix = [.. end.AsSpan(..^1), (byte)'}'];
-        return end.AsSpan().SequenceEqual(RedisDatabase.SkipOther(prefix, slots)) ? prefix : end;
+        var endsAfterSkippedDatabase = end.AsSpan().SequenceEqual(RedisDatabase.SkipOther(prefix, slots));
+        return endsAfterSkippedDatabase ? prefix : end;
     }
 
     private RecordCursor CursorOf(SlotSet slots, ChecksummedStore store)
     {
-        if (_reading is not { } reading || !ReferenceEquals(reading.Slots, slots))
+        if (_openCursor is not { } reading || !ReferenceEquals(reading.Slots, slots))
         {
-            _reading = (slots, store.OpenCursor(slots, hasValues: false));
+            _openCursor = (slots, store.OpenCursor(slots, hasValues: false));
         }
 
         store.WriteDeferred();
-        return _reading.Value.Cursor;
+        return _openCursor.Value.Cursor;
     }
 
+    // Deletes the slots' records in a key range, and pauses whenever the next records must be read from the disk. A null end means that the
+    // range includes all remaining keys.
     private IEnumerable<Pause> Remove(SlotSet slots, byte[] from, byte[]? end, ChecksummedStore store, ExpiryIndex expiry)
     {
         while (true)
@@ -116,7 +120,7 @@ internal sealed class PurgeWalk
             {
                 if (end is null)
                 {
-                    _reading = null; // The walk is complete.
+                    _openCursor = null; // The walk is complete.
                 }
 
                 yield break;

@@ -19,7 +19,10 @@ internal abstract class SlotPass
     /// <summary>Whether the pass is waiting for records that it has requested from the disk.</summary>
     public bool Waits { get; protected set; }
 
-    /// <summary>Continues until the chunk has this many bytes, this many items were examined, or it <see cref="Waits"/>.</summary>
+    /// <summary>
+    /// Continues until the chunk has this many bytes, it has used up <paramref name="visits"/> (the number of items that it may still
+    /// examine), or it <see cref="Waits"/>.
+    /// </summary>
     /// <returns>True when the pass is complete.</returns>
     public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits);
 }
@@ -48,7 +51,11 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
     {
         var visitor = new Visitor(records, chunk, chunkBytes, visits);
         var firstOnDisk = _cursor.VisitKnown(_from, ref visitor);
+
+        // The work also includes the records of other slots, which the cursor has skipped without showing them to the visitor.
         var read = _cursor.TakeSkipped().Plus(visits - visitor.VisitsLeft, visitor.ReadBytes);
+
+        // The next step begins where this one stopped, or after that key's Redis database if the database is not moving.
         var next = RedisDatabase.SkipOther(firstOnDisk ?? visitor.Next, records.Slots);
         Last = new ScanStep(read.Count, read.Bytes, visitor.Moving, visitor.MovingBytes);
         visits = visitor.VisitsLeft;
@@ -149,15 +156,15 @@ internal sealed class RecordChanges(MovingRecords records) : SlotPass
 internal sealed class KeyScan(KeyImage image, KeyImage? older, MovingRecords records) : SlotPass
 {
     private readonly List<KeyImage.Run> _runs = [.. image.Since(older)];
-    private int _run;
-    private int _done;
+    private int _run; // the index in _runs; a run is a range of keys in one page of the table
+    private int _keysDoneInRun;
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
-        for (; _run < _runs.Count; _run++, _done = 0)
+        for (; _run < _runs.Count; _run++, _keysDoneInRun = 0)
         {
             var run = _runs[_run];
-            for (; run.From + _done < run.To; _done++)
+            for (; run.From + _keysDoneInRun < run.To; _keysDoneInRun++)
             {
                 if (visits == 0 || chunk.Length >= chunkBytes)
                 {
@@ -165,7 +172,7 @@ internal sealed class KeyScan(KeyImage image, KeyImage? older, MovingRecords rec
                 }
 
                 visits--;
-                var key = run.Page[run.From + _done];
+                var key = run.Page[run.From + _keysDoneInRun];
                 if (records.Indexes.IndexOf(key.Slot) >= 0)
                 {
                     KeyRecordCodec.Write(chunk, run.Lane, key with { DueMs = records.AtTarget(key.DueMs) });
@@ -233,7 +240,8 @@ internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotP
                 Chunk.Result(chunk, session.Results[_result]);
             }
 
-            if (++_result == session.Results.Count)
+            _result++;
+            if (_result == session.Results.Count)
             {
                 _session++;
                 _result = -1;

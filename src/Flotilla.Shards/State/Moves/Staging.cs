@@ -20,6 +20,7 @@ internal sealed class Staging(
         var hasSession = move.Sessions.Count > 0;
         foreach (var item in items)
         {
+            // A Result belongs to the last Session before it. SessionsAnew drops all sessions, so no Result may follow it directly.
             hasSession = item.Kind == ChunkItemKind.Session || (hasSession && item.Kind != ChunkItemKind.SessionsAnew);
             var fits = item.Kind switch
             {
@@ -138,8 +139,11 @@ internal sealed class Staging(
     private IEnumerable<Pause> Reset(Slot slot)
     {
         var index = IndexOf(slot);
-        // Removes the slot's staged records in batches. A null batch must first be read from the disk, and an empty batch is the end. The
-        // last key with a zero byte appended is the smallest key after a batch.
+
+        // Removes the slot's staged records in batches. `keys` is the next batch, and there are three cases:
+        // - Empty: no staged record is left, and the loop ends.
+        // - Null: the batch must be read from the disk. The loop pauses, and then asks again from the same key.
+        // - Otherwise its records are removed. The next batch begins at the last key plus a zero byte, the smallest key after it.
         for (byte[] from = []; staged.Next(move, slot, from) is var keys && keys is not [];)
         {
             from = keys is null ? from : [.. keys[^1], 0];

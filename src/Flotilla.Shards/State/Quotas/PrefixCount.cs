@@ -6,17 +6,18 @@ namespace Flotilla.Shards.State.Quotas;
 
 /// <summary>Counts the records under a quota's prefix in a shard's slots, including the records of nested quotas.</summary>
 /// <remarks>
-/// A background scan counts the keys in order while writes continue. <see cref="Hand"/> is the scan's position. A write to a key before
-/// that position is added to the scan's sum at once. A write to a later key is not, because the scan will see that key when it gets there.
+/// A background scan counts the keys in order while writes continue. <see cref="Hand"/> is the scan's position, like the hand of a clock. A
+/// write to a key before that position is added to the scan's sum at once. A write to a later key is not, because the scan will see that
+/// key when it gets there.
 /// So the sum is exact when the scan reaches the end.
 /// </remarks>
 internal sealed class PrefixCount(byte[] prefix)
 {
     // Flags in the encoding.
     private const int HasTotal = 1;
-    private const int HasHand = 2;
+    private const int HasScanPosition = 2;
 
-    private RecordCount _beforeHand; // the sum of the scan so far
+    private RecordCount _scanned; // the sum of the scan so far
 
     public byte[] Prefix { get; } = prefix;
 
@@ -32,7 +33,9 @@ internal sealed class PrefixCount(byte[] prefix)
     /// <summary>How many writes this replica has refused for this quota since its start.</summary>
     public long Refused { get; set; }
 
-    /// <summary>The fraction of the prefix's slots that are in a set, as a numerator over <see cref="Slot.Count"/>.</summary>
+    /// <summary>
+    /// How much of the prefix's data belongs to a set of slots, from 0 (nothing) to <see cref="Slot.Count"/> (all of it).
+    /// </summary>
     public int PartIn(SlotSet slots)
     {
         if (!Quota.HasTag(Prefix))
@@ -50,16 +53,16 @@ internal sealed class PrefixCount(byte[] prefix)
         Total = Total?.Plus(change);
         if (Hand is not null && key.SequenceCompareTo(Hand) < 0)
         {
-            _beforeHand = _beforeHand.Plus(change);
+            _scanned = _scanned.Plus(change);
         }
     }
 
     /// <summary>Adds the records that the cursor has just passed, and moves the cursor to its next key, which is null at the end.</summary>
-    public void Advance(RecordCount passed, byte[]? hand)
+    public void Advance(RecordCount passed, byte[]? nextKey)
     {
-        _beforeHand = _beforeHand.Plus(passed);
-        Hand = hand;
-        Total = hand is null ? _beforeHand : Total;
+        _scanned = _scanned.Plus(passed);
+        Hand = nextKey;
+        Total = nextKey is null ? _scanned : Total;
     }
 
     /// <summary>Begins to count again, unless the prefix has the same slots as before.</summary>
@@ -73,17 +76,25 @@ internal sealed class PrefixCount(byte[] prefix)
 
         // Until the new count has finished, the old total is scaled to the new number of slots, as an estimate.
         var factor = (double)PartIn(after) / partBefore;
-        Total = partBefore > 0 && Total is { } total ? new((long)(total.Keys * factor), 0, (long)(total.Bytes * factor)) : null;
+        if (partBefore > 0 && Total is { } total)
+        {
+            Total = new RecordCount((long)(total.Keys * factor), Expiring: 0, (long)(total.Bytes * factor));
+        }
+        else
+        {
+            Total = null;
+        }
+
         Hand = Prefix;
-        _beforeHand = default;
+        _scanned = default;
     }
 
     /// <summary>Encodes the count for a checkpoint (<c>Head</c>). An estimate may be negative, so the numbers have 64 bits.</summary>
     public void Write(EncodedWriter to)
     {
-        to.Byte((byte)((Total is null ? 0 : HasTotal) | (Hand is null ? 0 : HasHand)));
+        to.Byte((byte)((Total is null ? 0 : HasTotal) | (Hand is null ? 0 : HasScanPosition)));
         to.Bytes(Hand ?? []);
-        foreach (var number in (ReadOnlySpan<long>)[Total?.Keys ?? 0, Total?.Bytes ?? 0, _beforeHand.Keys, _beforeHand.Bytes, Evicted])
+        foreach (var number in (ReadOnlySpan<long>)[Total?.Keys ?? 0, Total?.Bytes ?? 0, _scanned.Keys, _scanned.Bytes, Evicted])
         {
             to.Int64(number);
         }
@@ -92,11 +103,11 @@ internal sealed class PrefixCount(byte[] prefix)
     public void Read(ref EncodedReader<MalformedImageException> from)
     {
         var flags = from.Byte();
-        var hand = from.Bytes();
+        var nextKey = from.Bytes();
         var total = new RecordCount(from.Int64(), 0, from.Int64());
         Total = (flags & HasTotal) == 0 ? null : total;
-        Hand = (flags & HasHand) == 0 ? null : hand.ToArray();
-        _beforeHand = new RecordCount(from.Int64(), 0, from.Int64());
+        Hand = (flags & HasScanPosition) == 0 ? null : nextKey.ToArray();
+        _scanned = new RecordCount(from.Int64(), 0, from.Int64());
         Evicted = from.Int64();
     }
 }

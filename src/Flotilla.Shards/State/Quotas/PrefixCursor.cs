@@ -37,7 +37,7 @@ internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
 
     private struct Visitor(byte[] prefix, SlotSet slots) : IRecordVisitor
     {
-        private int _passed;
+        private int _examined;
 
         public List<SizedRecord> Records { get; } = [];
 
@@ -56,8 +56,8 @@ internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
                 return false;
             }
 
-            _passed++;
-            if (_passed == PageRecords + 1)
+            _examined++;
+            if (_examined == PageRecords + 1)
             {
                 Next = key.ToArray();
                 return false;

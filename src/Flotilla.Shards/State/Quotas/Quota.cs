@@ -31,6 +31,7 @@ public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
     /// <summary>What messages call the quota of a prefix: <c>"orders/"</c>, or <c>database 3</c>.</summary>
     public static string NameOf(string prefix)
     {
+        // The keys of a Redis database begin with a fixed marker, the database's name and a closing brace.
         var length = RedisDatabase.PrefixLength(Encoding.UTF8.GetBytes(prefix));
         if (length == 0)
         {
@@ -41,8 +42,12 @@ public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
         return length == prefix.Length ? database : $"\"{prefix[length..]}\" in {database}";
     }
 
-    private static bool CoversSomeDatabases(ReadOnlySpan<byte> prefix) =>
-        !prefix.IsEmpty && (RedisDatabase.Mark.StartsWith(prefix) || (prefix.StartsWith(RedisDatabase.Mark) && !HasTag(prefix)));
+    private static bool CoversSomeDatabases(ReadOnlySpan<byte> prefix)
+    {
+        var endsWithinMarker = !prefix.IsEmpty && RedisDatabase.Mark.StartsWith(prefix);
+        var endsWithinName = prefix.StartsWith(RedisDatabase.Mark) && !HasTag(prefix);
+        return endsWithinMarker || endsWithinName;
+    }
 
     /// <summary>Whether a prefix has a whole hash tag, so that all its keys have one slot.</summary>
     public static bool HasTag(ReadOnlySpan<byte> prefix) => Slot.Hashed(prefix).Length < prefix.Length;

@@ -21,7 +21,9 @@ internal sealed class QuotaCounts
     /// <summary>Whether any quota exists.</summary>
     public bool Any => _counts.Length > 0;
 
-    /// <summary>Whether this shard has a part of the limit of any quota that evicts (see <see cref="ShareOf"/>).</summary>
+    /// <summary>
+    /// Whether this shard gets a share above 0 of any quota that evicts, and so acts as a cache (see <see cref="ShareOf"/>).
+    /// </summary>
     public bool HasShareOfCache { get; private set; }
 
     /// <summary>The counts, in the order of the table.</summary>
@@ -47,6 +49,7 @@ internal sealed class QuotaCounts
         Slots = slots;
         if (table != Table)
         {
+            // Builds one count for each quota of the new table, and reuses the count of a prefix that the old table had too.
             var known = _counts.ToDictionary(static count => (ReadOnlyMemory<byte>)count.Prefix, SameBytes.Instance);
             _counts = [.. Enumerable.Range(0, table.All.Count).Select(table.PrefixOf).Select(p => known.GetValueOrDefault(p) ?? new(p))];
             Table = table;
@@ -70,6 +73,8 @@ internal sealed class QuotaCounts
 
         var before = store.TryGet(key, out var old) ? SizeOf(key, old.Value.Span) : default;
         var change = (isRemoved ? default : SizeOf(key, value)).Minus(before);
+
+        // The change counts for the key's own quota, and for each quota that encloses it.
         for (; index != QuotaTable.None; index = Table.OuterOf(index))
         {
             _counts[index].Add(key, change);
@@ -100,6 +105,6 @@ internal sealed class QuotaCounts
     public long ShareOf(int index)
     {
         var product = Table.All[index].MaxBytes * _counts[index].PartIn(Slots);
-        return (product + Slot.Count - 1) / Slot.Count;
+        return (product + Slot.Count - 1) / Slot.Count; // rounded up
     }
 }

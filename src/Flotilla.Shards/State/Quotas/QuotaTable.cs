@@ -18,7 +18,7 @@ public sealed class QuotaTable
     internal const int None = -1;
 
     private readonly byte[][] _prefixes;
-    private readonly int[] _outer;
+    private readonly int[] _outer; // for each quota, the index of the quota that directly encloses it, or None
 
     /// <summary>Makes a table of quotas with different prefixes.</summary>
     public QuotaTable(ulong version, IEnumerable<Quota> quotas)
@@ -52,6 +52,8 @@ public sealed class QuotaTable
     /// <summary>The index of the quota that counts for a key, or <see cref="None"/>.</summary>
     internal int IndexOf(ReadOnlySpan<byte> key)
     {
+        // A binary search for the first prefix that sorts after the key. Hidden keys, which are internal records, belong to no quota, so
+        // their search range is empty.
         var low = 0;
         for (var high = HiddenRange.Contains(key) ? 0 : _prefixes.Length; low < high;)
         {
@@ -104,14 +106,15 @@ public sealed class QuotaTable
         return new QuotaTable(version, quotas);
     }
 
-    // Any quota prefix that matches the key is also a prefix of the last quota that sorts at or before the key.
-    private int Around(ReadOnlySpan<byte> key, int before)
+    // Finds the quota with the longest prefix that matches the key, or None. The search begins at `candidate`, the last quota that sorts at
+    // or before the key. Any matching prefix is also a prefix of that quota's, so only the quotas that enclose it need to be tried.
+    private int Around(ReadOnlySpan<byte> key, int candidate)
     {
-        while (before != None && !key.StartsWith(_prefixes[before]))
+        while (candidate != None && !key.StartsWith(_prefixes[candidate]))
         {
-            before = _outer[before];
+            candidate = _outer[candidate];
         }
 
-        return before;
+        return candidate;
     }
 }

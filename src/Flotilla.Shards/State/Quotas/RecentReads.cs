@@ -87,7 +87,12 @@ internal sealed class RecentReads(QuotaCounts quotas)
     /// <summary>Records the reads that a follower has collected, given as hashes of the keys.</summary>
     public void NoteGathered(ReadOnlySpan<byte> hashes)
     {
-        foreach (var hash in MemoryMarshal.Cast<byte, uint>(IsKept ? hashes : []))
+        if (!IsKept)
+        {
+            return;
+        }
+
+        foreach (var hash in MemoryMarshal.Cast<byte, uint>(hashes))
         {
             Stamp(hash);
         }
@@ -97,13 +102,13 @@ internal sealed class RecentReads(QuotaCounts quotas)
     public ulong LastReadOf(ReadOnlySpan<byte> key)
     {
         var hash = HashOf(key);
-        return Math.Min(IndexIn(FirstCell(hash)), IndexIn(SecondCell(hash)));
+        return Math.Min(LogIndexIn(FirstCell(hash)), LogIndexIn(SecondCell(hash)));
     }
 
     private static uint HashOf(ReadOnlySpan<byte> key) => (uint)StableHash.Mix(Crc32C.Compute(0, key));
 
     // Restores a full log index from its low 32 bits, by subtracting its age from the current index. 0 means never read.
-    private ulong IndexIn(uint cell) => cell == 0 ? 0 : _now - ((uint)_now - cell);
+    private ulong LogIndexIn(uint cell) => cell == 0 ? 0 : _now - ((uint)_now - cell);
 
     private ref uint FirstCell(uint hash) => ref _cells[hash & (_cells.Length - 1)];
 

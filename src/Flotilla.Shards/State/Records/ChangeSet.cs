@@ -9,16 +9,19 @@ namespace Flotilla.Shards.State.Records;
 
 /// <summary>
 /// Tentative changes on top of a store, made by an atomic batch or by Redis commands. Only the batch's own commands see them, so the batch
-/// can pause, or fail without leaving any effect.
+/// can pause, or fail without leaving any effect. A <em>page</em> is an internal record that holds some elements of a large collection.
 /// </summary>
 internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 {
     private const int RetainedChanges = 64;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes = new(SameBytes.Instance);
+    private readonly Dictionary<ReadOnlyMemory<byte>, int> _positionByKey = new(SameBytes.Instance);
     private readonly List<Change> _changes = [];
+
+    // The undo log. Each item has a position in _changes, the change that was there before (null for a key's first change), and the value
+    // of Bytes before.
     private readonly List<(int Index, Change? Before, long Bytes)> _undo = [];
-    private SortedSet<ReadOnlyMemory<byte>>? _written; // Null until a script lists keys.
+    private SortedSet<ReadOnlyMemory<byte>>? _sortedWrittenKeys; // Null until a script lists keys.
 
     /// <summary>The number of changed keys.</summary>
     public int Count => _changes.Count;
@@ -59,16 +62,16 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The keys from one up to another that were written, in order. They may have been removed again.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> WrittenKeys(ReadOnlyMemory<byte> from, ReadOnlyMemory<byte> end)
     {
-        _written ??= new(_changes.Where(static one => one.WasWritten).Select(static one => one.Key), BytewiseOrder.Instance);
-        return _written.GetViewBetween(from, end).Where(key => !key.Span.SequenceEqual(end.Span) && Has(key));
+        _sortedWrittenKeys ??= new(_changes.Where(static one => one.WasWritten).Select(static one => one.Key), BytewiseOrder.Instance);
+        return _sortedWrittenKeys.GetViewBetween(from, end).Where(key => !key.Span.SequenceEqual(end.Span) && Has(key));
     }
 
-    public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _indexes.ContainsKey(key);
+    public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _positionByKey.ContainsKey(key);
 
     /// <summary>Finds a record that has not expired. For an expired stored record it returns false, but still sets <c>record</c>.</summary>
     public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record)
     {
-        if (Count > 0 && _indexes.TryGetValue(key, out var index))
+        if (Count > 0 && _positionByKey.TryGetValue(key, out var index))
         {
             record = _changes[index].Record.GetValueOrDefault();
             return _changes[index].Record is not null;
@@ -82,12 +85,13 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     {
         if (record is not null)
         {
-            _written?.Add(key);
+            _sortedWrittenKeys?.Add(key);
         }
 
-        ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(_indexes, key, out var isChanged);
-        if (!isChanged)
+        ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(_positionByKey, key, out var wasChangedBefore);
+        if (!wasChangedBefore)
         {
+            // The key's first change is appended. Assigning to `index` stores its position in the dictionary.
             _undo.Add((index = Count, null, Bytes));
             _changes.Add(new Change(key, record, record is not null, isNew) { PageBytes = pageBytes });
             Bytes += _changes[^1].Bytes;
@@ -107,6 +111,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
     public void Undo(int mark)
     {
+        // Each turn reverts the newest item of the undo log, and then removes that item.
         for (; _undo.Count > mark; _undo.RemoveAt(_undo.Count - 1))
         {
             (var index, var before, Bytes) = _undo[^1];
@@ -116,7 +121,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
             }
             else
             {
-                _indexes.Remove(_changes[index].Key);
+                _positionByKey.Remove(_changes[index].Key);
                 _changes.RemoveAt(index);
             }
         }
@@ -128,7 +133,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Brings the stored records with a prefix into memory, if they are within the limits.</summary>
     public RangeFetch FetchRange(ReadOnlySpan<byte> prefix, EntryLimits limits)
     {
-        var range = new Range(null, limits);
+        var range = new RangeCounter(null, limits);
         if (store.VisitKnown(prefix, [], ref range) is not null)
         {
             return RangeFetch.WaitsForDisk;
@@ -141,7 +146,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     public List<ReadOnlyMemory<byte>> StoredKeysOf(ReadOnlySpan<byte> prefix, EntryLimits limits)
     {
         var keys = new List<ReadOnlyMemory<byte>>();
-        var range = new Range(keys, limits);
+        var range = new RangeCounter(keys, limits);
         store.VisitPrefix(prefix, [], ref range);
         return keys;
     }
@@ -149,7 +154,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The keys with a prefix, in order: the stored keys with these changes applied, and without expired records.</summary>
     public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, List<ReadOnlyMemory<byte>> stored, long nowMs)
     {
-        var keys = stored.FindAll(key => !_indexes.ContainsKey(key) && TryFind(key, nowMs, out _));
+        var keys = stored.FindAll(key => !_positionByKey.ContainsKey(key) && TryFind(key, nowMs, out _));
         keys.AddRange(_changes.Where(one => one.Record is not null && one.Key.Span.StartsWith(prefix.Span)).Select(static one => one.Key));
         keys.Sort(BytewiseOrder.Instance);
         return keys;
@@ -158,7 +163,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Returns the changes in key order. From now on lookups see only the store; call <see cref="Clear"/> next.</summary>
     public List<Change> Take()
     {
-        _indexes.Clear();
+        _positionByKey.Clear();
         _changes.Sort(static (a, b) => a.Key.Span.SequenceCompareTo(b.Key.Span));
         return _changes;
     }
@@ -166,15 +171,15 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Drops all changes.</summary>
     public void Clear()
     {
-        _indexes.Clear();
+        _positionByKey.Clear();
         _changes.Clear();
         _undo.Clear();
-        _written = null;
+        _sortedWrittenKeys = null;
         Events.Clear();
         Bytes = 0;
         if (_changes.Capacity > RetainedChanges)
         {
-            _indexes.TrimExcess();
+            _positionByKey.TrimExcess();
             _changes.TrimExcess();
             _undo.TrimExcess();
             Events.TrimExcess();
@@ -191,13 +196,17 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
     internal sealed record Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
     {
-        /// <summary>The length of the stored page. Leaders measure other records before they propose a batch.</summary>
+        /// <summary>
+        /// The length of the stored page that this change replaces; 0 for other records, whose size the leader checks before it proposes a
+        /// batch.
+        /// </summary>
         public int PageBytes { get; init; }
 
         public int Bytes => Math.Max(PageBytes, Record?.Value.Length ?? 0);
     }
 
-    private struct Range(List<ReadOnlyMemory<byte>>? keys, EntryLimits limits) : IRecordVisitor
+    // Counts the visited records and their bytes, and stops once they exceed the limits. It also collects their keys, if a list is given.
+    private struct RangeCounter(List<ReadOnlyMemory<byte>>? keys, EntryLimits limits) : IRecordVisitor
     {
         private int _records;
         private long _bytes;

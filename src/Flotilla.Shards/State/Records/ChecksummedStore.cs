@@ -33,11 +33,11 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     private readonly Dictionary<ReadOnlyMemory<byte>, Record>.AlternateLookup<ReadOnlySpan<byte>> _deferred =
         new Dictionary<ReadOnlyMemory<byte>, Record>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
-    // A sum, so that the order of changes within an entry does not count.
+    // The sum of the hashes of the current entry's changes. With a sum, the order of the changes does not matter.
     private ulong _changesHash;
     private LogIndex _lastEnded;
 
-    /// <summary>The checksum after the last entry; 0 until an entry counts.</summary>
+    /// <summary>The checksum after the last entry; 0 until the log has reached the format level of checksums.</summary>
     public ulong Checksum { get; private set; } = checksum;
 
     /// <inheritdoc/>
@@ -92,7 +92,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) => store.Keep(prefix, from, before);
 
-    /// <summary>See <see cref="RecordCache.Fetch(IReadOnlyList{ReadOnlyMemory{byte}})"/>.</summary>
+    /// <summary>
+    /// Brings records into memory together, and ignores empty keys. False if some of them must first be read from the disk.
+    /// </summary>
     public bool Fetch(IEnumerable<ReadOnlyMemory<byte>> keys) =>
         Cache is not { IsWhole: false } cache || cache.Fetch([.. keys.Where(static key => !key.IsEmpty)]);
 
@@ -101,7 +103,12 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// </summary>
     public void Prefetch(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
-        foreach (var key in Cache is { IsWhole: false } ? keys : [])
+        if (Cache is not { IsWhole: false })
+        {
+            return; // All records are in memory.
+        }
+
+        foreach (var key in keys)
         {
             if (!key.IsEmpty)
             {
@@ -145,7 +152,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             // The totals also reveal most differences that arose before the first checksum.
             hash.Add((ulong)Count);
             hash.Add((ulong)Bytes);
-            Checksum = Math.Max(hash.Value, 1);
+            Checksum = Math.Max(hash.Value, 1); // 0 stands for no checksum.
         }
 
         _changesHash = 0;
@@ -204,8 +211,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         {
             if (Cache is { } cache && HiddenKeys.Is(HiddenKind.Page, key.Span))
             {
+                // Rewrite keeps only the last value of a page in memory for the next checkpoint, however often the page changes.
                 var (count, bytes) = (cache.Count, cache.Bytes);
-                cache.Rewrite(key.Span, value, version, expiresAtMs); // So only a page's last value waits for the checkpoint.
+                cache.Rewrite(key.Span, value, version, expiresAtMs);
                 Counts.Add(Slot.Of(key.Span), key.Span, new RecordCount(cache.Count - count, Expiring: 0, cache.Bytes - bytes));
             }
             else

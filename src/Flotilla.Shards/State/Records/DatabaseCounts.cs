@@ -14,7 +14,8 @@ namespace Flotilla.Shards.State.Records;
 /// <list type="number">
 /// <item>Any client can invent databases. So beyond <see cref="MaxCounted"/>, only numbered ones get a count of their own. The
 /// others share one for each slot.</item>
-/// <item>A database gets its own count only with its first record. That is certain while the shared count of its slot is zero.</item>
+/// <item>A database gets its own count only with its first record, or that count would miss the earlier records. A record is known to be
+/// the first only while the shared count of its slot is zero.</item>
 /// <item>Replicas may differ in which databases they count. So no result of a log entry may depend on that.</item>
 /// </list>
 /// </remarks>
@@ -38,9 +39,8 @@ internal sealed class DatabaseCounts
         {
             Span<char> name = stackalloc char[bytes.Length];
             Encoding.ASCII.GetChars(bytes, name);
-            var hasOwn = _byName.GetAlternateLookup<ReadOnlySpan<char>>().ContainsKey(name)
-                || IsNumbered(name) || (_byName.Count < MaxCounted && !_shared.ContainsKey(slot));
-            AddTo(slot, hasOwn ? name : [], change);
+            var usesOwnCount = _byName.GetAlternateLookup<ReadOnlySpan<char>>().ContainsKey(name) || MayGetOwnCount(slot, name);
+            AddTo(slot, usesOwnCount ? name : [], change);
         }
     }
 
@@ -96,10 +96,14 @@ internal sealed class DatabaseCounts
         _byName.Select(static one => (one.Key, one.Value.Slot, one.Value.Count))
             .Concat(_shared.Select(static one => ("", one.Key, one.Value)));
 
+    // The database's name, which stands between the marker and the closing brace of the key's prefix; empty if the key is in no database.
     private static ReadOnlySpan<byte> NameIn(ReadOnlySpan<byte> key) =>
         RedisDatabase.PrefixLength(key) is > 0 and var length ? key[RedisDatabase.Mark.Length..(length - 1)] : [];
 
     private static bool IsNumbered(ReadOnlySpan<char> name) => name is [>= '1' and <= '9'] or ['1', >= '0' and <= '5'];
+
+    private bool MayGetOwnCount(Slot slot, ReadOnlySpan<char> name) =>
+        IsNumbered(name) || (_byName.Count < MaxCounted && !_shared.ContainsKey(slot));
 
     // An empty name means the shared count of the slot.
     private void AddTo(Slot slot, ReadOnlySpan<char> name, RecordCount change)

@@ -23,13 +23,13 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     /// <summary>The longest key that fits into the indexes, in bytes.</summary>
     public const int MaxKeyBytes = RecordCache.MaxKeyBytes - StagedKeys.PrefixBytes;
 
-    private const int SmallBytes = 256;
+    private const int MaxStackBytes = 256;
 
-    private static readonly byte[] End = [byte.MaxValue];
+    private static readonly byte[] End = [byte.MaxValue]; // sorts after all entries
 
     private byte[] _from = []; // The search for the next key starts here. All lower entries have been skipped.
-    private bool _isAtFirst; // _from is an entry, or the end.
-    private long _skippedMs; // the time of the last skipped entry
+    private bool _isFromExact; // _from is the next entry itself, or End. If false, _from is only a lower bound, and FindFirst must search.
+    private long _skippedMs; // the latest expiry time of an entry that was skipped because its slot is held; 0 for none
     private bool _hasSkippedLocked;
 
     /// <summary>Whether a transaction or a script holds a key. Such a key is skipped too, until <see cref="Unlocked"/>.</summary>
@@ -44,9 +44,10 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         get;
         set
         {
+            // If a slot is released, keys of it may have been skipped. So the search starts again from the beginning.
             if (_skippedMs > 0 && !field.Except(value).IsEmpty)
             {
-                (_from, _isAtFirst, _skippedMs) = ([], false, 0);
+                (_from, _isFromExact, _skippedMs) = ([], false, 0);
             }
 
             field = value;
@@ -71,22 +72,24 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         }
 
         var length = sizeof(long) + key.Length;
-        var entry = length <= SmallBytes ? stackalloc byte[length] : new byte[length];
+        var entry = length <= MaxStackBytes ? stackalloc byte[length] : new byte[length];
         key.CopyTo(entry[sizeof(long)..]);
         if (oldMs != 0)
         {
             BinaryPrimitives.WriteInt64BigEndian(entry, oldMs);
             entries.Delete(entry);
-            _isAtFirst &= !entry.SequenceEqual(_from);
+            _isFromExact &= !entry.SequenceEqual(_from);
         }
 
         if (newMs != 0)
         {
             BinaryPrimitives.WriteInt64BigEndian(entry, newMs);
             entries.Add(entry);
+
+            // An entry before the search position becomes the next one, unless it lies among the skipped entries and would be skipped too.
             if (entry.SequenceCompareTo(_from) < 0 && !(newMs <= _skippedMs && Held.Contains(Slot.Of(key))))
             {
-                (_from, _isAtFirst) = (entry.ToArray(), true);
+                (_from, _isFromExact) = (entry.ToArray(), true);
             }
         }
     }
@@ -95,7 +98,10 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     /// Removes and returns the first keys that have expired and are neither held nor locked. Stops early if the index must be read from the
     /// disk.
     /// </summary>
-    /// <remarks>The list ends at the first garbage record, because that record stands for all the pages that are removed with it.</remarks>
+    /// <remarks>
+    /// A <em>garbage record</em> stands for all pages of a deleted collection, which are removed with it. That is much work, so the list
+    /// ends after the first such record.
+    /// </remarks>
     public List<byte[]> Take(long logTimeMs, int limit)
     {
         var keys = new List<byte[]>();
@@ -116,7 +122,8 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
                 _skippedMs = Math.Max(_skippedMs, NextMs);
             }
 
-            (_from, _isAtFirst) = ([.. _from, 0], false);
+            // The entry with a zero byte appended is the smallest possible entry after it.
+            (_from, _isFromExact) = ([.. _from, 0], false);
         }
 
         return keys;
@@ -127,20 +134,22 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     {
         if (_hasSkippedLocked)
         {
-            (_from, _isAtFirst, _skippedMs, _hasSkippedLocked) = ([], false, 0, false);
+            (_from, _isFromExact, _skippedMs, _hasSkippedLocked) = ([], false, 0, false);
         }
     }
 
-    /// <summary>Makes <see cref="NextMs"/> exact. False if it has requested entries from the disk.</summary>
+    /// <summary>
+    /// Makes <see cref="NextMs"/> exact. False if it has requested entries from the disk. It moves the search position to the next entry.
+    /// </summary>
     public bool FindFirst()
     {
-        if (!_isAtFirst)
+        if (!_isFromExact)
         {
             var first = new KeysOf(1);
-            var unknown = entries.Count == 0 ? null : entries.VisitKnown([], _from, ref first);
-            (_from, _isAtFirst) = (unknown ?? first.Keys.FirstOrDefault(End), unknown is null);
+            var firstOnDisk = entries.Count == 0 ? null : entries.VisitKnown([], _from, ref first);
+            (_from, _isFromExact) = (firstOnDisk ?? first.Keys.FirstOrDefault(End), firstOnDisk is null);
         }
 
-        return _isAtFirst;
+        return _isFromExact;
     }
 }

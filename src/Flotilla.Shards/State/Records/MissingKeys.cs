@@ -75,10 +75,17 @@ internal sealed class MissingKeys(LogIndex start)
     }
 
     /// <summary>Whether a key may have been written after a moment. Its record must be fetched.</summary>
-    public bool MayBeWritten(StateMachine machine, ReadOnlyMemory<byte> key, Version moment) =>
-        moment with { Counter = 0, Sub = 0 } != machine.StretchOf(Slot.Of(key.Span))
-        || moment.Counter < _forgottenEnd.Value
-        || _recent.GetValueOrDefault(key).CompareTo(moment) > 0
-        || _older.GetValueOrDefault(key).CompareTo(moment) > 0
-        || (machine.Records.TryGet(key.Span, out var record) && record.Version.CompareTo(moment) > 0);
+    public bool MayBeWritten(StateMachine machine, ReadOnlyMemory<byte> key, Version moment)
+    {
+        // The key's history is unknown if its slot has moved or changed its mode since, or if removals since then may be forgotten.
+        var epochsHaveChanged = moment with { Counter = 0, Sub = 0 } != machine.StretchOf(Slot.Of(key.Span));
+        if (epochsHaveChanged || moment.Counter < _forgottenEnd.Value)
+        {
+            return true;
+        }
+
+        var wasWrittenAndRemoved =
+            _recent.GetValueOrDefault(key).CompareTo(moment) > 0 || _older.GetValueOrDefault(key).CompareTo(moment) > 0;
+        return wasWrittenAndRemoved || (machine.Records.TryGet(key.Span, out var record) && record.Version.CompareTo(moment) > 0);
+    }
 }

@@ -31,7 +31,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     private LogIndex Entry => machine.LastApplied.Next;
 
-    private WriteOrigin Plain => new(machine.LogTimeMs, IsRedis: false);
+    private WriteOrigin PlainOrigin => new(machine.LogTimeMs, IsRedis: false);
 
     public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record) =>
         Store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
@@ -40,9 +40,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     public long ExpiryOf(ReadOnlyMemory<byte> key) =>
         machine.Expiry.Count > 0 && Store.TryGet(key.Span, out var record) ? record.ExpiresAtMs : 0;
 
-    public void Put(in Record record, long oldExpiryMs) => Put(in record, oldExpiryMs, Plain);
+    public void Put(in Record record, long oldExpiryMs) => Put(in record, oldExpiryMs, PlainOrigin);
 
-    public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, Plain);
+    public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, PlainOrigin);
 
     /// <summary>Writes one change of a batch that has succeeded.</summary>
     public void Write(ChangeSet.Change change, Version version, WriteOrigin origin)
@@ -70,7 +70,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     public void Expire(byte[] key)
     {
         Version? version = !HiddenRange.Contains(key) && Store.TryGet(key, out var record) ? record.Version : null;
-        Remove(key, version, ShardEventKind.Expire, Plain);
+        Remove(key, version, ShardEventKind.Expire, PlainOrigin);
         if (version is not null)
         {
             machine.KeyEvents?.Add(KeyEventKinds.Expired, "expired", key);
@@ -82,7 +82,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     {
         machine.Guards.NoteWrite(key);
         machine.KeyEvents?.Add(KeyEventKinds.Evicted, "evicted", key);
-        Remove(key, old.Version, ShardEventKind.Delete, Plain);
+        Remove(key, old.Version, ShardEventKind.Delete, PlainOrigin);
         machine.Expiry.Change(key, old.ExpiresAtMs, 0);
     }
 
@@ -112,7 +112,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             NotifyOfPut(events, in record, oldExpiryMs, origin);
         }
 
-        KeepEnd(key.Span, origin);
+        RememberVersionAtEpochEnd(key.Span, origin);
         DropPages(key.Span, value.Span, origin);
         if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.Read(value) is { } root)
         {
@@ -182,7 +182,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     // visibleVersion is null if clients could not see the record.
     private void Remove(ReadOnlySpan<byte> key, Version? visibleVersion, ShardEventKind cause, WriteOrigin origin)
     {
-        KeepEnd(key, origin);
+        RememberVersionAtEpochEnd(key, origin);
         DropPages(key, [], origin);
         Store.Remove(key);
         machine.Removals.Note(key, machine.Epochs.State.ModeEpoch);
@@ -202,6 +202,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             Store.Cache?.KnowMissing(key);
         }
 
+        // The old expiry time is looked up only if there can be one: a new record has none, and pages never expire.
         var isPage = HiddenKeys.Is(HiddenKind.Page, key);
         machine.Expiry.Change(key, !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0, record?.ExpiresAtMs ?? 0);
         if (isPage && record is { } page)
@@ -220,7 +221,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     // Called before a record is replaced or removed. If the record is a collection with pages, this writes a hidden garbage record that
     // expires in the next millisecond. The pages are deleted when that record expires.
-    private void DropPages(ReadOnlySpan<byte> key, ReadOnlySpan<byte> next, WriteOrigin origin)
+    private void DropPages(ReadOnlySpan<byte> key, ReadOnlySpan<byte> newValue, WriteOrigin origin)
     {
         if (!Store.HasHidden || !Store.TryGet(key, out var old))
         {
@@ -233,8 +234,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             return;
         }
 
-        // A slot that has left gets no new record, which its purge might miss.
-        if (Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next) && machine.Ownership.EpochOf(Slot.Of(key)) != 0)
+        // No garbage record is needed if the value stays the same. None is written into a slot that has moved away either, because the
+        // purge that deletes the slot's records might miss it.
+        if (Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(newValue) && machine.Ownership.EpochOf(Slot.Of(key)) != 0)
         {
             WriteHidden(garbage.Key, new Record(garbage.Key, garbage.Value, old.Version, origin.LogTimeMs + 1), isNew: true);
         }
@@ -242,7 +244,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     // Called before a record changes. If the key is unchanged since the last register epoch ended, this saves its version in LastEnd. A
     // client that retries a write of that epoch needs the version to learn whether the write took effect.
-    private void KeepEnd(ReadOnlySpan<byte> key, WriteOrigin origin)
+    private void RememberVersionAtEpochEnd(ReadOnlySpan<byte> key, WriteOrigin origin)
     {
         if (machine.LastEnd is not { } end || machine.Epochs.State.IsRunning || !end.IsOpen(origin.LogTimeMs))
         {
@@ -250,11 +252,15 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
 
         var slot = Slot.Of(key);
-        var there = Store.TryGet(key, out var record) ? record.Version : Version.None;
-        var after = machine.StretchOf(slot) with { ModeEpoch = end.ModeEpoch };
-        if (there.IsNone ? machine.Removals.NoneFrom(after.ModeEpoch - 1, slot) : there.CompareTo(after) < 0)
+        var storedVersion = Store.TryGet(key, out var record) ? record.Version : Version.None;
+        var firstVersionAfterEpoch = machine.StretchOf(slot) with { ModeEpoch = end.ModeEpoch };
+
+        // A missing key is unchanged if its slot has lost no record since the epoch began. A record is unchanged if its version is old.
+        if (storedVersion.IsNone
+            ? machine.Removals.NoneFrom(firstVersionAfterEpoch.ModeEpoch - 1, slot)
+            : storedVersion.CompareTo(firstVersionAfterEpoch) < 0)
         {
-            end.Note(key, there);
+            end.Note(key, storedVersion);
         }
     }
 }

@@ -37,7 +37,7 @@ internal static class ScanPages
     /// <returns>Null if records must be read from the disk. A page reflects a single moment, so the read then starts over.</returns>
     /// <remarks>
     /// A page ends early if it has skipped too much. A page that has no record yet cannot end, so it remembers the skipped range as empty
-    /// instead.
+    /// instead, in <paramref name="empty"/>. The caller passes that range to the next try.
     /// </remarks>
     public static ScanPage? Read(
         ChecksummedStore records, SlotSet slots, long logTimeMs, HeldSlots? holds, in ScanRequest request, ref EmptyRange? empty)
@@ -50,28 +50,7 @@ internal static class ScanPages
         var collector = new Collector(slots, logTimeMs, holds, request);
         if (request.Keys is { } keys)
         {
-            for (var i = 0; i < keys.Count; i++)
-            {
-                var key = keys[i];
-                if (!records.Fetch(key.Span))
-                {
-                    _ = records.Fetch(keys.Take(i + 1));
-                    // Prefetches only some of the keys, since the page may fill up before the rest is needed.
-                    records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether));
-                    return null;
-                }
-
-                if (records.TryGet(key.Span, out var record) && collector.Admits(key.Span, record.Value.Length, record.ExpiresAtMs))
-                {
-                    collector.Records.Add(record with { Key = key, Value = record.KeepValue() });
-                }
-                else if (collector.More)
-                {
-                    break;
-                }
-            }
-
-            return new ScanPage(ResultCode.Ok, collector.Records, collector.More) { MeetsHold = collector.MeetsHold };
+            return ReadListedKeys(records, keys, ref collector);
         }
 
         // An earlier try may have found the start of the range empty. That is still true if the store has tracked the range since.
@@ -79,9 +58,13 @@ internal static class ScanPages
         var from = wasTracked && empty!.Slots.Equals(slots) ? empty.End : request.From;
 
         // A scan without values reads its keys through a cursor, which bypasses the cache.
-        var cursor = request.OmitsValues && records.Cache is { IsWhole: false }
-            ? empty?.Cursor ?? records.OpenKeys(Prefixes.Behind(request.Prefix.Span), most: Math.Max(MinKeysPerRead, request.Limit + 1))
-            : null;
+        RecordCursor? cursor = null;
+        if (request.OmitsValues && records.Cache is { IsWhole: false })
+        {
+            var keysPerRead = Math.Max(MinKeysPerRead, request.Limit + 1);
+            cursor = empty?.Cursor ?? records.OpenKeys(Prefixes.Behind(request.Prefix.Span), most: keysPerRead);
+        }
+
         var firstOnDisk = cursor is null
             ? records.VisitVisible(request.Prefix.Span, from.Span, ref collector)
             : VisitKeys(cursor, request.Prefix, from, ref collector);
@@ -91,15 +74,18 @@ internal static class ScanPages
             return new ScanPage(ResultCode.Ok, [], More: false) { MeetsHold = true };
         }
 
+        // The next records are on the disk. Usually the read starts over once they have arrived. It ends early instead if what it has
+        // passed would not stay in memory: because it bypasses the cache, or has skipped too many records.
         var endsEarly = firstOnDisk is not null && (cursor is not null || collector.LeftOutBytes > MaxLeftOutBytes);
         if (endsEarly && collector.Records.Count == 0)
         {
-            from = firstOnDisk;
+            from = firstOnDisk; // Nothing was found up to here, so the next try can begin at this key.
         }
 
         // A page that ends early is returned if it has a record. Any other page that needs the disk waits.
         var waits = firstOnDisk is not null && !(endsEarly && collector.Records.Count > 0);
-        empty = waits && !from.Equals(request.From) ? new EmptyRange(request, slots) { End = from, Cursor = cursor } : null;
+        var hasEmptyStart = !from.Equals(request.From);
+        empty = waits && hasEmptyStart ? new EmptyRange(request, slots) { End = from, Cursor = cursor } : null;
         if (empty is not null)
         {
             records.EmptyRanges.Add(empty);
@@ -107,6 +93,34 @@ internal static class ScanPages
         }
 
         return waits ? null : new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly);
+    }
+
+    private static ScanPage? ReadListedKeys(ChecksummedStore records, IReadOnlyList<ReadOnlyMemory<byte>> keys, ref Collector collector)
+    {
+        for (var i = 0; i < keys.Count; i++)
+        {
+            var key = keys[i];
+            if (!records.Fetch(key.Span))
+            {
+                // The next try needs all records up to this one in memory together.
+                _ = records.Fetch(keys.Take(i + 1));
+
+                // Prefetches only some of the later keys, since the page may fill up before the rest is needed.
+                records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether));
+                return null;
+            }
+
+            if (records.TryGet(key.Span, out var record) && collector.TryReserve(key.Span, record.Value.Length, record.ExpiresAtMs))
+            {
+                collector.Records.Add(record with { Key = key, Value = record.KeepValue() });
+            }
+            else if (collector.More)
+            {
+                break;
+            }
+        }
+
+        return new ScanPage(ResultCode.Ok, collector.Records, collector.More) { MeetsHold = collector.MeetsHold };
     }
 
     // Like VisitVisible, but bypasses the cache. It jumps over the hidden range, which holds internal records. Returns the first key that
@@ -154,7 +168,7 @@ internal static class ScanPages
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
             value = request.OmitsValues ? value[..Math.Min(value.Length, RecordSelection.TypeBytes)] : value;
-            if (Admits(key, value.Length, expiresAtMs))
+            if (TryReserve(key, value.Length, expiresAtMs))
             {
                 // One array for key and value halves the allocations.
                 var copy = new byte[key.Length + value.Length];
@@ -166,8 +180,11 @@ internal static class ScanPages
             return !More;
         }
 
-        /// <summary>Whether a record is the next one of the page. Sets <see cref="More"/> if it would be, but the page is full.</summary>
-        public bool Admits(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
+        /// <summary>
+        /// Counts a record against the page's limits. False if the record must be skipped, or if the page is full, which sets
+        /// <see cref="More"/>.
+        /// </summary>
+        public bool TryReserve(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
         {
             if (LogTime.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)) || HiddenRange.Contains(key))
             {

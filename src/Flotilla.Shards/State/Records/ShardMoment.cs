@@ -14,14 +14,14 @@ namespace Flotilla.Shards.State.Records;
 /// <remarks><code>moment = modeEpoch:varint  index:varint  slots (ShardLogCodec)</code></remarks>
 public sealed class ShardMoment
 {
-    private readonly Version _last;
+    private readonly Version _highestVersion; // the highest possible version at this moment, without a slot epoch
     private readonly SlotEpochs _slots;
 
     /// <summary>Reads <see cref="ScanPage.Moment"/>.</summary>
     public ShardMoment(ReadOnlyMemory<byte> encoded)
     {
         var reader = new EncodedReader<MalformedPayloadException>(encoded);
-        _last = new Version(0, (uint)reader.Varint(uint.MaxValue), reader.Varint(ulong.MaxValue), ulong.MaxValue);
+        _highestVersion = new Version(0, (uint)reader.Varint(uint.MaxValue), reader.Varint(ulong.MaxValue), ulong.MaxValue);
         _slots = reader.Slots();
     }
 
@@ -30,7 +30,7 @@ public sealed class ShardMoment
 
     /// <summary>Whether a record was written after this moment. The shard must have served the record's slot at this moment.</summary>
     public bool Precedes(in Record record) =>
-        record.Version.CompareTo(_last with { SlotEpoch = _slots[Slot.Of(record.Key.Span)].Value }) > 0;
+        record.Version.CompareTo(_highestVersion with { SlotEpoch = _slots[Slot.Of(record.Key.Span)].Value }) > 0;
 
     /// <summary>Encodes the present moment of a shard for some of its slots; nothing if there are none.</summary>
     internal static ReadOnlyMemory<byte> Of(StateMachine machine, SlotSet slots)

@@ -11,8 +11,9 @@ namespace Flotilla.Shards.State.Scripting;
 /// <remarks>
 /// <list type="number">
 /// <item><b>While a hold lasts, nobody observes that a record has expired since the hold began.</b> Such records are not removed, and
-/// linearizable reads of them wait. So a batch with a guard may still run at the hold's time.</item>
-/// <item><b>Anything that could observe such an expiry ends the hold:</b> any command for the slot, a Freeze, a register epoch.</item>
+/// linearizable reads of them wait. So the script's writes may still be applied as of the time at which the hold began.</item>
+/// <item><b>Anything that could observe such an expiry ends the hold:</b> any command for the slot, the freezing of the slot for a move,
+/// and a switch to a leaderless mode.</item>
 /// <item><b>An unused hold ends too:</b> with a new term, and at its deadline in log time.</item>
 /// </list>
 /// <code>holds = count:varint   count × (slot:varint  time:varint  until:varint)</code>
@@ -34,7 +35,10 @@ internal sealed class HeldSlots(StateMachine machine)
 
     public bool Has(Slot slot) => Any && _holds.ContainsKey(slot.Value);
 
-    /// <summary>Whether a fetched record has expired since the hold of its slot began. A script may still renew it.</summary>
+    /// <summary>
+    /// Whether only a hold keeps a key's record alive: it has expired by the log time, but not by the time at which its slot's clock was
+    /// stopped. A script may still renew it. The record must be in memory.
+    /// </summary>
     public bool Keeps(ReadOnlySpan<byte> key) => Any && machine.Store.TryGet(key, out var record) && Keeps(key, record.ExpiresAtMs);
 
     /// <summary>Whether a record with this key and expiry has expired since the hold of its slot began.</summary>

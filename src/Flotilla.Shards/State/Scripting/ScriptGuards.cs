@@ -15,8 +15,8 @@ namespace Flotilla.Shards.State.Scripting;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item><b>Each slot has a mark, which changes with every write to it.</b> Expiry and garbage leave it alone. The slot's arrival, a
-/// register epoch, a recovery, a new level and a correction of the wall time change it too.</item>
+/// <item><b>Each slot has a mark, which changes with every write to it.</b> Removing expired records does not change it. The slot's
+/// arrival, a leaderless period, a recovery, a new format level and a correction of the wall time change it too.</item>
 /// <item><b>The first batch of a round runs only on the mark that the round began with.</b></item>
 /// <item><b>Each later batch runs only directly after the whole batch before it.</b> Only that leaves the mark which it expects. A
 /// duplicate, a refusal, a failed <c>WATCH</c> or a truncated sub-batch does not.</item>
@@ -28,6 +28,7 @@ namespace Flotilla.Shards.State.Scripting;
 /// </remarks>
 internal sealed class ScriptGuards(StateMachine machine)
 {
+    // For each slot, the number from which its mark is computed. A write increments it, and a complete batch of scripts replaces it.
     private readonly Dictionary<ushort, ulong> _marks = [];
 
     public HeldSlots Holds { get; } = new(machine);
@@ -35,7 +36,11 @@ internal sealed class ScriptGuards(StateMachine machine)
     /// <summary>The present mark of a slot.</summary>
     public ulong MarkOf(Slot slot) => MarkAfter(slot, _marks.GetValueOrDefault(slot.Value));
 
-    /// <summary>The mark that a slot has after a batch with this <see cref="ScriptGuard.Next"/>.</summary>
+    /// <summary>
+    /// The mark that a slot has when its stored number is <paramref name="next"/>, as after a batch with this
+    /// <see cref="ScriptGuard.Next"/>. The mark is a hash of that number and of everything else that must invalidate a script's run: the
+    /// slot's epochs, the format level and the offset of the wall time.
+    /// </summary>
     public ulong MarkAfter(Slot slot, ulong next)
     {
         var stretch = machine.StretchOf(slot);

@@ -16,9 +16,9 @@ namespace Flotilla.Shards.State.Transactions;
 /// </summary>
 /// <remarks>
 /// <code>
-/// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  origin:u8  list of key:bytes  list of change
-///          [list of overwritten:bytes  subStep:varint]     only if origin is 2
-/// origin = 0 for an atomic batch, 1 for Redis, 2 for Redis with overwritten values
+/// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  source:u8  list of key:bytes  list of change
+///          [list of overwritten:bytes  subStep:varint]     only if source is 2
+/// source = 0 for an atomic batch, 1 for Redis, 2 for Redis with overwritten values
 /// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint)
 /// </code>
 /// </remarks>
@@ -29,7 +29,7 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
 {
     private const int BytesBesideKey = 128;
     private const int BytesBesideValue = 40;
-    private const byte WithOverwritten = 2;
+    private const byte WithOverwritten = 2; // the highest value of the source byte, see the remarks
 
     /// <summary>The version that the part's writes get, each with the epoch of its own slot.</summary>
     internal Version Version { get; init; }
@@ -37,7 +37,9 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// <summary>The earliest expiry time of the records that the share has found.</summary>
     internal long DueMs { get; init; }
 
-    /// <summary>See <see cref="StepKind.Pin"/>.</summary>
+    /// <summary>
+    /// Whether the part only blocks writers while its keys are read, and is never committed (<see cref="StepKind.Pin"/>).
+    /// </summary>
     internal bool IsPin { get; init; }
 
     /// <summary>Whether the share is a Redis transaction rather than an atomic batch.</summary>
@@ -52,7 +54,10 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// <summary>The keyspace notifications of the part's Redis commands. Not part of the state, so a restart loses them.</summary>
     internal KeyEvent[] Events { get; init; } = [];
 
-    /// <summary>See <see cref="TransactionStep.Overwritten"/>.</summary>
+    /// <summary>
+    /// The values of earlier MSETs of the same keys that commit together with this part. Only watchers see them
+    /// (<see cref="TransactionStep.Overwritten"/>).
+    /// </summary>
     internal ReadOnlyMemory<byte>[] Overwritten { get; init; } = [];
 
     /// <summary>How far apart the versions of the overwritten writes are. A recovery before the Finish must not change that.</summary>
@@ -79,21 +84,24 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
         {
             Version = reader.Version(),
             DueMs = reader.Ms(),
-            IsPin = reader.Int32(0, 1) == 1,
+            IsPin = ReadFlag(ref reader),
         };
-        var origin = reader.Int32(0, WithOverwritten);
+        var source = reader.Int32(0, WithOverwritten);
         return part with
         {
-            IsOfRedis = origin > 0,
+            IsOfRedis = source > 0,
             Keys = reader.List(static (ref from) => from.Bytes()),
             Changes = reader.List(static (ref from) =>
             {
-                var (key, wasWritten, isNew) = (from.Bytes(), from.Int32(0, 1) == 1, from.Int32(0, 1) == 1);
-                Record? record = from.Int32(0, 1) == 1 ? new Record(key, from.Bytes(), default, from.Ms()) : null;
+                var key = from.Bytes();
+                var wasWritten = ReadFlag(ref from);
+                var isNew = ReadFlag(ref from);
+                var hasRecord = ReadFlag(ref from);
+                Record? record = hasRecord ? new Record(key, from.Bytes(), default, from.Ms()) : null;
                 return new ChangeSet.Change(key, record, wasWritten, isNew);
             }),
-            Overwritten = origin == WithOverwritten ? reader.List(static (ref from) => from.Bytes()) : [],
-            SubStep = origin == WithOverwritten ? reader.Varint(ulong.MaxValue) : 0,
+            Overwritten = source == WithOverwritten ? reader.List(static (ref from) => from.Bytes()) : [],
+            SubStep = source == WithOverwritten ? reader.Varint(ulong.MaxValue) : 0,
         };
     }
 
@@ -104,7 +112,8 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
         writer.Varint((ulong)LogTimeMs);
         writer.Version(Version);
         writer.Varint((ulong)DueMs);
-        writer.Append([Convert.ToByte(IsPin), Overwritten.Length > 0 ? WithOverwritten : Convert.ToByte(IsOfRedis)]);
+        var source = Overwritten.Length > 0 ? WithOverwritten : Convert.ToByte(IsOfRedis);
+        writer.Append([Convert.ToByte(IsPin), source]);
         writer.List(Keys, static (to, key) => to.Bytes(key.Span));
         writer.List(Changes, static (to, change) =>
         {
@@ -130,4 +139,7 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// transactions cannot starve it. This exception ends once a record that the part has found appears expired.</para>
     /// </summary>
     internal bool HoldsUp(LogIndex firstBlockedAt, long logTimeMs) => !IsPin && (Index <= firstBlockedAt || DueMs <= logTimeMs);
+
+    private static bool ReadFlag<T>(ref EncodedReader<T> reader)
+        where T : IMalformed => reader.Int32(0, 1) == 1;
 }

@@ -102,14 +102,16 @@ public sealed class TransactionTable
     /// </summary>
     internal Settlement.Finish Abort(Settlement.Abort step, LogIndex index)
     {
-        var ends = new List<(UInt128, LogIndex)>();
+        var outcomes = new List<(UInt128, LogIndex)>();
         foreach (var attempt in step.Attempts)
         {
+            // A decision without committed parts is an abort. An existing decision stays. The outcome is the log index of the requester's
+            // committed part, or 0 if it has none.
             _decisions.TryAdd(attempt.Id, new Decision(attempt, index, Committed: []));
-            ends.Add((attempt.Id, _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Requester).Index));
+            outcomes.Add((attempt.Id, _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Requester).Index));
         }
 
-        return new Settlement.Finish(step.Requester, ends);
+        return new Settlement.Finish(step.Requester, outcomes);
     }
 
     /// <summary>Removes a shard that has finished from the decisions, and deletes each decision that no other shard needs.</summary>

@@ -45,8 +45,8 @@ public sealed class EventLog
     private const int SmallValueBytes = 128;
 
     private readonly ulong _offset;
-    private volatile EventLog? _older;
-    private long _bytesUntilOlderEnd; // the second log is dropped once this many more bytes are allocated
+    private volatile EventLog? _older; // the second log, see "Older events" in the remarks; null if there is none
+    private long _bytesUntilOlderLogIsDropped; // counts down as segments are allocated
     private volatile EventSegment _head;
     private EventSegment _tail;
     private long _bytes;
@@ -106,7 +106,7 @@ public sealed class EventLog
     {
         var segment = new EventSegment(saved.Segment.ToArray(), saved.Before) { Length = saved.Segment.Length };
         segment.LongValue = saved.LongValue.ToArray();
-        _head = _bytes == 0 ? segment : _head;
+        _head = _bytes == 0 ? segment : _head; // The first restored segment replaces the empty one.
         _tail.Next = segment;
         _tail = segment;
         _last = saved.Before;
@@ -143,7 +143,7 @@ public sealed class EventLog
     internal void AddPut(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version)
     {
         ExtendOlderLog();
-        var segment = Begin(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
+        var segment = AddSegment(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
         var at = WriteHead(segment, LongPut);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         segment.LongValue = value;
@@ -158,8 +158,10 @@ public sealed class EventLog
     /// <summary>Notes that the entry accepted slots from another shard.</summary>
     internal void AddCame(ShardId source, MoveId move) => AddNotice(ShardEventKind.Came, source, move.Begin, move.Source);
 
-    /// <summary>Notes that the entry retired the shard, and whether it ever owned slots.</summary>
-    internal void AddEnded(bool hasOwned) => AddNotice(ShardEventKind.Ended, default, hasOwned ? new LogIndex(1) : default);
+    /// <summary>
+    /// Notes that the entry retired the shard, and whether it ever owned slots. The field for the move holds that flag, as 1 or 0.
+    /// </summary>
+    internal void AddEnded(bool hasOwned) => AddNotice(ShardEventKind.Ended, default, move: hasOwned ? new LogIndex(1) : default);
 
     /// <summary>Reads the next events. False if some of them are no longer kept. Any thread.</summary>
     /// <param name="from">The reader's position.</param>
@@ -197,6 +199,7 @@ public sealed class EventLog
             return FindsFreeze(from, move);
         }
 
+        // The reader is before the floor. So the older events are searched first, and then this log from its floor on.
         return _older?.FindsFreeze(from, move) switch
         {
             null => null,
@@ -207,7 +210,7 @@ public sealed class EventLog
 
     private bool? FindsFreeze(EventPosition from, LogIndex move)
     {
-        if (Find(from) is not { } segment)
+        if (SegmentAfter(from) is not { } segment)
         {
             return null;
         }
@@ -237,7 +240,7 @@ public sealed class EventLog
         List<ShardEvent> to, out EventPosition reached)
     {
         reached = from;
-        if (Find(from) is not { } segment)
+        if (SegmentAfter(from) is not { } segment)
         {
             return false;
         }
@@ -295,7 +298,7 @@ public sealed class EventLog
     private static EventPosition Later(EventPosition a, EventPosition b) => a >= b ? a : b;
 
     /// <summary>The segment with the events after a position; null if some were dropped.</summary>
-    private EventSegment? Find(EventPosition from)
+    private EventSegment? SegmentAfter(EventPosition from)
     {
         var segment = _head;
         if (from < segment.Before)
@@ -321,6 +324,7 @@ public sealed class EventLog
         segment.Length = Encoded.WriteVarint(segment.Bytes, at, group.Value);
     }
 
+    // Every event begins with a head: its kind, the index of its entry, and its number within that entry.
     private int HeadSize() => 1 + Encoded.VarintSize(_entry.Value) + Encoded.VarintSize(_ordinal);
 
     private int WriteHead(EventSegment segment, ShardEventKind kind)
@@ -342,19 +346,21 @@ public sealed class EventLog
 
         if (!_tail.LongValue.IsEmpty)
         {
-            return Begin(Math.Max(size, FirstSegmentBytes)); // Another long value may end this segment soon.
+            return AddSegment(Math.Max(size, FirstSegmentBytes)); // Another long value may end this segment soon.
         }
 
         var space = Math.Max(size, _nextSegmentBytes);
         _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, SegmentBytes);
-        return Begin(space);
+        return AddSegment(space);
     }
 
-    private EventSegment Begin(int space)
+    private EventSegment AddSegment(int space)
     {
         _bytes += space;
-        _bytesUntilOlderEnd -= space;
+        _bytesUntilOlderLogIsDropped -= space;
         var dropped = DropOldest();
+
+        // Reuses the array of the dropped segment, if it has the right size and no reader has borrowed it.
         var array = dropped?.Bytes.Length == space && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(space);
         var segment = new EventSegment(array, _last);
         _tail.Next = segment;
@@ -380,11 +386,11 @@ public sealed class EventLog
 
     // Small values alone gain little from a second log, and would pay for a copy of each event. So older events are kept only until
     // the newest large value has passed through both logs.
-    private void ExtendOlderLog() => _bytesUntilOlderEnd = MaxBytes + (MaxBytes / 2);
+    private void ExtendOlderLog() => _bytesUntilOlderLogIsDropped = MaxBytes + (MaxBytes / 2);
 
     private void KeepAsOlder(EventSegment segment)
     {
-        if (_bytesUntilOlderEnd <= 0)
+        if (_bytesUntilOlderLogIsDropped <= 0)
         {
             _older = null;
             return;

@@ -27,6 +27,9 @@ public static class WatchCursor
 
     private const byte Format = 1;
     private const int MaxShards = 1 << 20;
+    private const int HeaderBytes = 1 + sizeof(ulong); // the format and the cluster
+    private const int CrcBytes = sizeof(uint);
+    private const int MinBytes = HeaderBytes + 1 + CrcBytes; // with a count of 0 shards
 
     /// <summary>
     /// A checksum of the groups in whose logs the positions lie. Two groups can have one shard number, and a position in the log of one
@@ -52,7 +55,7 @@ public static class WatchCursor
     public static string Encode(ulong cluster, IReadOnlyList<(ShardId Shard, EventPosition At)> positions, uint groups = 0)
     {
         ArgumentNullException.ThrowIfNull(positions);
-        var size = 1 + sizeof(ulong) + Encoded.VarintSize((uint)positions.Count) + sizeof(uint);
+        var size = HeaderBytes + Encoded.VarintSize((uint)positions.Count) + CrcBytes;
         size += groups == 0 ? 0 : Encoded.VarintSize(groups);
         foreach (var (shard, position) in positions)
         {
@@ -62,7 +65,7 @@ public static class WatchCursor
         Span<byte> bytes = size <= 1024 ? stackalloc byte[size] : new byte[size];
         bytes[0] = Format;
         BinaryPrimitives.WriteUInt64LittleEndian(bytes[1..], cluster);
-        var at = Encoded.WriteVarint(bytes, 1 + sizeof(ulong), (uint)positions.Count);
+        var at = Encoded.WriteVarint(bytes, HeaderBytes, (uint)positions.Count);
         foreach (var (shard, position) in positions)
         {
             at = Encoded.WriteVarint(bytes, at, (uint)shard.Value);
@@ -86,13 +89,19 @@ public static class WatchCursor
         }
 
         var bytes = Base64Url.DecodeFromChars(text);
+        if (bytes.Length < MinBytes || bytes[0] != Format)
+        {
+            return false;
+        }
 
-        // The last characters may contain bits that belong to no byte. Only one text is valid for each cursor.
-        if (bytes.Length < 1 + sizeof(ulong) + 1 + sizeof(uint)
-            || bytes[0] != Format
-            || BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(bytes.Length - sizeof(uint)))
-                != Crc32.Compute(bytes.AsSpan(0, bytes.Length - sizeof(uint)))
-            || !text.SequenceEqual(Base64Url.EncodeToString(bytes)))
+        var crcAt = bytes.Length - CrcBytes;
+        if (BinaryPrimitives.ReadUInt32LittleEndian(bytes.AsSpan(crcAt)) != Crc32.Compute(bytes.AsSpan(0, crcAt)))
+        {
+            return false;
+        }
+
+        // The last characters may contain bits that belong to no byte. Only the text that Encode writes for these bytes is valid.
+        if (!text.SequenceEqual(Base64Url.EncodeToString(bytes)))
         {
             return false;
         }
@@ -100,7 +109,7 @@ public static class WatchCursor
         cluster = BinaryPrimitives.ReadUInt64LittleEndian(bytes.AsSpan(1));
         try
         {
-            positions = Read(bytes.AsMemory(1 + sizeof(ulong), bytes.Length - 1 - sizeof(ulong) - sizeof(uint)), out groups);
+            positions = Read(bytes.AsMemory(HeaderBytes..crcAt), out groups);
             return true;
         }
         catch (NotACursorException)

@@ -34,17 +34,17 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
 
         // A node that listens on all addresses is found at its address in the initial cluster. Each machine may resolve a name
         // there differently.
-        var isEverywhere = IsAny(options.Rpc.Host);
-        var isOneHost = options.Rpc.Host == options.Http.Host;
-        if (!isEverywhere || rpc.IsLoopback)
+        var listensOnAll = IsAny(options.Rpc.Host);
+        var portsShareHost = options.Rpc.Host == options.Http.Host;
+        if (!listensOnAll || rpc.IsLoopback)
         {
-            var flag = isEverywhere ? $"--initial-cluster {options.NodeId}=HOST:RPC"
-                : isOneHost ? $"{options.HttpFlag} and {options.RpcFlag}"
+            var flag = listensOnAll ? $"--initial-cluster {options.NodeId}=HOST:RPC"
+                : portsShareHost ? $"{options.HttpFlag} and {options.RpcFlag}"
                 : options.RpcFlag;
             await CheckAsync(flag, rpc, others, cancellation);
         }
 
-        if (!isOneHost && !options.Http.IsLoopback)
+        if (!portsShareHost && !options.Http.IsLoopback)
         {
             await CheckAsync(options.HttpFlag, options.Http, others, cancellation);
         }
@@ -55,7 +55,7 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
             {
                 log.AdvertisedAsAnyAddress(advertised, options.NodeId);
             }
-            else if (isEverywhere && await ResolveAsync(advertised.Host, cancellation) is [])
+            else if (listensOnAll && await ResolveAsync(advertised.Host, cancellation) is [])
             {
                 log.AdvertisedAsUnknownName(advertised, advertised.Host, options.NodeId);
             }
@@ -69,19 +69,20 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
     /// <param name="cancellation">Stops the check.</param>
     public async Task CheckAsync(string flag, HostPort address, IReadOnlyList<HostPort> others, CancellationToken cancellation)
     {
-        // If no other process is known: a name is meant for other machines, and 127.0.0.1 is not.
+        // If no other process is known, a literal loopback address is taken as intended, whereas a host name is meant for other machines.
         if ((address.IsLoopback && others.Count == 0) || await LoopbackOfAsync(address.Host, cancellation) is not { } loopback)
         {
             return;
         }
 
-        var isMissed = others.Count == 0;
+        // Only this machine reaches the address. That matters unless all other known processes run on this machine too.
+        var isNeededElsewhere = others.Count == 0;
         foreach (var other in others.Where(other => !string.Equals(other.Host, address.Host, StringComparison.OrdinalIgnoreCase)))
         {
-            isMissed = isMissed || await LoopbackOfAsync(other.Host, cancellation) is null;
+            isNeededElsewhere = isNeededElsewhere || await LoopbackOfAsync(other.Host, cancellation) is null;
         }
 
-        if (isMissed)
+        if (isNeededElsewhere)
         {
             var (meaning, remedy) = address.IsLoopback ? ("", "")
                 : ($", which is {loopback} here", $", or remove {address.Host} from the line for {loopback} in /etc/hosts");

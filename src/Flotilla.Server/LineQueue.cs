@@ -50,8 +50,12 @@ public sealed class LineQueue : TextWriter
         {
             lock (_gate)
             {
-                return _failure ?? (_dropped > 0 ? $"nobody reads it, and {_dropped} lines are lost. Restart the program "
-                    + "that reads it" : null);
+                if (_failure is { } failure)
+                {
+                    return failure;
+                }
+
+                return _dropped > 0 ? $"nobody reads it, and {_dropped} lines are lost. Restart the program that reads it" : null;
             }
         }
     }

@@ -8,7 +8,10 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Server;
 
-/// <summary>Connects the replicas of a node, with or without a Redis port, to the subscribers at all nodes. Thread-safe.</summary>
+/// <summary>
+/// Connects the replicas of a node, with or without a Redis port, to the pub/sub subscribers at all nodes: it publishes the replicas'
+/// keyspace notifications in the background, and counts the subscribers of a channel. Thread-safe.
+/// </summary>
 internal sealed class NodeChannels : IChannels
 {
     /// <summary>The approximate number of bytes of notifications that are published together.</summary>
@@ -22,7 +25,7 @@ internal sealed class NodeChannels : IChannels
     private readonly Lock _gate = new();
     private List<KeyEvent> _waiting = [];
     private long _waitingBytes;
-    private Task? _sending;
+    private Task? _sending; // The task that publishes the waiting events; null while there are none.
     private volatile Served? _served;
     private volatile Subscribers? _subscribers;
 
@@ -47,6 +50,7 @@ internal sealed class NodeChannels : IChannels
         var bytes = events.Sum(static one => (long)one.Key.Length + BytesBesideKey);
         lock (_gate)
         {
+            // Dropped events are counted too. A total above the limit tells TakeWaiting that some were dropped.
             _waitingBytes += bytes;
             _waiting.AddRange(_waitingBytes <= _maxWaitingBytes ? events : []);
             _sending ??= Machine.Current.Pool.Run(SendAsync);

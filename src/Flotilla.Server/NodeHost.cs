@@ -196,6 +196,9 @@ public sealed class NodeHost : IAsyncDisposable
     private async Task EnterClusterAsync(NodeStorage storage, NodeRpcServices rpc, ILogger log, CancellationToken cancellation)
     {
         var directory = storage.Directory;
+
+        // A cluster id of 0 means that the directory belongs to no cluster yet. An initial node that need not wait for others gets its
+        // cluster now. Any other node opens its RPC port below, and waits.
         if (directory.ClusterId == 0 && !_options.Enters && Bootstrapper.BootstrapAtOnce(_options, directory.Incarnation) is { } first)
         {
             await Ports.TryAsync(_options, _loops, _loggers, cancellation);

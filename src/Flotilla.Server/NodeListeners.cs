@@ -55,9 +55,11 @@ internal sealed class NodeListeners(
     /// <summary>Why this node does not serve yet, and what to do; null once it does.</summary>
     public string? NotServing()
     {
+        // A node that began with an empty directory has no data to load. Once it has a cluster, requests wait for its start instead of
+        // being refused.
         if (startup.Entry is { } entry)
         {
-            return entry.IsWaiting ? entry.Explain(HowToAdd) : null; // The node has no data to read, so requests wait.
+            return entry.IsWaiting ? entry.Explain(HowToAdd) : null;
         }
 
         return startup.Activity is { } doing ? $"Node {options.NodeId} is starting: it is {doing}. It joins its cluster afterwards." : null;

@@ -34,11 +34,7 @@ internal sealed class NodeRpcServices(
         var services = new RpcServices(loggers)
         {
             Later = served is null ? _services.Task : null,
-            Refusal = (path, connection) => Refused(path, connection)
-                ?? Starting(path)
-                ?? (path is JoinCodec.AdoptPath or BootstrapCodec.ProbePath or PeerCodec.StreamPath || !startup.IsWaiting
-                    ? null
-                    : NotJoinedToPeers()),
+            Refusal = (path, connection) => Refused(path, connection) ?? Starting(path) ?? WithoutCluster(path),
             Http1Answer = () =>
                 $"{listeners.Reachable(listeners.Rpc)} is where node {options.NodeId} serves other nodes and gRPC clients (RPC). "
                     + $"HTTP is served at {listeners.Reachable(listeners.Http)}. Nothing was done.",
@@ -62,6 +58,10 @@ internal sealed class NodeRpcServices(
 
         return services;
     }
+
+    // A node that waits for a cluster serves only the methods by which it can get one. Null if the call may go on.
+    private RpcStatus? WithoutCluster(string path) =>
+        path is JoinCodec.AdoptPath or BootstrapCodec.ProbePath or PeerCodec.StreamPath || !startup.IsWaiting ? null : NotJoinedToPeers();
 
     private async Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream)
     {

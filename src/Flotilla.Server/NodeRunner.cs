@@ -88,9 +88,12 @@ public sealed class NodeRunner : INodeRunner
                 {
                     await host.AbortAsync();
                     var reason = await host.Failed;
-                    return reason is NodeRebuildsException
-                        ? false
-                        : throw reason as NodeFailedException ?? new NodeFailedException(reason.Message, reason);
+                    if (reason is NodeRebuildsException)
+                    {
+                        return false;
+                    }
+
+                    throw reason as NodeFailedException ?? new NodeFailedException(reason.Message, reason);
                 }
             }
 

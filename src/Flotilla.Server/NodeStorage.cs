@@ -55,10 +55,10 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         var directory = Directory;
         var disk = directory.WalDisk;
         startup.Activity = "reading its log";
-        var wal = _wal = await AsideAsync(() => directory.OpenLog(options.Wal));
+        var wal = _wal = await OnOwnThreadAsync(() => directory.OpenLog(options.Wal));
         startup.Activity = "loading its records";
-        var records = await AsideAsync(directory.OpenRecords);
-        return await AsideAsync(() => build(StateOf(directory.Identity)));
+        var records = await OnOwnThreadAsync(directory.OpenRecords);
+        return await OnOwnThreadAsync(() => build(StateOf(directory.Identity)));
 
         NodeState StateOf(NodeIdentity identity) => new(
             genesis, identity.Genesis, identity.Known, identity.HasEntered, directory.Incarnation, directory.BootNumber,
@@ -117,6 +117,8 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         try
         {
             var identity = directory.Identity;
+
+            // A node that bootstrapped a cluster by itself, and has never known another node, can't join a different cluster.
             if (options.Join is { } contact
                 && identity is { ClusterId: not 0, HasEntered: false, Genesis.Members: [_] }
                 && !KnowsOthers(directory))
@@ -141,10 +143,10 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
             .Any(node => node.Record.Node != directory.NodeId.Value);
 
     /// <summary>Reads much data on a thread of its own, so that the few threads of the pool answer probes meanwhile.</summary>
-    private static async Task<T> AsideAsync<T>(Func<T> read)
+    private static async Task<T> OnOwnThreadAsync<T>(Func<T> read)
     {
         using var thread = Machine.Current.StartThread("start");
-        await thread;
+        await thread; // Continues on that thread.
         return read();
     }
 

@@ -23,9 +23,12 @@ internal static class ClusterHealth
         }
 
         var majority = (shard.Voters.Count / 2) + 1;
-        var waits = !shard.IsOpen
+
+        // A shard is open while it serves in mode quorum or async, which need no leader. Any other shard needs its leader, and in the modes
+        // sync and chain also all replicas of its in-sync set.
+        var refusesWrites = !shard.IsOpen
             && (shard.Leader.IsNone || !isAlive(shard.Leader) || (shard.Mode is "sync" or "chain" && !shard.InSync.All(isAlive)));
-        return waits ? -1 : Math.Max(-1, living - majority);
+        return refusesWrites ? -1 : Math.Max(-1, living - majority);
     }
 
     /// <summary>The sentence at the top of the console.</summary>
@@ -41,29 +44,30 @@ internal static class ClusterHealth
             return new HealthPart(StatusProblem.Bad, "No shard is known yet: no node has answered.");
         }
 
+        // The shards that tolerate the fewest further failures decide what is said about the whole cluster.
         var spare = shards.Min(static shard => shard.Spare);
         var weakest = shards.Where(shard => shard.Spare == spare).ToArray();
-        var which = Which(weakest.Select(static shard => shard.Shard));
+        var weakestNames = Describe(weakest.Select(static shard => shard.Shard));
         var missing = weakest.SelectMany(static shard => shard.Voters).Where(voter => !alive.Contains(voter)).Distinct().Order()
             .Select(static voter => voter.ToString())
             .ToArray();
-        var async = status.Shards.Where(static shard => shard is { Mode: "async", IsOpen: true })
+        var asyncShards = status.Shards.Where(static shard => shard is { Mode: "async", IsOpen: true })
             .Select(static shard => shard.Shard)
             .ToArray();
-        var nodes = spare == 1 ? "1 node" : $"{spare} nodes";
-        var margin = $"{(async.Length == 0 ? "survives" : "goes on serving after")} the loss of any {nodes}";
+        var spareNodes = spare == 1 ? "1 node" : $"{spare} nodes";
+        var margin = $"{(asyncShards.Length == 0 ? "survives" : "goes on serving after")} the loss of any {spareNodes}";
         var (level, sentence) = spare switch
         {
-            < 0 when missing.Length == 0 => (StatusProblem.Bad, $"No writes in {which}: a leader is being elected."),
+            < 0 when missing.Length == 0 => (StatusProblem.Bad, $"No writes in {weakestNames}: a leader is being elected."),
 
             // If this process is the partitioned one, other nodes may still accept writes.
             < 0 => (
                 StatusProblem.Bad,
-                $"{status.Node} accepts no writes for {which}: "
+                $"{status.Node} accepts no writes for {weakestNames}: "
                     + $"{ClusterProblems.Names(missing)} {(missing.Length == 1 ? "does" : "do")} not answer."),
             0 when down.Length > 0 =>
-                (StatusProblem.Warning, $"Works without {down}, but one more node failure would stop writes in {which}."),
-            0 => (StatusProblem.Warning, $"Works, but the loss of one node may stop writes in {which}: too few replicas."),
+                (StatusProblem.Warning, $"Works without {down}, but one more node failure would stop writes in {weakestNames}."),
+            0 => (StatusProblem.Warning, $"Works, but the loss of one node may stop writes in {weakestNames}: too few replicas."),
             _ when down.Length > 0 => (StatusProblem.Warning, $"Works without {down}, and {margin} more."),
             _ when problems.Any(static problem => problem.Level == StatusProblem.Bad) =>
                 (StatusProblem.Bad, "All nodes answer, but the cluster has a serious problem."),
@@ -72,10 +76,10 @@ internal static class ClusterHealth
         };
         return new HealthPart(
             level,
-            spare < 0 || async.Length == 0 ? sentence
-                : $"{sentence} The newest acknowledged writes of a lost node may be lost: mode async in {Which(async)}.");
+            spare < 0 || asyncShards.Length == 0 ? sentence
+                : $"{sentence} The newest acknowledged writes of a lost node may be lost: mode async in {Describe(asyncShards)}.");
 
-        string Which(IEnumerable<ShardId> some)
+        string Describe(IEnumerable<ShardId> some)
         {
             var names = some.Select(static shard => shard.ToString()).ToArray();
             return names.Length == shards.Length ? "all shards"

@@ -5,7 +5,8 @@ using Flotilla.Machines.Memory;
 
 namespace Flotilla.Server.Console;
 
-// The documents that the page receives. console/src/contract.ts has the same types and explains each field.
+// The JSON documents that the web console receives. A section is a whole event of its stream, and a part is an item within a document.
+// console/src/contract.ts has the same types and explains each field.
 
 internal sealed record HelloSection(
     string Node, bool IsRouter, string ClusterId, string Release, string Program, IReadOnlyList<string> Addresses,

@@ -12,6 +12,8 @@ namespace Flotilla.Server.Console;
 /// <summary>
 /// Sends the console's sections to the open pages. Once a second, while a page is open, it asks all nodes for their reports and
 /// builds each section once for all pages. A page receives only the sections that have changed. Thread-safe.
+/// <para>A section is one JSON document, which is sent as a server-sent event of the same name. Two sections are built for each page
+/// separately: "hello" describes this process and the page's user, and "past" has the charts' samples of the last hour.</para>
 /// </summary>
 /// <param name="gateway">The cluster as this process knows it.</param>
 /// <param name="reports">The reports of all processes.</param>
@@ -23,58 +25,59 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
     private const int AnswerMs = 150;
 
     private readonly Lock _gate = new();
-    private TaskCompletionSource _reported = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private TaskCompletionSource _nextUpdate = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private IReadOnlyList<Section> _sections = [];
-    private int _pages;
+    private int _openPages;
     private bool _isRunning;
 
     /// <summary>The latest version of a section.</summary>
     private sealed record Section(string Name, long Version, byte[] Json);
 
     /// <summary>Sends updates to a page until it is closed or the process stops.</summary>
-    /// <param name="greet">Returns the first section as it is now; null ends the stream, because the user may see nothing any more.</param>
+    /// <param name="buildHello">Returns the current hello section; null ends the stream, because the user has lost all permissions.</param>
     /// <param name="output">The stream.</param>
     /// <param name="gone">Cancelled when the page is closed.</param>
-    public async Task FollowAsync(Func<HelloSection?> greet, PipeWriter output, CancellationToken gone)
+    public async Task FollowAsync(Func<HelloSection?> buildHello, PipeWriter output, CancellationToken gone)
     {
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(stopping, gone);
-        Enter();
+        AddPage();
         try
         {
-            var seen = new Dictionary<string, long>(StringComparer.Ordinal);
-            var known = "";
-            byte[] greeting = [];
-            while (!ended.IsCancellationRequested && greet() is { } hello)
+            var sentVersions = new Dictionary<string, long>(StringComparer.Ordinal);
+            var processesOfSentPast = "";
+            byte[] sentHelloJson = [];
+            while (!ended.IsCancellationRequested && buildHello() is { } hello)
             {
-                var greets = JsonSerializer.SerializeToUtf8Bytes(hello, ConsoleJson.Default.HelloSection);
-                if (!greets.AsSpan().SequenceEqual(greeting))
+                var helloJson = JsonSerializer.SerializeToUtf8Bytes(hello, ConsoleJson.Default.HelloSection);
+                if (!helloJson.AsSpan().SequenceEqual(sentHelloJson))
                 {
-                    greeting = greets;
-                    Write(output, "hello", greeting);
+                    sentHelloJson = helloJson;
+                    Write(output, "hello", sentHelloJson);
                 }
 
-                Task next;
+                Task nextUpdate;
                 IReadOnlyList<Section> sections;
                 lock (_gate)
                 {
-                    (next, sections) = (_reported.Task, _sections);
+                    (nextUpdate, sections) = (_nextUpdate.Task, _sections);
                 }
 
-                foreach (var section in sections.Where(section => seen.GetValueOrDefault(section.Name) != section.Version))
+                foreach (var section in sections.Where(section => sentVersions.GetValueOrDefault(section.Name) != section.Version))
                 {
-                    seen[section.Name] = section.Version;
+                    sentVersions[section.Name] = section.Version;
                     Write(output, section.Name, section.Json);
                 }
 
+                // The history is large, so it is sent only at first, and again when the set of reporting processes changes.
                 var reported = reports.All;
-                var names = string.Join(' ', reported.Select(static process => process.Name).Order());
-                if (names != known)
+                var processes = string.Join(' ', reported.Select(static process => process.Name).Order());
+                if (processes != processesOfSentPast)
                 {
-                    known = names;
+                    processesOfSentPast = processes;
                     Write(
                         output, "past",
                         JsonSerializer.SerializeToUtf8Bytes(
-                            ConsoleSections.Past(gateway.Status, reported, Now), ConsoleJson.Default.PastSection));
+                            ConsoleSections.Past(gateway.Status, reported, NowMs), ConsoleJson.Default.PastSection));
                 }
 
                 if ((await output.FlushAsync(CancellationToken.None)).IsCompleted)
@@ -82,25 +85,25 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                     return;
                 }
 
-                await next.Until(ended.Token).Quietly();
+                await nextUpdate.Until(ended.Token).Quietly();
             }
         }
         finally
         {
             lock (_gate)
             {
-                _pages--;
+                _openPages--;
             }
         }
     }
 
-    private static long Now => Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
+    private static long NowMs => Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
 
-    private void Enter()
+    private void AddPage()
     {
         lock (_gate)
         {
-            _pages++;
+            _openPages++;
             if (!_isRunning)
             {
                 _isRunning = true;
@@ -111,13 +114,14 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
 
     private async Task RunAsync()
     {
-        // The reports of other nodes arrive a moment after the first update.
-        for (var pauseMs = AnswerMs; !stopping.IsCancellationRequested; pauseMs = 1000 - (int)((Now - AnswerMs) % 1000))
+        // The first update has no reports of other nodes yet, so the second one follows as soon as they can have arrived.
+        var pauseMs = AnswerMs;
+        while (!stopping.IsCancellationRequested)
         {
             try
             {
                 reports.Request();
-                Make();
+                RebuildSections();
             }
             catch (Exception e)
             {
@@ -127,7 +131,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
             await Machine.Current.Delay(pauseMs, stopping).Quietly();
             lock (_gate)
             {
-                if (_pages == 0)
+                if (_openPages == 0)
                 {
                     _sections = [];
                     _isRunning = false;
@@ -135,12 +139,16 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                     return;
                 }
             }
+
+            // Later updates happen AnswerMs after each full second of the clock.
+            var msSinceLastUpdateTime = (int)((NowMs - AnswerMs) % 1000);
+            pauseMs = 1000 - msSinceLastUpdateTime;
         }
     }
 
-    private void Make()
+    private void RebuildSections()
     {
-        var (status, reported, now) = (gateway.Status, reports.All, Now);
+        var (status, reported, now) = (gateway.Status, reports.All, NowMs);
         Section[] sections =
         [
             Of("cluster", ConsoleSections.Cluster(status, reported), ConsoleJson.Default.ClusterSection),
@@ -152,15 +160,16 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
         lock (_gate)
         {
             _sections = sections;
-            _reported.SetResult();
-            _reported = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            _nextUpdate.SetResult();
+            _nextUpdate = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         }
     }
 
+    // Serializes a section. It gets a new version only if its JSON has changed.
     private Section Of<T>(string name, T section, JsonTypeInfo<T> type)
     {
         var json = JsonSerializer.SerializeToUtf8Bytes(section, type);
-        var before = _sections.FirstOrDefault(section => section.Name == name);
+        var before = _sections.FirstOrDefault(one => one.Name == name);
         return before is not null && before.Json.AsSpan().SequenceEqual(json)
             ? before
             : new Section(name, (before?.Version ?? 0) + 1, json);

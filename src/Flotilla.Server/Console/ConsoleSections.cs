@@ -18,13 +18,15 @@ internal static class ConsoleSections
     // Each process is asked once a second. One that has not answered for this long counts as gone.
     private const double FreshMs = 4000;
 
-    // An overloaded node answers late, and its warnings say why. They count while the node is heard.
+    // An overloaded node answers late, and its warnings say why. So the warnings of a node that is still alive are shown for longer.
     private const double WarningsLastMs = 30_000;
 
     private const int MaxIncidents = 500;
-    private const int TogetherMs = 10_000;
 
-    // The page could not distinguish more shards.
+    // Equal incidents within this time are taken for one incident that several nodes have noticed.
+    private const int SameIncidentMs = 10_000;
+
+    // The page draws the virtual nodes of each shard as ticks on the ring. With more shards than this, they could not be told apart.
     private const int MaxShardsWithTicks = 32;
 
     private static readonly (string Name, Func<SamplePart, double?> ValueOf)[] Fields =
@@ -76,6 +78,8 @@ internal static class ConsoleSections
                 node.Node.ToString(), node.Http, node.Rpc.Length == 0 ? null : node.Rpc, node.Alive, node.Release?.Name,
                 status.Shards.Count(shard => shard.Leader == node.Node),
                 status.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node)),
+
+                // Zones ignore case, so all nodes of a zone are shown with the spelling of its first node.
                 status.Nodes.First(other => string.Equals(other.Zone, node.Zone, StringComparison.OrdinalIgnoreCase)).Zone,
                 expiries[node.Node].FirstOrDefault()))],
             [.. status.Shards.Select(shard => new ShardPart(
@@ -128,9 +132,10 @@ internal static class ConsoleSections
                     static process => process.Name.ToString(), static process => Of(process.Report.Latest), StringComparer.Ordinal));
     }
 
-    /// <summary>The last hour.</summary>
+    /// <summary>The last hour, as series with one value for each step of time: for each node, and for the whole cluster.</summary>
     public static PastSection Past(ClusterStatus status, IReadOnlyList<ProcessReport> reports, long timeMs)
     {
+        // Times are Unix seconds, rounded down to whole steps. The series begin at the oldest sample that any process has.
         var step = NodeSample.PastSeconds;
         var end = timeMs / 1000 / step * step;
         var begin = reports.SelectMany(static process => process.Report.Past.Take(1))
@@ -139,34 +144,36 @@ internal static class ConsoleSections
             .Min() / step * step;
         begin = Math.Max(begin, end - NodeReport.MemorySeconds);
         var count = (int)((end - begin) / step);
-        var times = reports.ToDictionary(static process => process, process => ByTime(process.Report.Past, begin, count));
+        var samplesByProcess = reports.ToDictionary(static process => process, process => ByTime(process.Report.Past, begin, count));
         var holdings = new Holdings(status, reports);
-        // Cached by the set of nodes that have a sample, because there are few distinct sets.
+
+        // The nodes' samples count every replica of a record, so their sum is divided by the number of copies on those nodes. That number
+        // is cached by the set of nodes, because there are few distinct sets.
         var copiesOn = new Dictionary<string, double?>(StringComparer.Ordinal);
         var total = new SamplePart?[count];
         for (var i = 0; i < count; i++)
         {
-            var there = times.Where(pair => pair.Value[i] is not null).ToArray();
-            if (there.Length == 0)
+            var sampled = samplesByProcess.Where(pair => pair.Value[i] is not null).ToArray();
+            if (sampled.Length == 0)
             {
                 continue;
             }
 
-            var nodes = string.Join(' ', there.Select(static pair => pair.Key.Name));
+            var nodes = string.Join(' ', sampled.Select(static pair => pair.Key.Name));
             if (!copiesOn.TryGetValue(nodes, out var copies))
             {
-                copiesOn[nodes] = copies = holdings.CopiesOn(there.Select(static pair => pair.Key.Name).ToHashSet());
+                copiesOn[nodes] = copies = holdings.CopiesOn(sampled.Select(static pair => pair.Key.Name).ToHashSet());
             }
 
-            var samples = there.Select(pair => pair.Value[i]!).ToArray();
-            total[i] = Total(samples, copies is not { } each ? null : (
-                (long)Math.Round(samples.Sum(static sample => sample.Keys) / each),
-                (long)Math.Round(samples.Sum(static sample => sample.Bytes) / each)));
+            var samples = sampled.Select(pair => pair.Value[i]!).ToArray();
+            total[i] = Total(samples, copies is not { } copiesPerRecord ? null : (
+                (long)Math.Round(samples.Sum(static sample => sample.Keys) / copiesPerRecord),
+                (long)Math.Round(samples.Sum(static sample => sample.Bytes) / copiesPerRecord)));
         }
 
         return new PastSection(
             begin * 1000, step * 1000, Series(total),
-            times.Where(static pair => !pair.Key.IsRouter).ToDictionary(
+            samplesByProcess.Where(static pair => !pair.Key.IsRouter).ToDictionary(
                 static pair => pair.Key.Name.ToString(),
                 static pair =>
                     (IReadOnlyDictionary<string, double?[]>)Series([
@@ -184,11 +191,13 @@ internal static class ConsoleSections
             static process => process.Report.Incidents.Select(incident => (Reporter: process.Name, Incident: incident)))
             .OrderBy(static reported => reported.Incident.TimeMs);
         var groups = new List<(Incident First, HashSet<NodeId> Reporters)>();
+
+        // For each distinct incident, the index of its newest group.
         var newest = new Dictionary<(IncidentKind, NodeId, ShardId, string), int>();
         foreach (var (reporter, incident) in all)
         {
             var key = (incident.Kind, incident.Node, incident.Shard, incident.Text);
-            if (newest.TryGetValue(key, out var at) && incident.TimeMs - groups[at].First.TimeMs < TogetherMs)
+            if (newest.TryGetValue(key, out var at) && incident.TimeMs - groups[at].First.TimeMs < SameIncidentMs)
             {
                 _ = groups[at].Reporters.Add(reporter);
                 continue;
@@ -198,19 +207,20 @@ internal static class ConsoleSections
             groups.Add((incident, [reporter]));
         }
 
-        return [.. groups.Where(group => !IsTheirOwnFault(group, groups)).TakeLast(MaxIncidents).Select(static group => Of(group.First))];
+        var credible = groups.Where(group => !WereReportersPartitioned(group, groups));
+        return [.. credible.TakeLast(MaxIncidents).Select(static group => Of(group.First))];
     }
 
     /// <summary>
     /// True if each node that reported another as down or up was itself reported so at that time, and by more nodes. In that case the
     /// reporting node was the partitioned one.
     /// </summary>
-    private static bool IsTheirOwnFault(
+    private static bool WereReportersPartitioned(
         (Incident First, HashSet<NodeId> Reporters) group, List<(Incident First, HashSet<NodeId> Reporters)> all) =>
         group.First.Kind is IncidentKind.NodeDown or IncidentKind.NodeUp
         && group.Reporters.All(reporter => all.Exists(other =>
             other.First.Kind == group.First.Kind && other.First.Node == reporter
-            && Math.Abs(other.First.TimeMs - group.First.TimeMs) < TogetherMs && other.Reporters.Count > group.Reporters.Count));
+            && Math.Abs(other.First.TimeMs - group.First.TimeMs) < SameIncidentMs && other.Reporters.Count > group.Reporters.Count));
 
     /// <summary>An incident in the form for the page.</summary>
     public static IncidentPart Of(Incident incident) => new(

@@ -18,24 +18,24 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
         TimeSpan interval, RpcStreamWriter<MonitorEvent> writer, Func<bool> mayGoOn, CancellationToken cancellation)
     {
         using var timer = new PeriodicTimer(PollInterval, time);
-        MonitorEvent? sent = null;
+        MonitorEvent? lastSent = null;
         var sentAt = 0L;
-        ClusterStatus? seen = null;
+        ClusterStatus? lastPolled = null;
         do
         {
             var status = gateway.Status;
-            var due = sent is null || time.GetElapsedTime(sentAt) >= interval;
-            if (!due && ReferenceEquals(status, seen))
+            var isDue = lastSent is null || time.GetElapsedTime(sentAt) >= interval;
+            if (!isDue && ReferenceEquals(status, lastPolled))
             {
                 continue;
             }
 
-            seen = status;
+            lastPolled = status;
             var next = ToProto(status);
-            if (due || !Shape(next).Equals(sent))
+            if (isDue || !WithoutCounters(next).Equals(lastSent))
             {
                 await writer.WriteAsync(next);
-                sent = Shape(next);
+                lastSent = WithoutCounters(next);
                 sentAt = time.GetTimestamp();
             }
         }
@@ -67,7 +67,7 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
 
         foreach (var shard in status.Shards)
         {
-            var part = new Shard
+            var protoShard = new Shard
             {
                 Id = (uint)shard.Shard.Value,
                 State = shard.State,
@@ -78,18 +78,18 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
             };
             if (shard.Mode is "quorum" or "async")
             {
-                part.Open = shard.IsOpen;
+                protoShard.Open = shard.IsOpen;
             }
 
-            Add(part.Voters, shard.Voters);
-            Add(part.Learners, shard.Learners);
-            Add(part.InSync, shard.InSync);
+            Add(protoShard.Voters, shard.Voters);
+            Add(protoShard.Learners, shard.Learners);
+            Add(protoShard.InSync, shard.InSync);
             foreach (var (first, last) in shard.Ranges)
             {
-                part.Ranges.Add(new SlotRange { First = (uint)first, Last = (uint)last });
+                protoShard.Ranges.Add(new SlotRange { First = (uint)first, Last = (uint)last });
             }
 
-            proto.Shards.Add(part);
+            proto.Shards.Add(protoShard);
         }
 
         foreach (var replica in status.Local)
@@ -115,22 +115,22 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
     }
 
     /// <summary>The parts of an event that count as a change. Leaves out the numbers that change with every write.</summary>
-    private static MonitorEvent Shape(MonitorEvent full)
+    private static MonitorEvent WithoutCounters(MonitorEvent full)
     {
-        var shape = full.Clone();
-        shape.AgeMs = 0;
-        foreach (var shard in shape.Shards)
+        var stripped = full.Clone();
+        stripped.AgeMs = 0;
+        foreach (var shard in stripped.Shards)
         {
             shard.Version = "";
         }
 
-        foreach (var replica in shape.Replicas)
+        foreach (var replica in stripped.Replicas)
         {
             replica.CommitIndex = replica.LastApplied = replica.LastLogIndex = replica.SnapshotIndex
                 = replica.Keys = replica.Bytes = replica.OverlayKeys = replica.OverlayBytes = 0;
         }
 
-        return shape;
+        return stripped;
     }
 
     private static void Add(RepeatedField<string> to, IReadOnlyList<NodeId> nodes)

@@ -9,12 +9,12 @@ namespace Flotilla.Server.Grpc;
 /// <summary>Reads the commands of a Batch call, and writes its answer.</summary>
 internal sealed class KvBatch(BatchRequest request, KvCommands reader)
 {
-    private readonly List<int> _indexes = [];
+    private readonly List<int> _indexes = []; // The index in the request of each of the Commands. An empty item has no command.
 
     /// <summary>The commands, in order.</summary>
     public List<Command> Commands { get; } = [];
 
-    /// <summary>The combined command of an atomic batch; otherwise null.</summary>
+    /// <summary>The combined command of an atomic batch. It has no meaning for other batches.</summary>
     public Command Atomic { get; private set; }
 
     /// <summary>Reads all commands. Returns null, or the status for the client if one is invalid.</summary>
@@ -49,6 +49,7 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
             return refusal is { } refused ? KvStatus.Of(refused) : null;
         }
 
+        // The commands are independent writes, so each gets an identity of its own, which is derived from the idempotency key.
         return IdempotencyHeader.NameAll(once, CollectionsMarshal.AsSpan(Commands), CollectionsMarshal.AsSpan(_indexes)) is { } wrong
             ? KvStatus.BadRequest(wrong)
             : null;
@@ -61,11 +62,18 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
     {
         var response = new BatchResponse();
         response.Results.Capacity = request.Commands.Count;
-        for (var (index, next) = (0, 0); index < request.Commands.Count; index++)
+        var nextAnswer = 0;
+        for (var index = 0; index < request.Commands.Count; index++)
         {
-            var isCommand = next < answers.Length && _indexes[next] == index;
-            response.Results.Add(isCommand ? ResultOf(request.Commands[index], answers[next], types?[next]) : new BatchResult());
-            next += isCommand ? 1 : 0;
+            if (nextAnswer < answers.Length && _indexes[nextAnswer] == index)
+            {
+                response.Results.Add(ResultOf(request.Commands[index], answers[nextAnswer], types?[nextAnswer]));
+                nextAnswer++;
+            }
+            else
+            {
+                response.Results.Add(new BatchResult()); // An empty item gets an empty result.
+            }
         }
 
         return response;
@@ -76,16 +84,16 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
         command = default;
         return from switch
         {
-            { Get: { } get } => get.Stale || get.HasForward ? NotHere : reader.Read(get, out command),
-            { Put: { } put } => put.Prepare || put.HasForward ? NotHere : reader.Read(put, out command),
-            { Expire: { } expire } => expire.HasForward ? NotHere : reader.Read(expire, out command),
+            { Get: { } get } => get.Stale || get.HasForward ? OptionNotAllowed : reader.Read(get, out command),
+            { Put: { } put } => put.Prepare || put.HasForward ? OptionNotAllowed : reader.Read(put, out command),
+            { Expire: { } expire } => expire.HasForward ? OptionNotAllowed : reader.Read(expire, out command),
             { Check: { } check } => request.Atomic ? reader.Read(check, out command)
                 : KvStatus.BadRequest("A check is only allowed in an atomic batch. Nothing was written."),
-            _ => from.Delete.Prepare || from.Delete.HasForward ? NotHere : reader.Read(from.Delete, out command),
+            _ => from.Delete.Prepare || from.Delete.HasForward ? OptionNotAllowed : reader.Read(from.Delete, out command),
         };
     }
 
-    private static RpcStatus NotHere =>
+    private static RpcStatus OptionNotAllowed =>
         KvStatus.BadRequest("Set stale and forward on the batch, not on its commands. "
             + "A batch does not support prepare. Nothing was written.");
 

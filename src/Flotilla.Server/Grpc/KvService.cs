@@ -64,14 +64,14 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         using var permit = _intake.Enter();
         if (!permit.IsFree)
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         var answer = await _gateway.GetAsync(request.Key.Memory, Options(call, request.HasForward, request.Forward, request.Stale));
         var value = ShownValue.Of(answer.Result.Value);
         if (!TryHoldAnswer(call, value.Bytes.Length))
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         return answer.Result.Code == ResultCode.Ok
@@ -98,7 +98,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         using var turn = permit.IsFree ? await limits.Memory.BeginPageAsync(call.Cancellation) : null;
         if (turn is null)
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         var how = Options(call, request.HasForward, request.Forward);
@@ -109,7 +109,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         var response = new GetManyResponse { Records = { answer.Records.Select(static one => RecordOf(one, ShownValue.Of(one.Value))) } };
-        return TryHoldAnswer(call, response.CalculateSize()) ? KvStatus.Done(response, Guarantees.Of(answer)) : TooMuch();
+        return TryHoldAnswer(call, response.CalculateSize()) ? KvStatus.Done(response, Guarantees.Of(answer)) : RefuseAsOverloaded();
     }
 
     private ValueTask<RpcReply<PutResponse>> PutAsync(PutRequest request, RpcCall call) =>
@@ -128,7 +128,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         TRequest request, RpcCall call, Command command, bool prepares, CallOptions how, Func<TRequest, Answer, TResponse> done)
         where TResponse : class, IMessage
     {
-        if (ReadOnce(call, prepares, ref command, out var isRetry) is { } problem)
+        if (ReadIdempotencyKey(call, prepares, ref command, out var isRetry) is { } problem)
         {
             return problem;
         }
@@ -136,7 +136,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         using var permit = _intake.Enter();
         if (!permit.IsFree)
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         var answer = await _gateway.ExecuteAsync(command, how with { IsRetry = isRetry });
@@ -148,8 +148,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private async ValueTask<RpcReply<BatchResponse>> BatchAsync(BatchRequest request, RpcCall call)
     {
         var batch = new KvBatch(request, _commands);
-        Command named = default;
-        var problem = ReadOnce(call, prepares: false, ref named, out var isRetry) ?? batch.Read(named.WriteIdentity);
+
+        // ReadIdempotencyKey puts the key into a command. A batch has no single command, so an empty one carries the key.
+        Command keyHolder = default;
+        var problem = ReadIdempotencyKey(call, prepares: false, ref keyHolder, out var isRetry) ?? batch.Read(keyHolder.WriteIdentity);
         if (problem is not null)
         {
             return problem.Value;
@@ -158,7 +160,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         using var permit = _intake.Enter();
         if (!permit.IsFree)
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         var how = Options(call, request.HasForward, request.Forward, request.Stale, isRetry);
@@ -194,13 +196,13 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         using var permit = _intake.Enter();
         if (!permit.IsFree)
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         using var turn = await limits.Memory.BeginPageAsync(call.Cancellation);
         if (turn is null)
         {
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         var how = Options(call, request.HasForward, request.Forward, request.Stale);
@@ -211,7 +213,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         var response = PageOf(answer, out var bytes);
-        return TryHoldAnswer(call, bytes) ? KvStatus.Done(response, Guarantees.Of(answer)) : TooMuch();
+        return TryHoldAnswer(call, bytes) ? KvStatus.Done(response, Guarantees.Of(answer)) : RefuseAsOverloaded();
     }
 
     /// <summary>
@@ -287,7 +289,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         if (Interlocked.Increment(ref _monitors) > MaxMonitors)
         {
             Interlocked.Decrement(ref _monitors);
-            return TooMuch();
+            return RefuseAsOverloaded();
         }
 
         try
@@ -354,11 +356,11 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return null;
         }
 
-        return bytes > limits.Memory.MaxBytes ? KvStatus.OverMemory : TooMuch();
+        return bytes > limits.Memory.MaxBytes ? KvStatus.OverMemory : RefuseAsOverloaded();
     }
 
     /// <summary>Refuses a call because there are too many.</summary>
-    private RpcStatus TooMuch()
+    private RpcStatus RefuseAsOverloaded()
     {
         served.Cluster.Reports.Refuse();
         return KvStatus.Overloaded;
@@ -376,7 +378,11 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private bool TryHoldLongAnswer(RpcCall call, long bytes)
     {
         var isHeld = TryHoldLong(call, bytes);
-        call.AtEnd += isHeld ? limits.Memory.AwaitClient(() => bytes, call.Abort).Dispose : null;
+        if (isHeld)
+        {
+            call.AtEnd += limits.Memory.AwaitClient(() => bytes, call.Abort).Dispose;
+        }
+
         return isHeld;
     }
 
@@ -391,7 +397,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         return true;
     }
 
-    private static RpcStatus? ReadOnce(RpcCall call, bool prepares, ref Command command, out bool isRetry)
+    // Adds the idempotency key from the call's metadata to a command. `prepares` is true if the call only asks for such a key.
+    private static RpcStatus? ReadIdempotencyKey(RpcCall call, bool prepares, ref Command command, out bool isRetry)
     {
         var (key, retry) = (call.Header(IdempotencyHeader.Name), call.Header(IdempotencyHeader.RetryName));
         if (IdempotencyHeader.TryParse(key, retry, prepares, out var once, out isRetry) is { } wrong)

@@ -89,6 +89,7 @@ internal static class KvStatus
             trailers.Add(NoRetry);
         }
 
+        // An idempotency key can belong to a stretch of the shard's log. If that stretch has ended, name the current one.
         if (result.Reason is Reason.StretchEnded ended && LogKeys.NameOf(ended.Present) is { } stretch)
         {
             trailers.Add(new("flotilla-stretch", stretch));

@@ -29,8 +29,15 @@ internal static class BackupSnapshotRoute
             return exchange.Fail(Problems.BadRequest, problem ?? BadName);
         }
 
-        Action<ulong> tell = exchange.Verb == Verbs.Post ? snapshots.Renew : snapshots.Drop;
-        tell(id);
+        if (exchange.Verb == Verbs.Post)
+        {
+            snapshots.Renew(id);
+        }
+        else
+        {
+            snapshots.Drop(id);
+        }
+
         return exchange.SendNothing(204);
     }
 

@@ -13,10 +13,10 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
     {
         const Parameters known = Parameters.Forward | Parameters.Consistency;
         CallOptions call = default;
-        WriteIdentity? once = null;
+        WriteIdentity? idempotencyKey = null;
         if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
             || (problem = CallParameters.TryParse(exchange, query, options, out call)) is not null
-            || !RecordRoutes.TryOnce(exchange, prepares: false, ref call, out once, out problem))
+            || !RecordRoutes.TryOnce(exchange, prepares: false, ref call, out idempotencyKey, out problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -26,19 +26,19 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
             return exchange.Fail(Problems.BadRequest, reason);
         }
 
-        return exchange.Headers.ContentLength > options.MaxBatchBytes ? TooLong(exchange) : Run(exchange, call, once);
+        return exchange.Headers.ContentLength > options.MaxBatchBytes ? TooLong(exchange) : Run(exchange, call, idempotencyKey);
     }
 
-    private async Task Run(HttpExchange exchange, CallOptions call, WriteIdentity? once)
+    private async Task Run(HttpExchange exchange, CallOptions call, WriteIdentity? idempotencyKey)
     {
         var batch = new BatchBody(options);
-        if (!await TryRead(exchange, batch, once))
+        if (!await TryRead(exchange, batch, idempotencyKey))
         {
             return;
         }
 
         var atomic = default(Command);
-        if (batch.IsAtomic && AtomicRequest.Refusal(batch.Commands, batch.Count, once, out atomic) is { } refusal)
+        if (batch.IsAtomic && AtomicRequest.Refusal(batch.Commands, batch.Count, idempotencyKey, out atomic) is { } refusal)
         {
             await RecordAnswers.Failed(exchange, refusal);
             return;
@@ -69,7 +69,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
     /// Reads the body into one buffer, because contiguous memory is parsed much faster than several segments. False if the request has
     /// already been answered.
     /// </summary>
-    private async Task<bool> TryRead(HttpExchange exchange, BatchBody batch, WriteIdentity? once)
+    private async Task<bool> TryRead(HttpExchange exchange, BatchBody batch, WriteIdentity? idempotencyKey)
     {
         var size = 0;
 
@@ -108,8 +108,9 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
             var kind = batch.TryParse(buffer.AsSpan(0, size), out var detail);
             if (kind is null && !batch.IsAtomic)
             {
+                // The commands are independent writes, so each gets an identity of its own, derived from the idempotency key.
                 detail = IdempotencyHeader.NameAll(
-                    once, CollectionsMarshal.AsSpan(batch.Commands), CollectionsMarshal.AsSpan(batch.Indexes));
+                    idempotencyKey, CollectionsMarshal.AsSpan(batch.Commands), CollectionsMarshal.AsSpan(batch.Indexes));
                 kind = detail is null ? null : Problems.BadRequest;
             }
 

@@ -85,9 +85,9 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
         var host = request.Host;
         if (!Takes(host) && !known().Any(address => Same(NameIn(address.Host), NameIn(host))))
         {
-            reason = $"Host: {Short(host!)} is not a known name of this process, so the request may come from a foreign web page. "
+            reason = $"Host: {Truncated(host!)} is not a known name of this process, so the request may come from a foreign web page. "
                 + $"{Nothing} If the name is correct, for example behind a proxy, start the "
-                + $"process with --allowed-hosts {Short(NameIn(host).ToString())}.";
+                + $"process with --allowed-hosts {Truncated(NameIn(host).ToString())}.";
             return BrowserVerdict.Refuse;
         }
 
@@ -104,7 +104,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
                 return request is { Method: "OPTIONS", AsksFor: not null } ? BrowserVerdict.Preflight : BrowserVerdict.PassToPage;
             }
 
-            reason = Foreign("Origin", origin);
+            reason = ForeignReason("Origin", origin);
             return BrowserVerdict.Refuse;
         }
 
@@ -115,7 +115,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
                 return BrowserVerdict.Pass;
             }
 
-            reason = $"Sec-Fetch-Site: {Short(site)} means that another site's web page sent the request. "
+            reason = $"Sec-Fetch-Site: {Truncated(site)} means that another site's web page sent the request. "
                 + $"{Nothing} A link may only lead to /; for anything else type the address, or use a program such as curl.";
             return BrowserVerdict.Refuse;
         }
@@ -132,30 +132,30 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
             return BrowserVerdict.Pass;
         }
 
-        reason = Foreign("Referer", referer);
+        reason = ForeignReason("Referer", referer);
         return BrowserVerdict.Refuse;
     }
 
-    private static string Foreign(string header, string url)
+    private static string ForeignReason(string header, string url)
     {
         var remedy = AuthorityOf(url, out _) is { } authority
-            ? $"If it is a page of this cluster, for example behind a proxy, start the process with --allowed-hosts {Short(authority)}."
+            ? $"If it is a page of this cluster, for example behind a proxy, start the process with --allowed-hosts {Truncated(authority)}."
             : "Open the page at an address of the cluster, or use a program such as curl.";
-        return $"{header}: {Short(url)} belongs to another site. "
+        return $"{header}: {Truncated(url)} belongs to another site. "
             + $"Only pages of this cluster's nodes and routers may send requests. {Nothing} {remedy}";
     }
 
     /// <summary>True if the page comes from the address that it asks, or from another address of the cluster.</summary>
     private bool IsOurs(string url, string? host)
     {
-        if (AuthorityOf(url, out var usualPort) is not { } authority || Read(authority, usualPort) is not { } page)
+        if (AuthorityOf(url, out var usualPort) is not { } authority || ParseAddress(authority, usualPort) is not { } page)
         {
             return false;
         }
 
-        return (host is not null && Read(host, usualPort) == page)
-            || allowed.Any(name => Plain(name.Port == 0 ? name with { Port = usualPort } : name) == page)
-            || known().Any(address => Plain(address) == page);
+        return (host is not null && ParseAddress(host, usualPort) == page)
+            || allowed.Any(name => Normalized(name.Port == 0 ? name with { Port = usualPort } : name) == page)
+            || known().Any(address => Normalized(address) == page);
     }
 
     private bool IsAllowed(ReadOnlySpan<char> name)
@@ -181,19 +181,19 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
             return null;
         }
 
-        var rest = url[(isTls ? 8 : 7)..];
+        var rest = url[(isTls ? "https://" : "http://").Length..];
         var end = rest.AsSpan().IndexOfAny('/', '?', '#');
         return end < 0 ? rest : rest[..end];
     }
 
-    private static HostPort? Read(string authority, int usualPort)
+    private static HostPort? ParseAddress(string authority, int usualPort)
     {
         var hasPort = authority.LastIndexOf(':') > authority.LastIndexOf(']');
-        return HostPort.TryParse(hasPort ? authority : $"{authority}:{usualPort}", out var address, out _) ? Plain(address) : null;
+        return HostPort.TryParse(hasPort ? authority : $"{authority}:{usualPort}", out var address, out _) ? Normalized(address) : null;
     }
 
     /// <summary>Normalizes an address, so that all names of the loopback address compare equal.</summary>
-    private static HostPort Plain(HostPort address)
+    private static HostPort Normalized(HostPort address)
     {
         var name = NameIn(address.Host).ToString().ToLowerInvariant();
         var host = IPAddress.TryParse(name, out var ip) ? ip.ToString() : name;
@@ -204,12 +204,15 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
     private static ReadOnlySpan<char> NameIn(ReadOnlySpan<char> host)
     {
         var colon = host.LastIndexOf(':');
-        var isPort = colon > host.LastIndexOf(']') && host.IndexOf(':') == colon;
-        var name = isPort || (colon > 0 && host[colon - 1] == ']') ? host[..colon] : host;
+
+        // The last colon begins a port if it is the only colon, or if it follows the bracket that closes an IPv6 address.
+        var isOnlyColon = colon > host.LastIndexOf(']') && host.IndexOf(':') == colon;
+        var followsBracket = colon > 0 && host[colon - 1] == ']';
+        var name = isOnlyColon || followsBracket ? host[..colon] : host;
         return name.EndsWith('.') ? name[..^1] : name;
     }
 
     private static bool Same(ReadOnlySpan<char> one, ReadOnlySpan<char> other) => one.Equals(other, StringComparison.OrdinalIgnoreCase);
 
-    private static string Short(string text) => text.Length <= 200 ? text : text[..200] + "…";
+    private static string Truncated(string text) => text.Length <= 200 ? text : text[..200] + "…";
 }

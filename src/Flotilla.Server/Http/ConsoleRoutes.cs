@@ -69,11 +69,14 @@ internal sealed class ConsoleRoutes(RouteServices services)
         }
     }
 
-    /// <summary>Null if access control is on and the user has lost all permissions.</summary>
+    /// <summary>
+    /// The part of the stream that is specific to one browser: this process, the user, and whether the user may change the cluster. Null if
+    /// access control is on and the user has lost all permissions.
+    /// </summary>
     private HelloSection? Hello(HttpExchange exchange)
     {
         string? user = null;
-        string? obstacle;
+        string? whyReadOnly;
         if (_served.Authorizer is { Mode: AuthMode.On } authorizer)
         {
             var caller = authorizer.Renew(exchange.Caller!);
@@ -83,11 +86,13 @@ internal sealed class ConsoleRoutes(RouteServices services)
             }
 
             user = caller.Identity!.Value.Name;
-            obstacle = caller.Has(PermissionKind.Operate) ? null : $"{user} cannot change the cluster: the operate permission is missing.";
+            whyReadOnly = caller.Has(PermissionKind.Operate)
+                ? null
+                : $"{user} cannot change the cluster: the operate permission is missing.";
         }
         else
         {
-            obstacle = IsNear(exchange) ? null
+            whyReadOnly = IsOnThisMachine(exchange) ? null
                 : "This node does not authenticate users, so the console allows changes only from this machine. Use the command line.";
         }
 
@@ -95,16 +100,22 @@ internal sealed class ConsoleRoutes(RouteServices services)
         return new HelloSection(
             status.Node.ToString(), status.IsRouter, status.ClusterId.ToString("x16"), Wire.Peers.Release.Own.Name, ShellLine.Program,
             [.. Addresses(status)],
-            obstacle, user, _options.Lab.Address, obstacle is null ? _options.Lab.Key : null);
+            whyReadOnly, user, _options.Lab.Address, whyReadOnly is null ? _options.Lab.Key : null);
     }
 
     /// <summary>True if the browser runs on this machine. A proxy on this machine that adds no forwarding header looks the same.</summary>
-    private static bool IsNear(HttpExchange exchange) =>
-        exchange.ClientAddress is { } client && IPAddress.IsLoopback(client.IsIPv4MappedToIPv6 ? client.MapToIPv4() : client)
-        && HostPort.TryParse(
-            exchange.Headers.Host.ToString() is var host && host.Contains(':', StringComparison.Ordinal) ? host : host + ":80",
-            out var named, out _) && named.IsLoopback
-        && !exchange.Headers.ContainsKey("Forwarded") && !exchange.Headers.ContainsKey("X-Forwarded-For");
+    private static bool IsOnThisMachine(HttpExchange exchange)
+    {
+        if (exchange.ClientAddress is not { } client || !IPAddress.IsLoopback(client.IsIPv4MappedToIPv6 ? client.MapToIPv4() : client))
+        {
+            return false;
+        }
+
+        var host = exchange.Headers.Host.ToString();
+        var hostAndPort = host.Contains(':', StringComparison.Ordinal) ? host : host + ":80";
+        var namesLoopback = HostPort.TryParse(hostAndPort, out var named, out _) && named.IsLoopback;
+        return namesLoopback && !exchange.Headers.ContainsKey("Forwarded") && !exchange.Headers.ContainsKey("X-Forwarded-For");
+    }
 
     private IEnumerable<string> Addresses(ClusterStatus status)
     {

@@ -64,7 +64,7 @@ internal sealed partial class HttpApplication(
 
             var target = RequestTarget.Parse(context.RawTarget);
             context.Route = Routes.Of(target.Path);
-            if (ConsoleRoutes.IsAsset(target.Path) || !IsForBrowser(context, out var answered))
+            if (ConsoleRoutes.IsAsset(target.Path) || !TryAnswerBrowser(context, out var answered))
             {
                 answered = _answers!.Answer(context, target);
             }
@@ -129,7 +129,7 @@ internal sealed partial class HttpApplication(
     }
 
     /// <summary>Answers preflight requests, and requests of foreign web pages that are not allowed. False for all other requests.</summary>
-    private bool IsForBrowser(HttpExchange exchange, out Task answered)
+    private bool TryAnswerBrowser(HttpExchange exchange, out Task answered)
     {
         answered = Task.CompletedTask;
         var headers = exchange.Headers;

@@ -115,9 +115,17 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             document = permit.IsFree ? await Machine.Current.Pool.Run(gather) : null;
         }
 
-        await (document is null ? exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.")
-            : exchange.HasLostPermissions() || !VisiblePrefixes.Of(served.Authorizer, exchange.Caller, visible.Prefix).Includes(visible)
-                ? exchange.Fail(Problems.Forbidden, "Your permissions have changed during this request. Send it again.")
+        if (document is null)
+        {
+            await exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.");
+            return;
+        }
+
+        // Gathering can take minutes, so check that the caller may still see all that the document has.
+        var hasLostAccess = exchange.HasLostPermissions()
+            || !VisiblePrefixes.Of(served.Authorizer, exchange.Caller, visible.Prefix).Includes(visible);
+        await (hasLostAccess
+            ? exchange.Fail(Problems.Forbidden, "Your permissions have changed during this request. Send it again.")
             : Reply(exchange, document, type));
     }
 

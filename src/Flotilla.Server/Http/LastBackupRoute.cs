@@ -18,7 +18,7 @@ internal static class LastBackupRoute
     private static readonly string[] HexFields = ["id", "series", "replaces", "folder"];
 
     /// <summary>Answers a request.</summary>
-    public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges keeper)
+    public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges changes)
     {
         var (fields, problem) = await FormFields.ReadAsync(exchange, query);
         if (Array.Find(HexFields, name => fields[name] is { } text && BackupSnapshotRoute.Parse(text) is null) is { } wrong)
@@ -30,8 +30,8 @@ internal static class LastBackupRoute
         var series = fields["series"]?.ToLowerInvariant();
         var replaces = fields["replaces"]?.ToLowerInvariant();
         var folder = fields["folder"]?.ToLowerInvariant();
-        var begins = id is not null && (fields["bytes"] ?? series ?? replaces ?? folder) is null;
-        if (!long.TryParse(fields["bytes"], NumberStyles.None, CultureInfo.InvariantCulture, out var bytes) && !begins)
+        var isBeginning = id is not null && (fields["bytes"] ?? series ?? replaces ?? folder) is null;
+        if (!long.TryParse(fields["bytes"], NumberStyles.None, CultureInfo.InvariantCulture, out var bytes) && !isBeginning)
         {
             problem ??= "\"bytes\" must be the size of the backup, 0 or more.";
         }
@@ -42,10 +42,10 @@ internal static class LastBackupRoute
             return;
         }
 
-        exchange.Act = begins ? $"begun as {id}" : $"complete with {bytes} bytes";
-        var answer = begins
-            ? await keeper.BeginBackupAsync(id!, Timeout)
-            : await keeper.RecordBackupAsync(bytes, Timeout, series, id, replaces, folder);
+        exchange.Act = isBeginning ? $"begun as {id}" : $"complete with {bytes} bytes";
+        var answer = isBeginning
+            ? await changes.BeginBackupAsync(id!, Timeout)
+            : await changes.RecordBackupAsync(bytes, Timeout, series, id, replaces, folder);
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
             : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Recording the backup timed out.")
             : exchange.Fail(Problems.Of(answer.Code), answer.Detail));

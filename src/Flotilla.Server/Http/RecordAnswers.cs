@@ -56,8 +56,11 @@ internal static class RecordAnswers
 
         var value = ShownValue.Of(result.Value);
         var isLong = value.Bytes.Length > RequestMemory.Small;
-        var held = (answer.HoldsValue ? result.Value.Length : 0) + (value.Type is null ? 0 : value.Bytes.Length);
-        if (isLong && !exchange.Permit.TryHold(LongRecord.HeldBytes + held))
+
+        // A large response needs memory for the copies that it keeps: the value if it is not shared with a record in memory, and its JSON
+        // form if it is not a string.
+        var copiedBytes = (answer.HoldsValue ? result.Value.Length : 0) + (value.Type is null ? 0 : value.Bytes.Length);
+        if (isLong && !exchange.Permit.TryHold(LongRecord.HeldBytes + copiedBytes))
         {
             return exchange.Fail(Problems.Overloaded, TooManyAnswers);
         }

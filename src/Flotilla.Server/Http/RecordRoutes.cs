@@ -92,8 +92,8 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
             return exchange.Fail(Problems.BadRequest, "\"prepare\" must be true, or be left out.");
         }
 
-        var keeps = query.KeepExpiry is "true";
-        if (query.Has(Parameters.KeepExpiry) && !keeps && query.KeepExpiry is not "false")
+        var keepsExpiry = query.KeepExpiry is "true";
+        if (query.Has(Parameters.KeepExpiry) && !keepsExpiry && query.KeepExpiry is not "false")
         {
             return exchange.Fail(Problems.BadRequest, JsonBody.BadKeepExpiry);
         }
@@ -129,13 +129,13 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
             : IsOfType(exchange, IdempotencyKeys) ? BodyKind.IdempotencyKeys
             : BodyKind.Json;
         if (body == BodyKind.IdempotencyKeys
-            && (condition.Kind != ConditionKind.None || once is not null || keeps || query.Has(Parameters.TtlSeconds)))
+            && (condition.Kind != ConditionKind.None || once is not null || keepsExpiry || query.Has(Parameters.TtlSeconds)))
         {
             return exchange.Fail(
                 Problems.BadRequest, "A put of idempotency keys can't have a condition, a time to live or an Idempotency-Key.");
         }
 
-        return ReadBody(exchange, new PendingWrite(key, condition, once, ttlMs, keeps, call, body));
+        return ReadBody(exchange, new PendingWrite(key, condition, once, ttlMs, keepsExpiry, call, body));
     }
 
     private static bool TryCondition(HttpExchange exchange, Verbs verb, out Condition condition, out string? detail)

@@ -23,8 +23,14 @@ internal sealed class ReportRoutes(RouteServices services)
     {
         var requested = Machine.Current.GetTimestamp();
         _reports.Request();
-        while (Machine.Current.GetElapsedTime(requested).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(_reports.All, ms))
+        while (true)
         {
+            var waitedMs = Machine.Current.GetElapsedTime(requested).TotalMilliseconds;
+            if (waitedMs >= TimeoutMs || HaveAnswered(_reports.All, waitedMs))
+            {
+                break;
+            }
+
             await Machine.Current.Delay(PollIntervalMs);
         }
 
@@ -60,6 +66,7 @@ internal sealed class ReportRoutes(RouteServices services)
         await exchange.Send(200, ConsoleSections.Of(incident), ConsoleJson.Default.IncidentPart);
     }
 
+    // Whether each live node has a report that arrived within the last sinceMs, and so after the request.
     private bool HaveAnswered(IReadOnlyList<ProcessReport> all, double sinceMs) =>
         services.Gateway.Status.Nodes.Where(static node => node.Alive)
             .All(node => all.Any(process => process.Name == node.Node && process.AgeMs <= sinceMs));

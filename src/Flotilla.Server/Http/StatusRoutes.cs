@@ -24,19 +24,19 @@ internal sealed class StatusRoutes(RouteServices services)
 
     /// <summary>Answers <c>/status</c>.</summary>
     public Task Status(HttpExchange exchange, RequestTarget _) =>
-        Fresh(exchange).Send(200, ClusterDocuments.Status(Cluster), DocumentsJson.Default.StatusDocument);
+        Uncached(exchange).Send(200, ClusterDocuments.Status(Cluster), DocumentsJson.Default.StatusDocument);
 
     /// <summary>Answers <c>/config</c>.</summary>
     public Task Config(HttpExchange exchange, RequestTarget _)
     {
         var config = ClusterDocuments.Config(Cluster) with { WritablePrefixes = WritablePrefixesOf(exchange) };
-        return Fresh(exchange).Send(200, config, DocumentsJson.Default.ConfigDocument);
+        return Uncached(exchange).Send(200, config, DocumentsJson.Default.ConfigDocument);
     }
 
     /// <summary>Answers <c>/raft/status</c> for this node, or relays the request to the node that it names.</summary>
     public Task Replicas(HttpExchange exchange, RequestTarget target)
     {
-        Fresh(exchange);
+        Uncached(exchange);
         if (!QueryParameters.TryParse(target.Query, Parameters.Node, strict: false, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
@@ -55,14 +55,15 @@ internal sealed class StatusRoutes(RouteServices services)
     /// <summary>Answers <c>/readyz</c>.</summary>
     public Task Ready(HttpExchange exchange, RequestTarget target)
     {
-        // Without `verbose`, list the checks only if one has failed or this process has a problem, not for others of the cluster.
+        // Without `verbose`, the checks are listed only if one has failed or this process has a problem of its own. Problems elsewhere in
+        // the cluster are listed only with `verbose`.
         var verbose = Verbose(target);
         var status = Cluster;
         var problems = verbose ? ClusterDocuments.Problems(status) : status.Problems ?? [];
         var ready = Readiness.Check(status, problems, services.Stopping.IsCancellationRequested, _wasReady, out var report);
         _wasReady |= ready;
         var isPlain = ready && !verbose && !report.Contains("[!]", StringComparison.Ordinal);
-        return Fresh(exchange).Send(ready ? 200 : 503, Text, isPlain ? "ok\n"u8 : Encoding.UTF8.GetBytes(report));
+        return Uncached(exchange).Send(ready ? 200 : 503, Text, isPlain ? "ok\n"u8 : Encoding.UTF8.GetBytes(report));
     }
 
     /// <summary>Answers <c>/openapi/v1.json</c>.</summary>
@@ -70,10 +71,10 @@ internal sealed class StatusRoutes(RouteServices services)
 
     /// <summary>Answers <c>/livez</c>.</summary>
     public static Task Alive(HttpExchange exchange, RequestTarget target) =>
-        Fresh(exchange).Send(200, Text, Verbose(target) ? "[+]ping ok\nlivez check passed\n"u8 : "ok\n"u8);
+        Uncached(exchange).Send(200, Text, Verbose(target) ? "[+]ping ok\nlivez check passed\n"u8 : "ok\n"u8);
 
     /// <summary>Answers <c>/readyz</c> of a process that belongs to no cluster yet.</summary>
-    public static Task NotReady(HttpExchange exchange, string reason) => Fresh(exchange).Send(
+    public static Task NotReady(HttpExchange exchange, string reason) => Uncached(exchange).Send(
         503, Text, Encoding.UTF8.GetBytes($"[+]ping ok\n[+]shutdown ok\n[-]membership failed: {reason}\nreadyz check failed\n"));
 
     /// <summary>Answers <c>/metrics</c>.</summary>
@@ -81,10 +82,10 @@ internal sealed class StatusRoutes(RouteServices services)
     {
         var buffer = new ArrayBufferWriter<byte>(16 << 10);
         exporter.Write(buffer);
-        return Fresh(exchange).Send(200, PrometheusExporter.ContentType, buffer.WrittenSpan);
+        return Uncached(exchange).Send(200, PrometheusExporter.ContentType, buffer.WrittenSpan);
     }
 
-    private static HttpExchange Fresh(HttpExchange exchange)
+    private static HttpExchange Uncached(HttpExchange exchange)
     {
         exchange.ResponseHeaders.CacheControl = "no-store";
         return exchange;

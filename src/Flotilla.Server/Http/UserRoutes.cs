@@ -10,14 +10,17 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Routes for users, their permissions and their tokens (docs/operate/security.md).</summary>
+/// <summary>
+/// Routes for users, their permissions and their tokens (docs/operate/security.md).
+/// <para>The methods that make a change return a pair: the outcome of the change, or else the problem with an invalid request.</para>
+/// </summary>
 internal sealed class UserRoutes(RouteServices services)
 {
     private const string Root = "/users/";
     private const string TokenEnd = "/token";
-    private const int MostBytes = 64 << 10;
-    private const int MostRestoredBytes = 256 << 10;
-    private const double MostTtlSeconds = 36_500 * 86_400.0;
+    private const int MaxBytes = 64 << 10;
+    private const int MaxRestoredBytes = 256 << 10;
+    private const double MaxTtlSeconds = 36_500 * 86_400.0;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     private readonly UserChanges _users = services.Served.Cluster.Users;
@@ -40,7 +43,7 @@ internal sealed class UserRoutes(RouteServices services)
     public Task OneUser(HttpExchange exchange, RequestTarget target) => ChangeUser(
         exchange,
         target.Path[Root.Length..],
-        name => exchange.Verb == Verbs.Put ? SetAsync(exchange, name) : Made(_users.RemoveAsync(name, Timeout)));
+        name => exchange.Verb == Verbs.Put ? SetAsync(exchange, name) : WithoutProblem(_users.RemoveAsync(name, Timeout)));
 
     /// <summary><c>/users/{name}/token</c> creates a token, or revokes tokens.</summary>
     public Task Tokens(HttpExchange exchange, RequestTarget target)
@@ -78,18 +81,28 @@ internal sealed class UserRoutes(RouteServices services)
     private async Task SendAsync(HttpExchange exchange, Task<(UserChange? Change, string? Problem)> changing)
     {
         var (change, problem) = await changing;
-        await (change is null ? exchange.Fail(Problems.BadRequest, problem)
-            : change.Answer.Code != ChangeCode.Done ? exchange.Fail(Problems.Of(change.Answer.Code), change.Answer.Detail)
-            : change.Token is { } token
-                ? exchange.Send(
-                    200, new TokenDocument(token) { Ends = Time(change.User!.Tokens[^1].Ends) },
-                    UserDocumentsJson.Default.TokenDocument)
-            : change.User is { } user
-                ? exchange.Send(200, Document(user), UserDocumentsJson.Default.UserDocument)
-            : exchange.SendNothing(204));
+        await (change is null ? exchange.Fail(Problems.BadRequest, problem) : Reply(exchange, change));
     }
 
-    private static async Task<(UserChange? Change, string? Problem)> Made(Task<UserChange> change) => (await change, null);
+    private Task Reply(HttpExchange exchange, UserChange change)
+    {
+        if (change.Answer.Code != ChangeCode.Done)
+        {
+            return exchange.Fail(Problems.Of(change.Answer.Code), change.Answer.Detail);
+        }
+
+        if (change.Token is { } token)
+        {
+            var document = new TokenDocument(token) { Ends = Time(change.User!.Tokens[^1].Ends) };
+            return exchange.Send(200, document, UserDocumentsJson.Default.TokenDocument);
+        }
+
+        return change.User is { } user
+            ? exchange.Send(200, Document(user), UserDocumentsJson.Default.UserDocument)
+            : exchange.SendNothing(204);
+    }
+
+    private static async Task<(UserChange? Change, string? Problem)> WithoutProblem(Task<UserChange> change) => (await change, null);
 
     private async Task<(UserChange? Change, string? Problem)> SetAsync(HttpExchange exchange, string name)
     {
@@ -118,16 +131,26 @@ internal sealed class UserRoutes(RouteServices services)
             ? (new UserChange(UserChanges.NeedsUpgrade($"the permission {unknown}"), null), null)
             : null;
 
-    private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name) => name is null or "0" ? null
-        : RedisDatabase.Named(name) is null ? (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.")
-        : services.Gateway.Status.HasRedisDatabases ? null
-        : (new UserChange(UserChanges.NeedsUpgrade("Redis databases"), null), null);
+    private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name)
+    {
+        if (name is null or "0")
+        {
+            return null;
+        }
+
+        if (RedisDatabase.Named(name) is null)
+        {
+            return (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.");
+        }
+
+        return services.Gateway.Status.HasRedisDatabases ? null : (new UserChange(UserChanges.NeedsUpgrade("Redis databases"), null), null);
+    }
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)
     {
         const string Needed = "The body may be missing, or {\"ttlSeconds\": NUMBER}, 1 or more: the token expires after that time.";
         var (wish, problem) = await ReadAsync(exchange, UserDocumentsJson.Default.TokenWishDocument, Needed, new TokenWishDocument(null));
-        if (wish is null || wish.TtlSeconds is < 1 or > MostTtlSeconds or double.NaN)
+        if (wish is null || wish.TtlSeconds is < 1 or > MaxTtlSeconds or double.NaN)
         {
             return (null, problem ?? Needed);
         }
@@ -158,7 +181,7 @@ internal sealed class UserRoutes(RouteServices services)
     {
         const string Needed = "The body must be {\"users\": [{\"name\": …, \"rights\": […], \"tokens\": […]}]}, as in a backup.";
         var (backup, problem) = await ReadAsync(
-            exchange, UserDocumentsJson.Default.StoredUsersDocument, Needed, maxBytes: MostRestoredBytes);
+            exchange, UserDocumentsJson.Default.StoredUsersDocument, Needed, maxBytes: MaxRestoredBytes);
         if (backup is null)
         {
             return (null, problem);
@@ -200,7 +223,7 @@ internal sealed class UserRoutes(RouteServices services)
     }
 
     private static Task<(T? Document, string? Problem)> ReadAsync<T>(
-        HttpExchange exchange, JsonTypeInfo<T> type, string needed, T? otherwise = null, int maxBytes = MostBytes)
+        HttpExchange exchange, JsonTypeInfo<T> type, string usage, T? ifEmpty = null, int maxBytes = MaxBytes)
         where T : class => ShortBody.ReadAsync(
             exchange,
             body =>
@@ -208,12 +231,12 @@ internal sealed class UserRoutes(RouteServices services)
                 try
                 {
                     var reader = new Utf8JsonReader(body);
-                    var document = body.IsEmpty ? otherwise : JsonSerializer.Deserialize(ref reader, type);
-                    return (document, document is null ? needed : null);
+                    var document = body.IsEmpty ? ifEmpty : JsonSerializer.Deserialize(ref reader, type);
+                    return (document, document is null ? usage : null);
                 }
                 catch (JsonException)
                 {
-                    return (null, needed);
+                    return (null, usage);
                 }
             },
             maxBytes);

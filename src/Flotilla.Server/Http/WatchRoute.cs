@@ -185,7 +185,8 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             {
                 // Write the events that are ready, until there are enough bytes for a flush.
                 var written = 0L;
-                for (var next = first; next is not null; next = written < FlushBytes ? stream.TryTake() : null)
+                var next = first;
+                while (next is not null)
                 {
                     // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so a long one
                     // needs reserved memory.
@@ -197,6 +198,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                     }
 
                     written += isLong ? await WriteLong(exchange, output, next, value) : Write(output, next, value, form);
+                    next = written < FlushBytes ? stream.TryTake() : null;
                 }
             }
             else if (stream.End != WatchEnd.None)
@@ -234,7 +236,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         }
         catch (OperationCanceledException) when (ended.IsCancellationRequested)
         {
-            // The caller handles the failure.
+            // The watch has ended, which the loop in Send notices.
         }
     }
 

@@ -104,6 +104,7 @@ internal sealed class ClusterInsight
             TotalIsExact = warnings.Count == 0,
         };
 
+        // Adds all pages of a shard to `sum`, and asks the leader first. False if no voter answers.
         async Task<bool> AddAsync(ShardStatus shard)
         {
             var voters = new Queue<NodeId>(shard.Voters.OrderByDescending(voter => voter == shard.Leader));
@@ -118,7 +119,8 @@ internal sealed class ClusterInsight
                         return false;
                     }
 
-                    (sum, from) = (SizePage.Sum(sum, page.Sizes, limit), page.Next);
+                    sum = SizePage.Sum(sum, page.Sizes, limit);
+                    from = page.Next;
                 }
             }
 

@@ -9,8 +9,8 @@ namespace Flotilla.Server.Insight;
 /// </summary>
 internal abstract class RequestTrace(Traffic traffic) : IRequestTrace
 {
-    private ReadOnlyMemory<byte> _first;
-    private int _keys;
+    private ReadOnlyMemory<byte> _firstKey;
+    private int _keyCount;
 
     /// <summary>The timestamp of the request's arrival.</summary>
     protected abstract long Began { get; }
@@ -26,12 +26,13 @@ internal abstract class RequestTrace(Traffic traffic) : IRequestTrace
     /// <inheritdoc/>
     public void Note(ReadOnlyMemory<byte> key, bool isWrite)
     {
-        if (_keys++ == 0)
+        _keyCount++;
+        if (_keyCount == 1)
         {
-            _first = key;
+            _firstKey = key;
         }
 
-        if (traffic.Samples.Wants(Began, (uint)_keys, out var lot))
+        if (traffic.Samples.Wants(Began, (uint)_keyCount, out var lot))
         {
             traffic.Samples.Add(Began, new Sample(Shown.Cut(key.Span), isWrite, Client, lot));
         }
@@ -40,19 +41,20 @@ internal abstract class RequestTrace(Traffic traffic) : IRequestTrace
     /// <inheritdoc/>
     public void NoteListing(ReadOnlyMemory<byte> prefix)
     {
+        // A listing is sampled as a request without a key, so that its prefix is no hot key. The slow log shows the prefix.
         Note(default, isWrite: false);
-        _first = prefix;
+        _firstKey = prefix;
     }
 
     /// <summary>Called when the request has been answered. The trace can then be reused for another request.</summary>
     public void End()
     {
         var micros = (Machine.Current.GetTimestamp() - Began) / 1000;
-        if (_keys > 0 && traffic.Slow.IsSlow(micros) && traffic.Slow.Wants(Command, script: null, micros))
+        if (_keyCount > 0 && traffic.Slow.IsSlow(micros) && traffic.Slow.Wants(Command, script: null, micros))
         {
-            traffic.Slow.Add(new SlowRequest(Command, micros, Client, Port) { Batch = _keys }, _first.Span);
+            traffic.Slow.Add(new SlowRequest(Command, micros, Client, Port) { Batch = _keyCount }, _firstKey.Span);
         }
 
-        (_first, _keys) = (default, 0);
+        (_firstKey, _keyCount) = (default, 0);
     }
 }

@@ -11,10 +11,10 @@ internal sealed class SlowLog
     /// <summary>The highest <see cref="MaxLength"/>.</summary>
     public const int Longest = 4096;
 
-    private const int OfKindPerSecond = 3;
+    private const int MaxPerSecondOfScript = 3;
 
     // A limit across scripts is needed too, because a program that embeds values in its scripts sends a different script each time.
-    private const int OfCommandPerSecond = 16;
+    private const int MaxPerSecondOfCommand = 16;
 
     private readonly Lock _gate = new();
     private readonly LinkedList<Entry> _entries = []; // The newest is the first.
@@ -39,7 +39,7 @@ internal sealed class SlowLog
 
     private static long Second => Machine.Current.NowMs / 1000;
 
-    /// <summary>Whether a request that took so long is slow.</summary>
+    /// <summary>Whether a request that took so long is slow. As an unsigned number, the threshold -1 is larger than any duration.</summary>
     public bool IsSlow(long micros) => (ulong)micros >= (ulong)ThresholdMicros;
 
     /// <summary>Whether a slow request would be kept. Call this before building the request's description.</summary>
@@ -47,7 +47,7 @@ internal sealed class SlowLog
     {
         lock (_gate)
         {
-            return RivalOf(command, script) is not { } rival || rival.Value.Request.Micros < micros;
+            return EntryToReplace(command, script) is not { } replaced || replaced.Value.Request.Micros < micros;
         }
     }
 
@@ -57,9 +57,9 @@ internal sealed class SlowLog
         var (cut, timeMs) = (Shown.Cut(key), Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
         lock (_gate)
         {
-            if (RivalOf(request.Command, request.Script) is { } rival)
+            if (EntryToReplace(request.Command, request.Script) is { } replaced)
             {
-                _entries.Remove(rival);
+                _entries.Remove(replaced);
             }
 
             _entries.AddFirst(new Entry(request with { Id = _nextId++, TimeMs = timeMs }, cut, Second));
@@ -87,18 +87,28 @@ internal sealed class SlowLog
     }
 
     // The entry that a new one of this kind would replace; null if the limits for this second are not reached yet.
-    private LinkedListNode<Entry>? RivalOf(string command, string? script) =>
-        FastestOf(OfKindPerSecond, command, script, anyScript: false) ?? FastestOf(OfCommandPerSecond, command, script, anyScript: true);
+    private LinkedListNode<Entry>? EntryToReplace(string command, string? script) =>
+        FastestOf(MaxPerSecondOfScript, command, script, anyScript: false)
+        ?? FastestOf(MaxPerSecondOfCommand, command, script, anyScript: true);
 
     // The fastest matching entry of this second; null while there are fewer than `most` of them.
     private LinkedListNode<Entry>? FastestOf(int most, string command, string? script, bool anyScript)
     {
-        var (fastest, count, second) = ((LinkedListNode<Entry>?)null, 0, Second);
+        LinkedListNode<Entry>? fastest = null;
+        var count = 0;
+        var second = Second;
+
+        // The entries of this second are at the head of the list. A threshold of 0 asks for every request, so then none is replaced.
         for (var at = _entries.First; ThresholdMicros != 0 && at?.Value.Second == second; at = at.Next)
         {
-            if (at.Value.Request is var request && request.Command == command && (anyScript || request.Script == script))
+            var request = at.Value.Request;
+            if (request.Command == command && (anyScript || request.Script == script))
             {
-                fastest = fastest?.Value.Request.Micros < request.Micros ? fastest : at;
+                if (fastest is null || request.Micros <= fastest.Value.Request.Micros)
+                {
+                    fastest = at;
+                }
+
                 count++;
             }
         }

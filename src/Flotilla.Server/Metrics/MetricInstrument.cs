@@ -4,7 +4,10 @@ using System.Text;
 
 namespace Flotilla.Server.Metrics;
 
-/// <summary>One instrument with a series for each set of tags.</summary>
+/// <summary>
+/// Collects the measurements of one .NET instrument for the <see cref="PrometheusExporter"/>, in one series for each set of tags. An
+/// observable instrument is one whose values are read at each scrape; its series disappear when it no longer reports them.
+/// </summary>
 internal sealed class MetricInstrument
 {
     /// <summary>The most sets of tags. Further ones are dropped, so that a tag with arbitrary values can't fill the memory.</summary>
@@ -14,16 +17,16 @@ internal sealed class MetricInstrument
     private static readonly double[] DefaultBounds =
         [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
-    // The first sets of tags that were recorded. They find a series without building text. The array is copied when it grows, and
-    // read without a lock.
-    private const int MaxKnown = 32;
+    // The size of _cached, which has the first sets of tags that were recorded, and finds their series without formatting the labels. The
+    // array is copied when it grows, and read without a lock.
+    private const int MaxCached = 32;
 
     private readonly ConcurrentDictionary<string, MetricSeries> _series = new(StringComparer.Ordinal);
-    private readonly MetricSeries _plain;
+    private readonly MetricSeries _untagged;
     private readonly Instrument _instrument;
     private readonly double[]? _bounds;
     private readonly bool _adds;
-    private volatile (KeyValuePair<string, object?>[] Tags, MetricSeries Series)[] _known = [];
+    private volatile (KeyValuePair<string, object?>[] Tags, MetricSeries Series)[] _cached = [];
 
     public MetricInstrument(Instrument instrument)
     {
@@ -34,12 +37,12 @@ internal sealed class MetricInstrument
             : "gauge";
         _adds = kind == typeof(Counter<>) || kind == typeof(UpDownCounter<>);
         _bounds = Type != "histogram" ? null : Bounds(instrument) ?? DefaultBounds;
-        Name = Shown(instrument.Name);
+        Name = PrometheusNameOf(instrument.Name);
         Help = instrument.Description ?? instrument.Name;
-        _plain = new MetricSeries(Labels([]), _bounds, _adds);
+        _untagged = new MetricSeries(Labels([]), _bounds, _adds);
         if (instrument is BatchHistogram batches)
         {
-            batches.Series = _plain;
+            batches.Series = _untagged;
             batches.Record(0, times: 0); // Makes the histogram appear before its first value.
         }
     }
@@ -53,7 +56,7 @@ internal sealed class MetricInstrument
     /// <summary>counter, gauge or histogram.</summary>
     public string Type { get; }
 
-    /// <summary>The number of the present collection. It shows which series of an observable instrument are gone.</summary>
+    /// <summary>The number of the current scrape. It shows which series of an observable instrument are gone.</summary>
     public long Generation { get; set; }
 
     /// <summary>Records a measurement.</summary>
@@ -63,14 +66,15 @@ internal sealed class MetricInstrument
     public void Record(double value, ReadOnlySpan<KeyValuePair<string, object?>> tags) => Find(tags)?.Record(value, Generation);
 
     /// <summary>
-    /// The series to show, ordered by labels. Forgets the series of an observable instrument that were not reported in this collection.
+    /// The series to show, ordered by labels. Forgets the series of an observable instrument that were not reported in this scrape.
     /// </summary>
-    public IEnumerable<MetricSeries> Living()
+    public IEnumerable<MetricSeries> CurrentSeries()
     {
-        // A histogram can't record nothing, as a counter records 0. So one without labels is shown before its first value.
-        if (IsShown(_plain) || (_bounds is not null && _instrument.Tags is null && _series.IsEmpty))
+        // A counter can be made visible by recording 0, but a histogram can't. So a histogram without labels is shown even before its first
+        // value.
+        if (IsShown(_untagged) || (_bounds is not null && _instrument.Tags is null && _series.IsEmpty))
         {
-            yield return _plain;
+            yield return _untagged;
         }
 
         foreach (var (labels, series) in _series.OrderBy(s => s.Key, StringComparer.Ordinal))
@@ -92,10 +96,10 @@ internal sealed class MetricInstrument
     {
         if (tags.IsEmpty)
         {
-            return _plain;
+            return _untagged;
         }
 
-        foreach (var (known, found) in _known)
+        foreach (var (known, found) in _cached)
         {
             if (AreSame(known, tags))
             {
@@ -115,9 +119,9 @@ internal sealed class MetricInstrument
         }
 
         // If two threads add at once, one entry is lost. It is then found by its text, and added again.
-        if (!_instrument.IsObservable && _known is { Length: < MaxKnown } before)
+        if (!_instrument.IsObservable && _cached is { Length: < MaxCached } before)
         {
-            _known = [.. before, (tags.ToArray(), series)];
+            _cached = [.. before, (tags.ToArray(), series)];
         }
 
         return series;
@@ -188,7 +192,7 @@ internal sealed class MetricInstrument
         text.Append('"');
     }
 
-    private string Shown(string name)
+    private string PrometheusNameOf(string name)
     {
         var shown = Sanitize(name);
         return Type == "counter" && !shown.EndsWith("_total", StringComparison.Ordinal) ? shown + "_total" : shown;

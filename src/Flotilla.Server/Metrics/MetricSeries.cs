@@ -21,7 +21,7 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
     /// <summary>True if anything was recorded.</summary>
     public bool Touched => _touched;
 
-    /// <summary>The last collection in which the series was reported.</summary>
+    /// <summary>The number of the last scrape in which the series was reported.</summary>
     public long Generation { get; private set; }
 
     /// <summary>Records a measurement.</summary>

@@ -16,7 +16,7 @@ public sealed class PrometheusExporter : IDisposable
     private readonly Lock _gate = new();
     private readonly List<MetricInstrument> _instruments = [];
     private readonly object? _scope;
-    private Action? _begins;
+    private Action? _beforeFirstWrite;
     private long _generation;
 
     /// <summary>Starts to collect.</summary>
@@ -28,7 +28,7 @@ public sealed class PrometheusExporter : IDisposable
     public PrometheusExporter(object? scope = null, Action? begins = null)
     {
         _scope = scope;
-        _begins = begins;
+        _beforeFirstWrite = begins;
         _listener.InstrumentPublished = Published;
         _listener.MeasurementsCompleted = Completed;
         _listener.SetMeasurementEventCallback<long>(static (_, value, tags, state) => ((MetricInstrument)state!).Record(value, tags));
@@ -45,7 +45,7 @@ public sealed class PrometheusExporter : IDisposable
     /// <summary>Reads the observable instruments, and writes everything, ordered by name.</summary>
     public void Write(IBufferWriter<byte> output)
     {
-        Interlocked.Exchange(ref _begins, null)?.Invoke();
+        Interlocked.Exchange(ref _beforeFirstWrite, null)?.Invoke();
         var text = new StringBuilder();
         lock (_gate)
         {
@@ -78,7 +78,7 @@ public sealed class PrometheusExporter : IDisposable
         text.Append("# TYPE ").Append(first.Name).Append(' ').Append(first.Type).Append('\n');
         foreach (var instrument in instruments)
         {
-            foreach (var series in instrument.Living())
+            foreach (var series in instrument.CurrentSeries())
             {
                 series.Write(text, first.Name);
             }

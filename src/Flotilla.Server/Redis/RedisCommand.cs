@@ -23,12 +23,14 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     static RedisCommand()
     {
-        var named = DataCommand.All.Where(static data => !data.IsOfDatabase && InspectionCommands.All.All(own => own.Name != data.Name));
+        // The data commands that need no handler of their own. The listings, OBJECT and MEMORY have one.
+        var onReplicas = DataCommand.All
+            .Where(static data => !data.IsOfDatabase && InspectionCommands.All.All(own => own.Name != data.Name));
         RedisCommand[] all =
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
             .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All, ScriptCommands.Command,
-            SlowLogCommands.Command, .. InspectionCommands.All, .. named.Select(Of),
+            SlowLogCommands.Command, .. InspectionCommands.All, .. onReplicas.Select(Of),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
         Table = new(all);
@@ -77,16 +79,18 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public static RedisCommand? Find(RespCommand command, out string? refusal, bool isOfSentinel = false)
     {
         var found = (isOfSentinel ? SentinelCommands.Table : Table).Find(command[0].Span);
-        refusal = found is null ? RedisErrors.Unknown(command) : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
+        refusal = found is null ? RedisErrors.Unknown(command) : CountRefusal(found, command);
         if (refusal is null && found!.Subcommands.Count > 0 && command.Count > 1)
         {
             var whole = found;
             found = whole.FindSubcommand(command[1]);
-            refusal = found is null ? RedisErrors.UnknownSubcommand(whole.Name, command[1])
-                : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
+            refusal = found is null ? RedisErrors.UnknownSubcommand(whole.Name, command[1]) : CountRefusal(found, command);
         }
 
         return refusal is null ? found : null;
+
+        static string? CountRefusal(RedisCommand entry, RespCommand command) =>
+            entry.Accepts(command.Count) ? null : DataErrors.WrongCount(entry.Name);
     }
 
     /// <summary>Finds a command by its name in any case; null if there is none.</summary>

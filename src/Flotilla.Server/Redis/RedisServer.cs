@@ -39,14 +39,15 @@ public sealed partial class RedisServer : IAsyncDisposable
     private long _lastId;
     private long _lastTicket;
 
-    private RedisServer(RedisServerOptions options, ILoggerFactory loggers, RedisServer? ofData = null)
+    // The Sentinel port is a second instance of this class. For that instance, dataServer is the server of the other ports.
+    private RedisServer(RedisServerOptions options, ILoggerFactory loggers, RedisServer? dataServer = null)
     {
         Options = options;
         _bulk = new BulkPlaces(options.Memory);
         Intake = new Intake(options);
         Scripts = new KnownScripts(options.Scripts);
         _log = loggers.CreateLogger<RedisServer>();
-        Connections = ofData?.Connections ?? new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
+        Connections = dataServer?.Connections ?? new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
         Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
         Context = new ServerContext(options, new Served(new NoCluster(), loggers: loggers))
         {
@@ -57,7 +58,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         Subscribers = new Subscribers(options.Memory.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
         _loops = options.Loops ?? Machine.Current.SharedLoops;
-        Sentinel = ofData is null ? null : new Sentinel(this, ofData);
+        Sentinel = dataServer is null ? null : new Sentinel(this, dataServer);
     }
 
     /// <summary>The limit on the server's connections.</summary>
@@ -136,7 +137,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             server.ReplicaAddress = await server.ListenAsync(options.ListenAsReplica, ReplicaFlag, cancellation);
             if (options.ListenAsSentinel is not null)
             {
-                server._sentinelPort = new RedisServer(options with { MetricsScope = null }, loggers, ofData: server);
+                server._sentinelPort = new RedisServer(options with { MetricsScope = null }, loggers, dataServer: server);
                 server.SentinelAddress = await server._sentinelPort.ListenAsync(options.ListenAsSentinel, "--resp-sentinel", cancellation);
             }
 
@@ -256,6 +257,7 @@ public sealed partial class RedisServer : IAsyncDisposable
 
     private async Task AcceptAllAsync(Acceptor acceptor, string flag)
     {
+        // The callback starts to serve each connection, so the loop has nothing else to do.
         while (await acceptor.AcceptAsync(accepted => Begin(accepted, flag)) is not null)
         {
         }

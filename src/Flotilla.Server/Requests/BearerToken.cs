@@ -6,8 +6,15 @@ internal static class BearerToken
     private const string Scheme = "Bearer ";
 
     /// <summary>The header's token, as part of its text. Null without a header; empty if it has no token.</summary>
-    public static ReadOnlyMemory<char>? Of(string? header) =>
-        string.IsNullOrEmpty(header) ? default(ReadOnlyMemory<char>?)
-        : header.StartsWith(Scheme, StringComparison.OrdinalIgnoreCase) ? header.AsMemory(Scheme.Length).Trim()
-        : ReadOnlyMemory<char>.Empty;
+    public static ReadOnlyMemory<char>? Of(string? header)
+    {
+        if (string.IsNullOrEmpty(header))
+        {
+            return null;
+        }
+
+        return header.StartsWith(Scheme, StringComparison.OrdinalIgnoreCase)
+            ? header.AsMemory(Scheme.Length).Trim()
+            : ReadOnlyMemory<char>.Empty;
+    }
 }

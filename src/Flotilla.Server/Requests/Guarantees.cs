@@ -17,11 +17,13 @@ internal readonly record struct Guarantees(string? Mode, string? Consistency)
     /// <summary>For the answers to a batch: all modes, and <c>stale</c> if one of them is.</summary>
     public static Guarantees Of(Answer[] answers)
     {
-        var modes = 0;
+        var modes = 0; // A set of modes, with one bit for each.
         string? consistency = null;
         foreach (ref readonly var answer in answers.AsSpan())
         {
             modes |= answer.Mode is { } mode ? 1 << (int)mode : 0;
+
+            // The first answer with a consistency sets it, and a stale answer overrides it. Errors have none.
             if (answer.IsStale || consistency is null)
             {
                 consistency = Of(answer).Consistency ?? consistency;

@@ -38,7 +38,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
     {
         try
         {
-            return Inspect(in command, options) is { } refusal ? new(refusal) : gateway.ExecuteAsync(command, options);
+            return TraceAndCheck(in command, options) is { } refusal ? new(refusal) : gateway.ExecuteAsync(command, options);
         }
         catch (Exception e)
         {
@@ -51,7 +51,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
     {
         try
         {
-            return Inspect(Command.Get(key), options) is { } refusal ? new(refusal) : gateway.GetAsync(key, options);
+            return TraceAndCheck(Command.Get(key), options) is { } refusal ? new(refusal) : gateway.GetAsync(key, options);
         }
         catch (Exception e)
         {
@@ -71,7 +71,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
 
             for (var i = 0; options.Trace is not null && i < commands.Count; i++)
             {
-                _ = Inspect(commands[i], options); // Without an authorizer, Inspect refuses nothing.
+                _ = TraceAndCheck(commands[i], options); // Without an authorizer, TraceAndCheck refuses nothing.
             }
 
             return await gateway.ExecuteManyAsync(commands, options);
@@ -150,7 +150,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         for (var i = 0; i < commands.Count; i++)
         {
             var command = commands[i];
-            if (Inspect(in command, options) is { } refusal)
+            if (TraceAndCheck(in command, options) is { } refusal)
             {
                 answers[i] = refusal;
             }
@@ -182,15 +182,16 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         new(CommandResult.Of(CodeOf(refusal)), default, default, null, refusal.Detail);
 
     // Adds the keys of a command to its trace, and checks the permissions for them. Parses the command only if either needs that.
-    private Answer? Inspect(in Command command, CallOptions options)
+    private Answer? TraceAndCheck(in Command command, CallOptions options)
     {
-        var tracesParts = command.Kind == CommandKind.Atomic && options.Trace is not null;
-        if (!tracesParts)
+        // An atomic batch has no key of its own, so the keys of its commands are traced instead, after parsing.
+        var tracesEachCommand = command.Kind == CommandKind.Atomic && options.Trace is not null;
+        if (!tracesEachCommand)
         {
             Note(in command, options.Trace);
         }
 
-        if (authorizer is null && !tracesParts)
+        if (authorizer is null && !tracesEachCommand)
         {
             return null;
         }
@@ -198,7 +199,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         try
         {
             var parsed = ParsedCommand.Of(in command);
-            for (var i = 0; tracesParts && i < parsed.Atomic!.Count; i++)
+            for (var i = 0; tracesEachCommand && i < parsed.Atomic!.Count; i++)
             {
                 Note(parsed.Atomic[i], options.Trace);
             }

@@ -287,6 +287,8 @@ internal static class Problems
             document = document with { Forgotten = true };
         }
 
+        // An idempotency key is valid until a time, or within one stretch of the shard's log. If it has expired, add the shard's current
+        // time or stretch, from which the client can make a valid key.
         return kind != KeyExpired ? document : answer.Result.Reason switch
         {
             Reason.KeyEnded ended => document with { LogTimeMs = ended.LogTimeMs },

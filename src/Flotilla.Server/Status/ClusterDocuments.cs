@@ -146,7 +146,8 @@ internal static class ClusterDocuments
         Databases = replica.Databases.Count > 0 ? Databases(replica.Databases) : null,
     };
 
-    // After sealing, the switch waits for no more replicas. A missing one was not read.
+    // An epoch is a period in mode quorum or async. The switch out of it waits for the missing replicas only while the epoch is being
+    // sealed, so they are shown only then.
     private static EpochDocument Epoch(EpochStatus epoch) => new(
         epoch.Epoch.Value, epoch.Phase.ToString().ToLowerInvariant(), epoch.Keys, epoch.Bytes,
         epoch is { Phase: EpochPhase.Sealing, Missing.Count: > 0 } ? Ids(epoch.Missing) : null);

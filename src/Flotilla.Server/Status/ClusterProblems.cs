@@ -19,20 +19,21 @@ internal static class ClusterProblems
         StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> reported,
         IEnumerable<(string Node, string Silent)> unheard)
     {
-        var own = reported.Select(EarlierProblems.Recognize)
+        var reportedByBadness = reported.Select(EarlierProblems.Recognize)
             .Select(static problem => problem with { Text = Sentence(problem.Text) })
             .ToLookup(IsBad);
+        var (reportedOutages, reportedWarnings) = (reportedByBadness[true], reportedByBadness[false]);
 
         // An outage that a process knows of itself, such as an expired certificate, is the cause of those that follow.
-        var all = own[true]
+        var all = reportedOutages
             .Concat(Nodes(status))
             .Concat(Partitions(status, unheard))
             .Concat(Shards(status, replicas.Where(static replica => replica.Epoch is { Phase: "sealing", Missing.Count: > 0 })))
-            .Concat(Disks(status, own[false]))
+            .Concat(Disks(status, reportedWarnings))
             .Concat(Copies(status))
             .Concat(Placement(status.Placement))
             .Concat(ClockComparison.Of(Clocks(status)).Select(static wrong => wrong.Problem))
-            .Concat(own[false])
+            .Concat(reportedWarnings)
             .Concat(Releases(status));
 
         // During an upgrade, nodes report the same problem with and without its kind.
@@ -61,13 +62,16 @@ internal static class ClusterProblems
     {
         var silent = Silent(status);
         var served = status.Shards.Where(shard => HasMajority(shard, silent)).ToHashSet();
-        var removable = silent.Where(node => served.Count > 0 && status.Shards.All(shard => served.Contains(shard) || !Has(shard, node)))
+
+        // A silent node can be removed only if each of its shards still has a majority.
+        var removable = silent
+            .Where(node => served.Count > 0 && status.Shards.All(shard => served.Contains(shard) || !HasReplicaOn(shard, node)))
             .ToArray();
 
         // A node without replicas leaves nothing to repair, and remove-node would change nothing.
-        foreach (var node in removable.Where(node => status.Shards.Any(shard => Has(shard, node))))
+        foreach (var node in removable.Where(node => status.Shards.Any(shard => HasReplicaOn(shard, node))))
         {
-            var isAsync = status.Shards.Any(shard => shard.Mode == "async" && Has(shard, node));
+            var isAsync = status.Shards.Any(shard => shard.Mode == "async" && HasReplicaOn(shard, node));
             yield return new(
                 StatusProblem.Bad,
                 $"{node} does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas."
@@ -107,9 +111,12 @@ internal static class ClusterProblems
             { Kind = StatusKinds.Partition });
     }
 
+    // `waiting` has the replicas whose switch out of mode async waits for nodes that do not answer.
     private static IEnumerable<StatusProblem> Shards(StatusDocument status, IEnumerable<ReplicaDocument> waiting)
     {
         var silent = Silent(status);
+
+        // Shards with the same problem share one entry, as in "Shards 1 and 2: no leader is known".
         return status.Shards.SelectMany(shard => ProblemsOf(shard).Select(problem => (shard.Id, Problem: problem)))
             .Concat(waiting.Select(replica => (Id: replica.Shard, Problem: new StatusProblem(
                 StatusProblem.Warning,
@@ -117,8 +124,8 @@ internal static class ClusterProblems
                     + "Start the missing nodes, or discard these writes.",
                 ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}"))
             { Kind = StatusKinds.ModeChangeBlocked, Check = ProbeOf(status, replica.Epoch!.Missing![0]) })))
-            .GroupBy(static said => said.Problem, static said => said.Id)
-            .Select(static said => said.Key with { Text = $"{Named(said)}: {said.Key.Text}", Shard = Only(said) });
+            .GroupBy(static found => found.Problem, static found => found.Id)
+            .Select(static found => found.Key with { Text = $"{NameShards(found)}: {found.Key.Text}", Shard = SingleShardOf(found) });
 
         IEnumerable<StatusProblem> ProblemsOf(ShardDocument shard)
         {
@@ -172,13 +179,14 @@ internal static class ClusterProblems
             .Where(node => warnings.Any(one => one.Kind == StatusKinds.DiskNearlyFull && one.Node == node))
             .ToHashSet(StringComparer.Ordinal);
         var stuck = status.Shards.Where(shard => shard is { State: "active", Mode: not "async" } && !HasMajority(shard, low)).ToList();
+        var stuckIds = stuck.Select(static shard => shard.Id);
         return low.Count == 0 || stuck.Count == 0 ? [] :
         [
             new(
                 StatusProblem.Bad,
-                $"{Named(stuck.Select(static shard => shard.Id))}: new records are refused, since no majority of the voters has enough "
+                $"{NameShards(stuckIds)}: new records are refused, since no majority of the voters has enough "
                     + $"disk space. Reads still work. Free up space on {Names(low.Order(StringComparer.Ordinal))}.")
-            { Kind = StatusKinds.MajorityDisksFull, Shard = Only(stuck.Select(static shard => shard.Id)) },
+            { Kind = StatusKinds.MajorityDisksFull, Shard = SingleShardOf(stuckIds) },
         ];
     }
 
@@ -195,7 +203,7 @@ internal static class ClusterProblems
             return [];
         }
 
-        var names = Named(lacking.Select(static shard => shard.Id));
+        var names = NameShards(lacking.Select(static shard => shard.Id));
         var (has, survives) = lacking.Length == 1 ? ("has", "survives") : ("have", "survive");
         var what = $"{names} {has} fewer than {status.Replicas} replicas (--replicas), and so {survives} fewer failures.";
         var living = status.Nodes.Where(static node => node.Alive).ToArray();
@@ -210,21 +218,23 @@ internal static class ClusterProblems
             return [Warning(what + remedy)];
         }
 
-        var free = living.Where(node => node.Rpc is { Length: > 0 } && Array.Exists(lacking, shard => !Has(shard, node.Id)))
-            .MinBy(node => active.Count(shard => Has(shard, node.Id)));
+        // Suggest the node with the fewest replicas among those that could take one. The command names a shard, unless all shards need that
+        // node.
+        var free = living.Where(node => node.Rpc is { Length: > 0 } && Array.Exists(lacking, shard => !HasReplicaOn(shard, node.Id)))
+            .MinBy(node => active.Count(shard => HasReplicaOn(shard, node.Id)));
         if (free is null)
         {
             return [Warning($"{what} Start another node with --join, and add it.")];
         }
 
-        var target = Array.TrueForAll(active, shard => lacking.Contains(shard) && !Has(shard, free.Id)) ? ""
-            : $" --shard {Array.Find(lacking, shard => !Has(shard, free.Id))!.Id}";
+        var target = Array.TrueForAll(active, shard => lacking.Contains(shard) && !HasReplicaOn(shard, free.Id)) ? ""
+            : $" --shard {Array.Find(lacking, shard => !HasReplicaOn(shard, free.Id))!.Id}";
         return [Warning($"{what} {free.Id} can host another replica.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
 
         StatusProblem Warning(string text, string? command = null) => new(StatusProblem.Warning, text, command)
         {
             Kind = StatusKinds.UnderReplicated,
-            Shard = Only(lacking.Select(static shard => shard.Id)),
+            Shard = SingleShardOf(lacking.Select(static shard => shard.Id)),
         };
     }
 
@@ -245,7 +255,7 @@ internal static class ClusterProblems
         }
     }
 
-    // A node knows its own clock. A router is not among the nodes.
+    // How far each clock is ahead of the clock of the queried process. A router is not among the nodes, so it is added with 0.
     private static IEnumerable<(string Name, long AheadMs)> Clocks(StatusDocument status) => status.Nodes
         .Where(static node => node is { Alive: true, ClockAheadMs: not null })
         .Select(static node => (node.Id, node.ClockAheadMs!.Value))
@@ -268,11 +278,12 @@ internal static class ClusterProblems
     public static bool HasMajority(ShardDocument shard, HashSet<string> silent) =>
         shard.Voters.Count(silent.Contains) * 2 < shard.Voters.Count;
 
-    private static bool Has(ShardDocument shard, string node) => shard.Voters.Concat(shard.Learners).Contains(node, StringComparer.Ordinal);
+    private static bool HasReplicaOn(ShardDocument shard, string node) =>
+        shard.Voters.Concat(shard.Learners).Contains(node, StringComparer.Ordinal);
 
-    private static int? Only(IEnumerable<int> shards) => shards.Distinct().ToArray() is [var only] ? only : null;
+    private static int? SingleShardOf(IEnumerable<int> shards) => shards.Distinct().ToArray() is [var only] ? only : null;
 
-    private static string Named(IEnumerable<int> shards)
+    private static string NameShards(IEnumerable<int> shards)
     {
         var names = shards.Select(static shard => $"{shard}").ToArray();
         return $"{(names.Length == 1 ? "Shard" : "Shards")} {Names(names)}";

@@ -53,10 +53,12 @@ internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>?
             }
 
             // Refuse unknown members: "shard" instead of "shards" would switch every shard.
-            if (root.EnumerateObject().FirstOrDefault(static p => p.Name is not ("mode" or "shards" or "force"))
-                is { Value.ValueKind: not JsonValueKind.Undefined } unknown)
+            foreach (var property in root.EnumerateObject())
             {
-                return (null, $"\"{unknown.Name}\" is not known here. {Needed}.");
+                if (property.Name is not ("mode" or "shards" or "force"))
+                {
+                    return (null, $"\"{property.Name}\" is not known here. {Needed}.");
+                }
             }
 
             if (!ShardModes.TryParse(named.GetString(), out var mode))

@@ -56,8 +56,13 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
     /// <summary>Whether a shard has a majority only with this node.</summary>
     private static bool IsNeeded(ClusterStatus status, NodeId node)
     {
-        var alive = status.Nodes.Where(static one => one.Alive).Select(static one => one.Node).ToHashSet();
-        return alive.Remove(node)
-            && status.Shards.Any(shard => shard.Voters.Contains(node) && shard.Voters.Count(alive.Contains) * 2 <= shard.Voters.Count);
+        var othersAlive = status.Nodes.Where(static one => one.Alive).Select(static one => one.Node).ToHashSet();
+        if (!othersAlive.Remove(node))
+        {
+            return false; // The node is down, so no majority depends on it.
+        }
+
+        return status.Shards.Any(shard =>
+            shard.Voters.Contains(node) && shard.Voters.Count(othersAlive.Contains) * 2 <= shard.Voters.Count);
     }
 }

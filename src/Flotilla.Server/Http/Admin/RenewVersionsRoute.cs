@@ -3,7 +3,10 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Server.Http.Admin;
 
-/// <summary><c>/raft/renew-versions</c> begins new versions of records in all shards, before a restore.</summary>
+/// <summary>
+/// <c>/raft/renew-versions</c> raises the mode epoch of all shards, which is the second number of a record's version. A restore calls it
+/// first, so that later writes get versions that no record of the backup has had.
+/// </summary>
 internal static class RenewVersionsRoute
 {
     /// <summary>Parses the field <c>above</c>: the highest mode epoch in the data to restore.</summary>

@@ -4,7 +4,9 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Http.Admin;
 
-/// <summary><c>PUT /config/ring</c> upgrades the ring, or pauses or resumes the moves of slots.</summary>
+/// <summary>
+/// <c>PUT /config/ring</c> upgrades the ring, the rule that assigns slots to shards, or pauses or resumes the moves of slots.
+/// </summary>
 internal static class RingRoute
 {
     /// <summary>Parses the body, which is a <see cref="RingRequest"/>.</summary>

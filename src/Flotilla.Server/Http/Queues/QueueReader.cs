@@ -51,6 +51,8 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
     {
         var queue = request.Queue!;
         var folder = Encoding.UTF8.GetBytes(queue.FolderOf(request.State));
+
+        // A search for an ID discards most jobs, so it scans a full page. One job more than the limit shows where the next page begins.
         var scanned = request.Id is null ? limit : Math.Max(limit, QueueRequest.MaxLimit);
         var page = await ScanAsync(new ScanRequest(request.Cursor?.Next ?? default, folder, scanned, PageBytes), request.Call);
         var jobs = JobsIn(queue, page).Where(job => request.Id is null || job.Id == request.Id).Take(limit + 1).ToList();

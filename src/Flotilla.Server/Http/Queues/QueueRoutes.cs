@@ -118,13 +118,15 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         return new JobChangeDocument(jobs.Count - missing, cursor);
     }
 
+    // Whether a retry or a purge applies to a job. beganMs is the shard's time when the operation read its first page.
     private static bool IsSelected(JobKey job, long beganMs, long nowMs) => job.State switch
     {
         // A job whose lease has not expired belongs to its worker.
         JobState.Running => job.AtMs <= nowMs,
         JobState.Delayed => true,
 
-        // Retried jobs can fail again, and producers can keep enqueuing. A time in the future is from before the clock was set back.
+        // Leave out jobs that arrived after the operation began, or it might never end: retried jobs can fail again, and producers can keep
+        // enqueuing. A time in the future is from before the clock was set back, so such a job is old.
         _ => job.AtMs <= beganMs + ClockErrorMs || job.AtMs > nowMs + ClockErrorMs,
     };
 

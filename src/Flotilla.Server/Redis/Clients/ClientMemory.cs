@@ -52,7 +52,8 @@ internal sealed class ClientMemory(Intake intake, RequestMemory memory)
             return true;
         }
 
-        // The third quarter of the memory is for writes that wait, in the order of their turns.
+        // Half of the memory is in use. Writes may go on up to three quarters, but they queue for it: a write polls for free memory only
+        // while it holds one of the few turns that BeginPageAsync gives out. The turn is null if none came in time.
         var began = Machine.Current.GetTimestamp();
         using var turn = await memory.BeginPageAsync();
         while (turn is not null && Machine.Current.GetElapsedTime(began) < LongestWait)
@@ -68,6 +69,9 @@ internal sealed class ClientMemory(Intake intake, RequestMemory memory)
         return false;
     }
 
-    /// <summary>Whether the reserved memory covers replies of this size. Short replies before them need no reservation.</summary>
+    /// <summary>
+    /// Whether the reserved memory covers unsent replies of this size. Half of the size is enough, because the bytes may include short
+    /// replies to earlier commands, which need no reservation.
+    /// </summary>
     public bool Covers(int replyBytes) => 2 * Bytes >= Math.Min(replyBytes, MaxBytesForWrite);
 }

@@ -41,9 +41,20 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     public ReplySilence Silence { get; set; }
 
     /// <summary>The client's identity, with its latest permissions; null if access control is off.</summary>
-    public Caller? Caller => LastCaller = Served.Authorizer is not { } authorizer ? null
-        : LastCaller is null ? authorizer.Identify(null, security, null, security.From)
-        : authorizer.Renew(LastCaller);
+    public Caller? Caller
+    {
+        get
+        {
+            if (Served.Authorizer is not { } authorizer)
+            {
+                LastCaller = null;
+                return null;
+            }
+
+            LastCaller = LastCaller is null ? authorizer.Identify(null, security, null, security.From) : authorizer.Renew(LastCaller);
+            return LastCaller;
+        }
+    }
 
     /// <summary>The value that <see cref="Caller"/> returned last. Reading it does not look for newer permissions.</summary>
     public Caller? LastCaller { get; private set; }
@@ -93,10 +104,18 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     public bool SpansSlots => !ends.IsCluster && Database is null && Served.Probes is not null;
 
     /// <summary>The database that a number means for this client; null for the sharded key space.</summary>
-    public RedisDatabase? DatabaseOf(int number) =>
-        number > 0 ? Numbered[number] : ends.IsCluster ? null : UserDatabase ?? server.DefaultDatabase;
+    public RedisDatabase? DatabaseOf(int number)
+    {
+        if (number > 0)
+        {
+            return Numbered[number];
+        }
 
-    /// <summary>The head for a batch of this client's commands.</summary>
+        // Database 0 is the user's own or the server's default, if there is one. On the cluster port it is always the sharded key space.
+        return ends.IsCluster ? null : UserDatabase ?? server.DefaultDatabase;
+    }
+
+    /// <summary>The header for a batch of this client's commands, with its database and its protocol.</summary>
     public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) => new(form, Prefix, replyBytes, Protocol == 2);
 
     /// <summary>The slot of a command's keys in the selected database; null if the keys are in several slots.</summary>

@@ -31,7 +31,14 @@ internal static class UserLimits
                 : null;
         }
 
-        var channels = entry.Publishes ? 1 : entry.Name is "subscribe" or "psubscribe" or "ssubscribe" ? command.Count - 1 : 0;
+        // The channels are the first arguments: one for PUBLISH, all for the commands that subscribe, and none for other commands.
+        var subscribes = entry.Name is "subscribe" or "psubscribe" or "ssubscribe";
+        var channels = entry.Publishes ? 1 : 0;
+        if (subscribes)
+        {
+            channels = command.Count - 1;
+        }
+
         for (var i = 1; i <= channels; i++)
         {
             if (!Covers(user, command[i], isPattern: entry.Name == "psubscribe"))

@@ -84,6 +84,8 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         {
             client.Blocking.IsBlocked = false;
             _ = TryEnd(Unblocking.Error); // After an exception, the call must not count as waiting.
+
+            // A client that got no element is still in the leader's queue, so tell the leader in the background.
             _ = _isServed ? null : LeaveAsync(client.Served.Gateway);
         }
     }
@@ -164,6 +166,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
                 : await TryFailAsync(answer, LacksLeader(in answer) || (_hasFoundNothing && answer.Result.Code == ResultCode.Overloaded));
         }
 
+        // The leader answers Stay while it has no element for this client, and Turn when the client may pop.
         (var step, _place, var batch) = WaitMessage.Decode(answer.Result.Value);
         _batch = batch.IsEmpty ? _batch : _batch with { Value = batch };
         _hasFoundNothing |= step == WaitStep.Stay;
@@ -172,6 +175,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
 
     private async ValueTask<bool> TryPopAsync()
     {
+        // Claim the turn as the reason why the wait ends. If another reason came first, the next WaitAsync writes its reply.
         if (HasEnded() || !TryEnd(Unblocking.Turn))
         {
             return false;
@@ -232,9 +236,9 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     // Leaves the queue, so that other waiters do not wait for one that is gone. The gateway never throws, so nobody needs to await this.
     private async Task LeaveAsync(IGateway gateway)
     {
-        var (leave, late) = (new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket), _request is { IsCompleted: false });
+        var (leave, isPollPending) = (new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket), _request is { IsCompleted: false });
         _ = await gateway.ExecuteAsync(leave, CallOptions.Default);
-        if (late && StepOf(await _request!) is WaitStep.Stay or WaitStep.Turn)
+        if (isPollPending && StepOf(await _request!) is WaitStep.Stay or WaitStep.Turn)
         {
             _ = await gateway.ExecuteAsync(leave, CallOptions.Default); // The poll may have entered the queue of a new leader.
         }

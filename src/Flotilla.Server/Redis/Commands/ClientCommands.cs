@@ -160,12 +160,28 @@ internal static class ClientCommands
     private static ValueTask Unblock(RedisClient client, RespCommand command)
     {
         var reason = command.Count == 4 && Is(command[3], "error") ? Unblocking.Error : Unblocking.Timeout;
-        return client.RefuseIfForbidden("client unblock") ? default
-            : command.Count > 4 ? client.Fail(DataErrors.Syntax)
-            : command.Count == 4 && reason == Unblocking.Timeout && !Is(command[3], "timeout")
-                ? client.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-            : !RespInteger.TryParse(command[2].Span, out var id) ? client.Fail(DataErrors.NotInteger)
-            : client.ReplyWith(client.Server.Clients.TryGetValue(id, out var other) && other.Blocking.TryUnblock(reason) ? 1 : 0);
+        if (client.RefuseIfForbidden("client unblock"))
+        {
+            return default;
+        }
+
+        if (command.Count > 4)
+        {
+            return client.Fail(DataErrors.Syntax);
+        }
+
+        if (command.Count == 4 && reason == Unblocking.Timeout && !Is(command[3], "timeout"))
+        {
+            return client.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+        }
+
+        if (!RespInteger.TryParse(command[2].Span, out var id))
+        {
+            return client.Fail(DataErrors.NotInteger);
+        }
+
+        var wasBlocked = client.Server.Clients.TryGetValue(id, out var other) && other.Blocking.TryUnblock(reason);
+        return client.ReplyWith(wasBlocked ? 1 : 0);
     }
 
     /// <summary><c>CLIENT KILL</c>. Takes either an address (the old form), or filters that must all match.</summary>
@@ -179,13 +195,14 @@ internal static class ClientCommands
         if (command.Count == 3)
         {
             var address = Encoding.UTF8.GetString(command[2].Span);
-            return End(client, other => $"{other.Ends.From}" == address) > 0 ? client.ReplyOk() : client.Fail("ERR No such client");
+            return Disconnect(client, other => $"{other.Ends.From}" == address) > 0 ? client.ReplyOk() : client.Fail("ERR No such client");
         }
 
         // As in Redis, the last filter of a kind counts.
         var (filters, skipsSelf) = (new Dictionary<string, Func<RedisClient, bool>>(StringComparer.Ordinal), true);
         for (var i = 2; i < command.Count; i += 2)
         {
+            // A filter without a value gets the empty name, for which FilterOf gives a syntax error.
             var name = i + 1 < command.Count ? Encoding.UTF8.GetString(command[i].Span).ToLowerInvariant() : "";
             if (name == "skipme" && (Is(command[i + 1], "yes") || Is(command[i + 1], "no")))
             {
@@ -201,9 +218,12 @@ internal static class ClientCommands
             }
         }
 
-        return client.ReplyWith(End(client, other => !(skipsSelf && other == client) && filters.Values.All(matches => matches(other))));
+        return client.ReplyWith(Disconnect(client, IsSelected));
+
+        bool IsSelected(RedisClient other) => !(skipsSelf && other == client) && filters.Values.All(matches => matches(other));
     }
 
+    // The test for one filter of CLIENT KILL. Null if the name or the value is invalid; only then does `error` apply.
     private static Func<RedisClient, bool>? FilterOf(RedisClient client, string name, ReadOnlyMemory<byte> value, out string error)
     {
         var text = Encoding.UTF8.GetString(value.Span);
@@ -237,7 +257,7 @@ internal static class ClientCommands
 
     private static string UnknownType(ReadOnlyMemory<byte> type) => $"ERR Unknown client type '{Encoding.UTF8.GetString(type.Span)}'";
 
-    private static int End(RedisClient client, Func<RedisClient, bool> isSelected)
+    private static int Disconnect(RedisClient client, Func<RedisClient, bool> isSelected)
     {
         var selected = client.Server.Clients.Values.Where(isSelected).ToArray();
         foreach (var other in selected)

@@ -21,16 +21,16 @@ internal static class ClusterCommands
         RedisCommand.Of(
             "cluster", [],
             new("cluster|keyslot", 3, Usual, static (client, command) => client.ReplyWith(Slot.Of(command[2].Span).Value)),
-            Part("slots", 2, Slots),
-            Part("shards", 2, Shards),
-            Part("nodes", 2, Nodes),
-            Part("info", 2, Info),
-            Part("myid", 2, static (client, _) => client.ReplyWith(client.Masters.Self.Id)),
-            Part("countkeysinslot", 3, CountKeysAsync) with { IsListing = true },
-            Part("getkeysinslot", 4, GetKeysAsync) with { IsListing = true }),
-        new("asking", 1, ["fast"], static (client, _) => Allow(client, client.Redirects with { IsAsking = true })),
-        new("readonly", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = true })),
-        new("readwrite", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = false })),
+            OnClusterPort("slots", 2, Slots),
+            OnClusterPort("shards", 2, Shards),
+            OnClusterPort("nodes", 2, Nodes),
+            OnClusterPort("info", 2, Info),
+            OnClusterPort("myid", 2, static (client, _) => client.ReplyWith(client.Masters.Self.Id)),
+            OnClusterPort("countkeysinslot", 3, CountKeysAsync) with { IsListing = true },
+            OnClusterPort("getkeysinslot", 4, GetKeysAsync) with { IsListing = true }),
+        new("asking", 1, ["fast"], static (client, _) => SetRedirects(client, client.Redirects with { IsAsking = true })),
+        new("readonly", 1, OfConnection, static (client, _) => SetRedirects(client, client.Redirects with { ReadsHere = true })),
+        new("readwrite", 1, OfConnection, static (client, _) => SetRedirects(client, client.Redirects with { ReadsHere = false })),
     ];
 
     /// <summary>
@@ -38,6 +38,7 @@ internal static class ClusterCommands
     /// </summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
+        // ASKING holds for one command, so this command uses it up. Only a transaction keeps it, from MULTI until its end.
         var redirects = client.Redirects;
         client.Redirects = redirects with { IsAsking = redirects.IsAsking && (client.Transaction.IsOpen || entry.Name == "multi") };
         if (entry.KeysIn(command).Count == 0)
@@ -50,15 +51,21 @@ internal static class ClusterCommands
             return RedisErrors.CrossSlotFor(client.State);
         }
 
-        var isHere = redirects.IsAsking || (redirects.ReadsHere && entry.Data is { IsWrite: false })
-            || client.Server.Masters.Get(client.Served.Gateway, KnownMasters.UsableMs).Of(slot).IsSelf;
-        return !isHere && client.Masters.Of(slot) is { IsSelf: false, Address: var to } ? $"MOVED {slot.Value} {to.Host}:{to.Port}" : null;
+        var isAllowedHere = redirects.IsAsking || (redirects.ReadsHere && entry.Data is { IsWrite: false });
+        if (isAllowedHere || client.Server.Masters.Get(client.Served.Gateway, KnownMasters.UsableMs).Of(slot).IsSelf)
+        {
+            return null;
+        }
+
+        // An older map is good enough to run a command here, but a redirect must come from a fresh map.
+        return client.Masters.Of(slot) is { IsSelf: false, Address: var to } ? $"MOVED {slot.Value} {to.Host}:{to.Port}" : null;
     }
 
-    private static RedisCommand Part(string name, int arity, Func<RedisClient, RespCommand, ValueTask> run) =>
+    // A subcommand that only the cluster port serves.
+    private static RedisCommand OnClusterPort(string name, int arity, Func<RedisClient, RespCommand, ValueTask> run) =>
         new($"cluster|{name}", arity, Usual, (client, command) => client.Ends.IsCluster ? run(client, command) : client.Fail(Disabled));
 
-    private static ValueTask Allow(RedisClient client, Redirects redirects)
+    private static ValueTask SetRedirects(RedisClient client, Redirects redirects)
     {
         client.Redirects = redirects;
         return client.ReplyOk();
@@ -138,9 +145,9 @@ internal static class ClusterCommands
             CultureInfo.InvariantCulture,
             $"{master.Id} {master.Address.Host}:{master.Address.Port}@0 {(master.IsSelf ? "myself," : "")}master"
             + $"{(master.IsAlive ? "" : ",fail")} - 0 {(master.IsAlive ? nowMs : 0)} {epoch} {(master.IsAlive ? "" : "dis")}connected"
-            + $"{string.Concat(master.Ranges.Select(Words))}\n");
+            + $"{string.Concat(master.Ranges.Select(TextOf))}\n");
 
-        static string Words((int First, int Last) range) => range.First == range.Last ? $" {range.First}" : $" {range.First}-{range.Last}";
+        static string TextOf((int First, int Last) range) => range.First == range.Last ? $" {range.First}" : $" {range.First}-{range.Last}";
     }
 
     private static ValueTask Info(RedisClient client, RespCommand command)

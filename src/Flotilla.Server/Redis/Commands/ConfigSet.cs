@@ -22,13 +22,22 @@ internal static class ConfigSet
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
         var given = new Dictionary<string, long>(StringComparer.Ordinal);
-        var error = command.Count % 2 != 0 ? "ERR syntax error" : client.IsLoading ? RedisErrors.Loading : null;
+        string? error = null;
+        if (command.Count % 2 != 0)
+        {
+            error = "ERR syntax error";
+        }
+        else if (client.IsLoading)
+        {
+            error = RedisErrors.Loading;
+        }
+
         for (var i = 2; error is null && i < command.Count; i += 2)
         {
             error = Read(command[i], command[i + 1].Span, given);
         }
 
-        // Applications set this at each start, so only an actual change needs the permission.
+        // Applications set the keyspace notifications at each start, so only an actual change of them needs the permission.
         var changesEvents = given.TryGetValue(KeyEventSetting.Name, out var kinds) && kinds != (long)client.Server.Subscribers.Notified();
         var changesNothing = given.Count == 1 && given.ContainsKey(KeyEventSetting.Name) && !changesEvents;
         if (error is null && !changesNothing && client.RefuseIfForbidden("config set"))
@@ -36,7 +45,11 @@ internal static class ConfigSet
             return;
         }
 
-        error ??= changesEvents ? await SetEventsAsync(client, (KeyEventKinds)kinds) : null;
+        if (error is null && changesEvents)
+        {
+            error = await SetEventsAsync(client, (KeyEventKinds)kinds);
+        }
+
         if (error is not null)
         {
             client.Reply.WriteError(error);
@@ -66,7 +79,11 @@ internal static class ConfigSet
             SlowLogCommands.MaxLength => ReadNumber(text, 0, SlowLog.Longest, out value),
             _ => ReadEvents(text, out value),
         };
-        why ??= given.TryAdd(name, value) ? null : "duplicate parameter";
+        if (why is null && !given.TryAdd(name, value))
+        {
+            why = "duplicate parameter";
+        }
+
         return why is null ? null : $"ERR CONFIG SET failed (possibly related to argument '{name}') - {why}";
     }
 

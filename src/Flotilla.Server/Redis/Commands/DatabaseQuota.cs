@@ -29,7 +29,8 @@ internal static class DatabaseQuota
         bool Concerns(Quota quota)
         {
             var prefix = Encoding.UTF8.GetBytes(quota.Prefix).AsSpan();
-            return quota == whole || prefix[..RedisDatabase.PrefixLength(prefix)].SequenceEqual(client.State.Prefix.Span);
+            var databasePrefix = prefix[..RedisDatabase.PrefixLength(prefix)];
+            return quota == whole || databasePrefix.SequenceEqual(client.State.Prefix.Span);
         }
     }
 }

@@ -16,6 +16,7 @@ internal static class EarlyPermissions
     /// <summary>The error for a command whose user lacks a permission; null if the command may go on.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
+        // A write with a Joining, such as MSET or DEL, may be split into one request for each key.
         var isEarly = client.Transaction.IsOpen || entry.Data is { IsScript: true } or { IsWrite: true, Joining: not Joining.None };
         if (!isEarly || client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
         {

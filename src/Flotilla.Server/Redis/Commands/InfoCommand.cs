@@ -126,15 +126,22 @@ internal static class InfoCommand
     private static async ValueTask<Field[]> KeyspaceAsync(RedisClient client)
     {
         var (served, status) = (client.Served, client.Served.Gateway.Status);
+
+        // The shards that own slots. The cluster port counts only those for which this node is the master.
         var shards = status.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
             && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)first)).IsSelf)).ToArray();
+
+        // Take the counts from the replicas of this node. Null stands for a shard whose count is still missing.
         var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard) is { } here
             ? new ShardKeys(here.Keys, here.Expiring, here.Databases)
             : null);
-        var isLost = Array.Exists(shards, shard => !shard.Voters.Except(status.Silent).Any());
+
+        // The missing counts come from the reports of other nodes. The first pass uses the reports at hand, the second requests new ones,
+        // and later passes wait for those. If a count stays missing, the section is empty.
+        var isAnyShardSilent = Array.Exists(shards, shard => !shard.Voters.Except(status.Silent).Any());
         for (var polls = 0; Array.IndexOf(counts, null) >= 0; polls++)
         {
-            if (served.Reports is not { } reports || polls > ReportPolls || isLost)
+            if (served.Reports is not { } reports || polls > ReportPolls || isAnyShardSilent)
             {
                 return [];
             }
@@ -161,6 +168,7 @@ internal static class InfoCommand
         }
     }
 
+    // The counts of the shard's most advanced replica among the recent reports; null if no recent report has the shard.
     private static ShardKeys? CountOf(ShardId shard, IReadOnlyList<ProcessReport> reports) =>
         reports.Where(static process => process.AgeMs < ReportMs).SelectMany(static process => process.Report.Replicas)
             .Where(replica => replica.Shard == shard && !replica.IsRemoved).MaxBy(static replica => replica.Applied) is { } newest
@@ -168,8 +176,10 @@ internal static class InfoCommand
 
     private static Field[] Bytes(string name, long bytes)
     {
+        // The unit is 1024 to this power: bytes, KiB, MiB, GiB or TiB.
         var power = bytes < 1024 ? 0 : (int)Math.Min(Math.Log2(bytes) / 10, 4);
-        return [(name, bytes), ($"{name}_human", $"{Fixed(bytes / Math.Pow(1024, power), power == 0 ? 0 : 2)}{"BKMGT"[power]}")];
+        var amount = Fixed(bytes / Math.Pow(1024, power), decimals: power == 0 ? 0 : 2);
+        return [(name, bytes), ($"{name}_human", $"{amount}{"BKMGT"[power]}")];
     }
 
     private static string Fixed(double number, int decimals) => number.ToString($"F{decimals}", CultureInfo.InvariantCulture);

@@ -45,12 +45,7 @@ internal static class Introspection
 
     private static ValueTask List(RedisClient client, RespCommand command)
     {
-        Func<RedisCommand, bool>? isSelected = command.Count == 2 ? static _ => true
-            : command.Count != 5 || !Is(command[2], "filterby") ? null
-            : Is(command[3], "module") ? static _ => false
-            : Is(command[3], "aclcat") ? entry => CategoriesOf(entry).Any(category => Is(command[4], category))
-            : Is(command[3], "pattern") ? entry => ServerCommands.Matches(command[4], entry.Name)
-            : null;
+        var isSelected = FilterOf(command);
         if (isSelected is null || command[^1].Length > ServerCommands.MaxPatternBytes)
         {
             return client.Fail(isSelected is null ? DataErrors.Syntax : ServerCommands.LongPattern);
@@ -60,6 +55,32 @@ internal static class Introspection
         client.Reply.WriteArrayHeader(found.Count);
         found.ForEach(entry => client.Reply.WriteBulkString(entry.Name));
         return default;
+    }
+
+    // The filter of COMMAND LIST [FILTERBY kind value]; null after a syntax error.
+    private static Func<RedisCommand, bool>? FilterOf(RespCommand command)
+    {
+        if (command.Count == 2)
+        {
+            return static _ => true;
+        }
+
+        if (command.Count != 5 || !Is(command[2], "filterby"))
+        {
+            return null;
+        }
+
+        if (Is(command[3], "module"))
+        {
+            return static _ => false;
+        }
+
+        if (Is(command[3], "aclcat"))
+        {
+            return entry => CategoriesOf(entry).Any(category => Is(command[4], category));
+        }
+
+        return Is(command[3], "pattern") ? entry => ServerCommands.Matches(command[4], entry.Name) : null;
     }
 
     private static ValueTask DescribeAll(RedisClient client, RespCommand command)
@@ -89,6 +110,7 @@ internal static class Introspection
         return default;
     }
 
+    // COMMAND GETKEYS. The command to examine begins at argument 2, so all its positions are shifted by 2.
     private static ValueTask KeysOf(RedisClient client, RespCommand command)
     {
         var count = command.Count - 2;

@@ -8,8 +8,9 @@ namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>This node's cache of the <see cref="StoredScripts"/>. Thread-safe.</summary>
 /// <remarks>
-/// The cache is trusted for a short lease, and then its generation is compared with the stored one. <c>SCRIPT FLUSH</c> waits for one
-/// lease. While the stored scripts are unreachable, cached scripts and <c>EVAL</c> keep working.
+/// The stored scripts have a generation, which changes when they are flushed. The cache is trusted for a short lease, and then its
+/// generation is compared with the stored one. <c>SCRIPT FLUSH</c> waits for one lease, so that no node still trusts its cache afterwards.
+/// While the stored scripts are unreachable, cached scripts and <c>EVAL</c> keep working: their requests are optional.
 /// </remarks>
 internal sealed class KnownScripts(ScriptEngine engine)
 {
@@ -25,7 +26,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
     private readonly long _began = Machine.Current.GetTimestamp();
     private string _generation = "";
     private double _leaseEndMs;
-    private double _retryAtMs;
+    private double _retryAtMs; // After a failed request, no optional request is sent before this time.
 
     private double NowMs => Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
 
@@ -38,12 +39,14 @@ internal sealed class KnownScripts(ScriptEngine engine)
         }
 
         var sha = Encoding.Latin1.GetString(name.Span).ToLowerInvariant();
-        if (await RecallAsync(client, sha) is { } known)
+        if (await FindCachedAsync(client, sha) is { } known)
         {
             return (known, null);
         }
 
         var (fields, error) = await RequestAsync(client, StoredScripts.Read(sha), isOptional: false);
+
+        // Field 0 is the generation, so the text of a script can only be in a later field.
         var found = fields.FindLastIndex(text => !text.IsEmpty && Script.ShaOf(text.Span) == sha);
         return found > 0 ? Remember(await CompileAsync(fields[found])) : (null, error ?? NoScript);
     }
@@ -53,7 +56,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
     /// </summary>
     public async ValueTask<(Script? Script, string? Error)> AddAsync(RedisClient client, ReadOnlyMemory<byte> text, bool isLoaded)
     {
-        if (!isLoaded && await RecallAsync(client, Script.ShaOf(text.Span)) is { } known)
+        if (!isLoaded && await FindCachedAsync(client, Script.ShaOf(text.Span)) is { } known)
         {
             return (known, null);
         }
@@ -63,7 +66,10 @@ internal sealed class KnownScripts(ScriptEngine engine)
         {
             var write = StoredScripts.Write(script, isLoaded, $"{Machine.Current.Random.NextInt64():x}");
             var (_, error) = await RequestAsync(client, write, isOptional: !isLoaded);
-            compiled = isLoaded && error is not null ? (null, error) : compiled;
+            if (isLoaded && error is not null)
+            {
+                compiled = (null, error);
+            }
         }
 
         return Remember(compiled);
@@ -92,13 +98,18 @@ internal sealed class KnownScripts(ScriptEngine engine)
                 _known.RemoveWhere(sha => !engine.Has(sha));
             }
 
-            _ = compiled.Script is { } script && _known.Add(script.Sha);
+            if (compiled.Script is { } script)
+            {
+                _known.Add(script.Sha);
+            }
+
             return compiled;
         }
     }
 
-    private async ValueTask<Script?> RecallAsync(RedisClient client, string sha)
+    private async ValueTask<Script?> FindCachedAsync(RedisClient client, string sha)
     {
+        // The lease is over. Read the generation, which empties the cache if the scripts have been flushed.
         if (NowMs >= Math.Max(_leaseEndMs, _retryAtMs) && Knows(sha))
         {
             _ = await RequestAsync(client, StoredScripts.Read(null), isOptional: true);
@@ -137,7 +148,9 @@ internal sealed class KnownScripts(ScriptEngine engine)
                 _known.Clear();
             }
 
-            (_generation, _leaseEndMs, _retryAtMs) = (generation, requestedMs + LeaseMs, 0);
+            _generation = generation;
+            _leaseEndMs = requestedMs + LeaseMs;
+            _retryAtMs = 0;
         }
 
         return (fields, null);

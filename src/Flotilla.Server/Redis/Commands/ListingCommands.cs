@@ -105,6 +105,7 @@ internal static class ListingCommands
     /// <summary>Replies with the number of records in a listing.</summary>
     public static async ValueTask CountAsync(RedisClient client, Listing listing)
     {
+        // First ask the shards for their counters. If they can't tell, list the records and count them.
         for (var tries = 0; tries < TriesOfCount && await listing.CountAsync() is { } counted; tries++)
         {
             if (counted is { Count: not null } or { Code: not ResultCode.Ok })
@@ -133,7 +134,7 @@ internal static class ListingCommands
             return;
         }
 
-        // Read the shards' positions first, so that records written after them survive the flush.
+        // First read how far each shard's history has got (its moment), so that records written after the flush began survive it.
         var listings = ToFlush(client, isAll: RespArguments.Is(command[0], "flushall")).ToList();
         var starts = await Task.WhenAll(listings.Select(static listing => listing.ReadMomentsAsync().AsTask()));
         if (Array.Find(starts, static start => start.Code != ResultCode.Ok) is { } refused)
@@ -162,13 +163,15 @@ internal static class ListingCommands
         {
             var answers = deletes.Length == 0 ? [] : await client.Served.Gateway.ExecuteManyAsync(deletes, client.State.Options);
             hasDeleted |= Array.Exists(answers, static answer => answer.Result.Code.MayHaveWritten());
+
+            // If no delete has failed, Find returns the default answer, whose code is Ok.
             var failed = Array.Find(
                 answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
         }
     }
 
-    // A record is deleted only in the version that was listed, and not at all if it is newer than the flush. Shards that report no position
+    // A record is deleted only in the version that was listed, and not at all if it is newer than the flush. Shards that report no moment
     // can't compare versions.
     private static Command[] DeleteOf(Record record, List<ShardMoment> moments) => moments.Find(one => one.Has(record.Key.Span)) switch
     {

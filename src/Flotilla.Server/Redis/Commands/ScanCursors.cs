@@ -21,8 +21,8 @@ internal sealed class ScanCursors
     private readonly Lock _gate = new();
 
     // A fast listing leaves many used cursors behind. They must not displace the cursor at which a slow listing waits.
-    private readonly CursorCache _waiting = new();
-    private readonly CursorCache _used = new();
+    private readonly CursorCache _waiting = new(); // Cursors from which no scan has continued yet.
+    private readonly CursorCache _used = new(); // Cursors from which a scan has continued. A client may still repeat that request.
     private TaskCompletionSource? _nextAdded; // Completes when the next cursor is stored; null if nobody waits for one.
 
     /// <summary>Makes a cursor for the key that the next page begins with.</summary>

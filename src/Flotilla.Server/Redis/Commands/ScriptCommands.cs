@@ -27,10 +27,13 @@ internal static class ScriptCommands
     /// <summary>Finds or compiles the script of <c>EVAL</c> or one of its variants. Returns an error if the script can't run.</summary>
     public static async ValueTask<(Script? Script, string? Error)> AdmitAsync(RedisClient client, DataCommand form, RespCommand command)
     {
-        var (script, error) = !RespInteger.TryParse(command[2].Span, out var keys) ? (null, DataErrors.NotInteger)
-            : keys > command.Count - 3 ? (null, "ERR Number of keys can't be greater than number of args")
-            : keys < 0 ? (null, "ERR Number of keys can't be negative")
-            : form.Name is "eval" or "eval_ro" ? await client.Server.Scripts.AddAsync(client, command[1], isLoaded: false)
+        if (RefusalOfKeyCount(command) is { } refusal)
+        {
+            return (null, refusal);
+        }
+
+        var (script, error) = form.Name is "eval" or "eval_ro"
+            ? await client.Server.Scripts.AddAsync(client, command[1], isLoaded: false)
             : await client.Server.Scripts.FindAsync(client, command[1]);
         return script switch
         {
@@ -54,7 +57,11 @@ internal static class ScriptCommands
             }
         }
 
-        _ = messages is null ? null : await messages.SendAsync();
+        if (messages is not null)
+        {
+            _ = await messages.SendAsync();
+        }
+
         client.Reply.WriteEncoded(reply.Span);
     }
 
@@ -63,6 +70,22 @@ internal static class ScriptCommands
         client.State.Caller is { User: { } user } caller && user.Has(PermissionKind.Operate)
             ? client.Served.Authorizer?.Check(caller, PermissionKind.Operate, "script exists")
             : client.Served.Authorizer?.CheckAnyKey(client.State.Caller, "script exists");
+
+    // The command has the form EVAL script numkeys key... argument...
+    private static string? RefusalOfKeyCount(RespCommand command)
+    {
+        if (!RespInteger.TryParse(command[2].Span, out var keys))
+        {
+            return DataErrors.NotInteger;
+        }
+
+        if (keys > command.Count - 3)
+        {
+            return "ERR Number of keys can't be greater than number of args";
+        }
+
+        return keys < 0 ? "ERR Number of keys can't be negative" : null;
+    }
 
     private static async ValueTask LoadAsync(RedisClient client, RespCommand command)
     {
@@ -120,7 +143,8 @@ internal static class ScriptCommands
         }
         else if (!client.RefuseIfForbidden("script flush"))
         {
-            await (await client.Server.Scripts.FlushAsync(client) is { } error ? client.Fail(error) : client.ReplyOk());
+            var error = await client.Server.Scripts.FlushAsync(client);
+            await (error is null ? client.ReplyOk() : client.Fail(error));
         }
     }
 }

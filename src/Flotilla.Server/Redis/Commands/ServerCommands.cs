@@ -82,7 +82,10 @@ internal static class ServerCommands
         while (client.Served.Probes is { } probes)
         {
             var roundMs = Math.Min(LeftMs(), WaitRoundMs);
-            replicas = Math.Max(replicas, await probes.CountCopiesAsync(Math.Min(wanted, int.MaxValue) + 1, roundMs) - 1);
+
+            // The probes count all copies, whereas WAIT leaves out the leader's copy.
+            var copies = await probes.CountCopiesAsync(Math.Min(wanted, int.MaxValue) + 1, roundMs);
+            replicas = Math.Max(replicas, copies - 1);
             if (replicas >= wanted || LeftMs() == 0 || client.HasEnded)
             {
                 break;
@@ -96,8 +99,21 @@ internal static class ServerCommands
 
         static int PromisedBy(ShardStatus shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
 
-        int LeftMs() => !mayWait ? 0 : timeoutMs == 0 ? int.MaxValue
-            : (int)Math.Clamp(timeoutMs - (long)Machine.Current.GetElapsedTime(began).TotalMilliseconds, 0, int.MaxValue);
+        int LeftMs()
+        {
+            if (!mayWait)
+            {
+                return 0;
+            }
+
+            if (timeoutMs == 0)
+            {
+                return int.MaxValue; // As in Redis, a timeout of 0 means that the command waits forever.
+            }
+
+            var elapsedMs = (long)Machine.Current.GetElapsedTime(began).TotalMilliseconds;
+            return (int)Math.Clamp(timeoutMs - elapsedMs, 0, int.MaxValue);
+        }
     }
 
     // Keeps receiving during the pause, because the portable poller notices a disconnect only when the client's bytes are read.

@@ -24,15 +24,25 @@ internal static class SlowLogCommands
     private static ValueTask Get(RedisClient client, RespCommand command)
     {
         long count = UsualCount;
-        var error = command.Count > 3 ? "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP."
-            : command.Count == 3 && !(RespInteger.TryParse(command[2].Span, out count) && count >= -1)
-                ? "ERR count should be greater than or equal to -1"
-            : client.Transaction.IsRunning && count is < 0 or > UsualCount // Nothing else bounds the reply to EXEC.
-                ? $"ERR in a transaction the count is at most {UsualCount}"
-            : null;
-        if (error is not null || client.RefuseIfForbidden("slowlog get", permission: null))
+        if (command.Count > 3)
         {
-            return error is null ? default : client.Fail(error);
+            return client.Fail("ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.");
+        }
+
+        if (command.Count == 3 && (!RespInteger.TryParse(command[2].Span, out count) || count < -1))
+        {
+            return client.Fail("ERR count should be greater than or equal to -1");
+        }
+
+        // A count of -1 asks for all entries. In a transaction the count is limited, because nothing else bounds the reply to EXEC.
+        if (client.Transaction.IsRunning && count is < 0 or > UsualCount)
+        {
+            return client.Fail($"ERR in a transaction the count is at most {UsualCount}");
+        }
+
+        if (client.RefuseIfForbidden("slowlog get", permission: null))
+        {
+            return default;
         }
 
         var entries = EntriesFor(client).Take(count < 0 ? int.MaxValue : int.CreateSaturating(count)).ToList();

@@ -13,6 +13,7 @@ internal sealed class BulkPlaces(RequestMemory memory)
 
     private const int MaxPlaces = 8;
 
+    // All places together may use an eighth of the request memory.
     private int _free = (int)Math.Clamp(memory.MaxBytes / 8 / Bytes, 1, MaxPlaces);
 
     /// <summary>Takes a place, which the caller must return. False if none is free.</summary>

@@ -118,6 +118,8 @@ internal sealed class ClientReplies : IDisposable
     private string OnError(string error)
     {
         var word = RedisErrors.WordOf(error);
+
+        // This code would make a library resend the whole pipeline, and so repeat its writes. Use a code that no library retries.
         if (RedisErrors.RepeatsPipeline(word) && _client.Arrival.ResendCouldRepeatWrite)
         {
             error = $"UNAVAILABLE{error[word.Length..]}";

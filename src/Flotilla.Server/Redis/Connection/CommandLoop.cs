@@ -47,7 +47,9 @@ internal sealed class CommandLoop(RedisClient client)
             client.IsLeaving = true;
         }
 
-        // As in Redis, an idle client keeps its connection indefinitely. Only an unauthenticated one may be replaced by a new one.
+        // At the connection limit, an idle connection may be closed for a new one. A connection counts as busy from TryBegin until End, and
+        // TryBegin fails if it was closed already. As in Redis, a trusted client may stay idle indefinitely: it is kept, which means that
+        // it stays marked as busy. An untrusted client is busy only while its commands run.
         var isKept = !IsUntrusted && connection.TryBegin();
         while (!client.IsLeaving)
         {
@@ -183,7 +185,7 @@ internal sealed class CommandLoop(RedisClient client)
     /// <summary>Checks one command, and then adds it to the pipeline or runs it alone.</summary>
     private async ValueTask RunAsync(RespCommand command)
     {
-        var isSkipped = _state.Silence == ReplySilence.Next;
+        var isSkipped = _state.Silence == ReplySilence.Next; // CLIENT REPLY SKIP has turned off the reply to this command.
         var entry = RedisCommand.Find(command, out var refusal, isOfSentinel: _server.Sentinel is not null);
         client.LastCommand = entry?.Name ?? "unknown";
         _arrival.NoteCommand(entry);
@@ -210,8 +212,10 @@ internal sealed class CommandLoop(RedisClient client)
             await FinishPipelineAsync(nextMayWait: true);
         }
 
-        var hasRun = !isAlone && entry!.Data is { MayBlock: true } && await TryRunBlockingAsync(entry, command);
-        if (!hasRun && (isAlone || !_pipeline.TryAdd(entry!, command, script)))
+        // There are three ways to run a command: as a blocking command, in the pipeline, or else alone.
+        var hasBlocked = !isAlone && entry!.Data is { MayBlock: true } && await TryRunBlockingAsync(entry, command);
+        var isInPipeline = !isAlone && !hasBlocked && _pipeline.TryAdd(entry!, command, script);
+        if (!hasBlocked && !isInPipeline)
         {
             await FinishPipelineAsync();
             await RunAloneAsync(entry, command, refusal);
@@ -386,9 +390,16 @@ internal sealed class CommandLoop(RedisClient client)
     /// Whether a command that Redis serves while it loads must wait here: a message would not reach the other nodes, and the node does not
     /// know its users yet. An error would be worse, because libraries give up after it.
     /// </summary>
-    private bool NeedsNode(RedisCommand entry, RespCommand command) => _server.IsLoading
-        ? entry.Publishes || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit")
-        : entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
+    private bool NeedsNode(RedisCommand entry, RespCommand command)
+    {
+        if (_server.IsLoading)
+        {
+            return entry.Publishes || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit");
+        }
+
+        var mayAuthenticate = entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2));
+        return mayAuthenticate && !_server.Options.KnowsUsers();
+    }
 
     /// <summary>Waits until the node serves and knows its users. False after a timeout, which closes the connection.</summary>
     private async ValueTask<bool> AwaitNodeAsync()

@@ -27,9 +27,12 @@ internal static class CommandRefusals
             return null;
         }
 
-        // The authorizer writes the audit log. With --auth log the command proceeds; one that needs a permission is logged later.
+        // The check is made only for its entry in the audit log. With --auth log the command proceeds, and a command that needs a
+        // permission is logged when that permission is checked.
         var caller = client.LastCaller!;
-        if (authorizer.Mode == AuthMode.On || !(entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
+        var isCheckedLater = authorizer.Mode != AuthMode.On
+            && (entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin"));
+        if (!isCheckedLater)
         {
             _ = authorizer.Check(caller, permission: null, entry.Name);
         }

@@ -12,7 +12,7 @@ internal static class DataRefusals
     public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
         OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
 
-    // A node of an earlier release would show such a message to the subscribers of patterns.
+    // SPUBLISH needs a finished upgrade. A node of an earlier release would show its message to the subscribers of patterns.
     private static string? OfShardedMessage(RedisClient client, RedisCommand entry) =>
         entry.Name == "spublish" && !client.IsLoading && !client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels)
             ? RedisErrors.NeedsLevel(entry.Name, FormatLevel.ReservedChannels)
@@ -28,7 +28,13 @@ internal static class DataRefusals
 
     private static string? OfCopy(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        for (var i = 4; entry.Name == "copy" && client.State.Database is not null && i < command.Count; i++)
+        if (entry.Name != "copy" || client.State.Database is null)
+        {
+            return null;
+        }
+
+        // The command is COPY source destination [DB number] [REPLACE], so the number is argument 4 or a later one.
+        for (var i = 4; i < command.Count; i++)
         {
             if (RespArguments.Is(command[i - 1], "db")
                 && RespInteger.TryParse(command[i].Span, out var to) && to != client.State.DatabaseNumber)

@@ -25,6 +25,7 @@ internal static class Patterns
                 continue;
             }
 
+            // A transaction goes through the log. Below this format level, a replica may match the pattern without counting its steps.
             if (entry.Data is not null && client is { Transaction.IsOpen: true, State.Database: null }
                 && !client.Server.Context.CapabilitiesOf(client.State.SlotOf(entry, command)!.Value).LogSupports(FormatLevel.Collections))
             {

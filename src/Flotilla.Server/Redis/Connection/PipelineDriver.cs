@@ -32,7 +32,8 @@ internal sealed class PipelineDriver
         _messages = new Publishing(client);
     }
 
-    // A subscriber must first get the messages that were published before its next commands arrived.
+    // Whether to gather more commands, so that they share one commit or broadcast. Not for a subscriber, which must first get the messages
+    // that were published before its next commands arrived.
     private bool WantsMore => (_pipeline.HasWrites || _messages.Any) && _client.Subscriptions.Count == 0 && !_client.Server.IsStopping;
 
     /// <summary>
@@ -112,7 +113,8 @@ internal sealed class PipelineDriver
         {
             await _client.FlushAsync();
             var round = _pipeline.RunNextAsync(timeoutMs);
-            await (readsOn && _stream.SendsInBulk && WantsMore ? ReceiveDuringAsync(round.AsTask()) : round);
+            var receivesMeanwhile = readsOn && _stream.SendsInBulk && WantsMore;
+            await (receivesMeanwhile ? ReceiveDuringAsync(round.AsTask()) : round);
             await _replies.WriteAnsweredAsync();
             timeoutMs = 0; // Later rounds have the default timeout.
         }

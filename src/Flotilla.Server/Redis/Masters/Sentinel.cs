@@ -73,6 +73,9 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
             var condition = _condition;
             hasServed |= condition != NodeCondition.Partitioned;
             outageMs = condition == NodeCondition.Partitioned ? outageMs + PollMs : 0;
+
+            // Clients are sent away in three cases: once when a partition has lasted for CloseAfterMs, again at that interval while this
+            // node is in a minority, and when the node has just been removed.
             if (outageMs == CloseAfterMs && hasServed)
             {
                 AbortConnections();

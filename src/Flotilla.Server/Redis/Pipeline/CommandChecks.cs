@@ -12,15 +12,21 @@ internal static class CommandChecks
     /// <summary>Whether all keys of a command are valid, and each other argument could be stored as the value of a string.</summary>
     public static bool HasUsualSizes(this ClientState client, in QueuedCommand command)
     {
-        var (options, prefix, count) = (client.Server.Limits, client.Prefix.Length, command.Count);
+        var (options, prefixBytes, count) = (client.Server.Limits, client.Prefix.Length, command.Count);
         var longestKey = command.Data.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
-        for (var (keys, i) = (command.Positions, 1); i < count; i++)
+        var keys = command.Positions;
+        for (var i = 1; i < count; i++)
         {
             var argument = command[i];
-            if (keys.Contains(i)
-                ? prefix + argument.Length == 0 || prefix + argument.Length > longestKey
-                    || (prefix == 0 && Data.HiddenRange.Contains(argument.Span))
-                : argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
+            if (keys.Contains(i))
+            {
+                var keyBytes = prefixBytes + argument.Length;
+                if (keyBytes == 0 || keyBytes > longestKey || (prefixBytes == 0 && Data.HiddenRange.Contains(argument.Span)))
+                {
+                    return false;
+                }
+            }
+            else if (argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
             {
                 return false;
             }
@@ -38,7 +44,8 @@ internal static class CommandChecks
             return true;
         }
 
-        for (var (keys, i) = (command.Positions, 0); i < keys.Count; i++)
+        var keys = command.Positions;
+        for (var i = 0; i < keys.Count; i++)
         {
             if (!authorizer.HasPermission(caller, data.IsWrite, RedisDatabase.KeyOf(client.Prefix, command[keys[i]]).Span))
             {
@@ -46,6 +53,7 @@ internal static class CommandChecks
             }
         }
 
+        // The permissions for the keys settle it, unless the command has no keys, or also reads records that it names by a pattern.
         return command.Positions.Count > 0 && data.FindPrefixes is null;
     }
 }

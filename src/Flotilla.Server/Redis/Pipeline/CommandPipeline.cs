@@ -84,6 +84,8 @@ internal sealed class CommandPipeline
 
         HasWrites |= queued.Data.IsLogged;
         _commands.Add(queued);
+
+        // A command that has just failed, or has too many keys for one request, may still succeed key by key.
         if (queued.IsAnswered || queued.Keys > ScanRequest.MaxKeys)
         {
             Split(_commands.Count - 1);
@@ -138,13 +140,16 @@ internal sealed class CommandPipeline
     /// <returns>The part of the request timeout that is left for the first round, in milliseconds; 0 for the default timeout.</returns>
     public int TakeLocalReads()
     {
-        foreach (ref var command in _reads is null ? [] : Commands)
+        if (_reads is not null)
         {
-            if (_reads!.TryTakeReply(command.LocalRead, out var reply, out var found))
+            foreach (ref var command in Commands)
             {
-                command.Answer(reply);
-                _lookups.Count(in command, found);
-                _memory.Note(in command);
+                if (_reads.TryTakeReply(command.LocalRead, out var reply, out var found))
+                {
+                    command.Answer(reply);
+                    _lookups.Count(in command, found);
+                    _memory.Note(in command);
+                }
             }
         }
 
@@ -220,7 +225,9 @@ internal sealed class CommandPipeline
         }
     }
 
-    // A read gives up its turn before the reply is sent, because a client may read slowly. The reply then counts as the client's memory.
+    // Runs the first unanswered command in a round of its own. Its reply may be large, so a write waits for memory, and a read without
+    // memory waits for one of the few turns for large reads. The read gives up its turn before the reply is sent, because a client may read
+    // slowly. The reply then counts as the client's memory.
     private async ValueTask RunByItselfAsync()
     {
         var command = Remaining[0];
@@ -276,8 +283,10 @@ internal sealed class CommandPipeline
         }
         else
         {
-            CollectionsMarshal.SetCount(_commands, _commands.Count + whole.Keys - 1);
-            Commands[(index + 1)..^(whole.Keys - 1)].CopyTo(Commands[(index + whole.Keys)..]);
+            // One entry becomes whole.Keys entries, so move the later commands back to open a gap for the parts.
+            var added = whole.Keys - 1;
+            CollectionsMarshal.SetCount(_commands, _commands.Count + added);
+            Commands[(index + 1)..^added].CopyTo(Commands[(index + 1 + added)..]);
             for (var at = 1; at < command.Count; at += entry.KeyStep)
             {
                 var part = new QueuedCommand(entry, command) { SplitAt = at, Slot = Slot.Of(command[at].Span) };

@@ -17,27 +17,27 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
     private const int MaxSpareBytes = 64 << 10;
 
     private readonly int _maxValueBytes = maxValueBytes;
-    private long _reserved = RequestMemory.Small; // This much needs no reservation.
-    private long _held; // The bytes of replies that have not been written yet.
-    private int? _longest; // The size of the largest reply in this round.
+    private long _reserved = RequestMemory.Small; // The bytes that the pipeline may use. The first few need no reservation.
+    private long _unwrittenBytes; // The bytes of replies that have not been written yet.
+    private int? _longestReply; // The size of the largest reply in this round.
 
     /// <summary>The expected length of a value.</summary>
     public int ValueBytes { get; private set; } = maxValueBytes;
 
     /// <inheritdoc/>
-    public int BytesOf(in QueuedCommand command) => CommandBytes + (Returns(in command) ? ValueBytes : 0);
+    public int BytesOf(in QueuedCommand command) => CommandBytes + (ReturnsValue(in command) ? ValueBytes : 0);
 
     /// <inheritdoc/>
     public bool TryFit(long bytes)
     {
         // Reserve some extra, so that the pipeline seldom has to ask the process's RequestMemory.
-        var more = _held + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
-        if (_held + bytes > _reserved && client.TryReserve(more))
+        var more = _unwrittenBytes + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
+        if (_unwrittenBytes + bytes > _reserved && client.TryReserve(more))
         {
             _reserved += more;
         }
 
-        return _held + bytes <= _reserved;
+        return _unwrittenBytes + bytes <= _reserved;
     }
 
     /// <summary>Waits until memory is reserved for the largest possible reply to a write. False if that takes too long.</summary>
@@ -56,42 +56,42 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
     /// <summary>Counts a reply until it is written. False if there is no memory for it.</summary>
     public bool TryHold(ref QueuedCommand command)
     {
-        var missing = _held + command.Reply.Length - _reserved;
+        var missing = _unwrittenBytes + command.Reply.Length - _reserved;
         if (missing > 0 && !client.TryHold(missing))
         {
             return false;
         }
 
         command.HeldBytes = command.Reply.Length;
-        _held += command.Reply.Length;
+        _unwrittenBytes += command.Reply.Length;
         _reserved += Math.Max(0, missing);
         return true;
     }
 
     /// <summary>Frees the memory of a reply that has been written.</summary>
-    public void Free(in QueuedCommand command) => _held -= command.HeldBytes;
+    public void Free(in QueuedCommand command) => _unwrittenBytes -= command.HeldBytes;
 
     /// <summary>
     /// Records the reply size of a command in this round. A missing reply may have been too large, so it counts as the maximum.
     /// </summary>
     public void Note(in QueuedCommand command)
     {
-        if (Returns(in command))
+        if (ReturnsValue(in command))
         {
             var hasReply = command is { IsAnswered: true, Code: not ResultCode.Overloaded };
-            _longest = Math.Max(_longest ?? 0, hasReply ? command.Reply.Length : _maxValueBytes);
+            _longestReply = Math.Max(_longestReply ?? 0, hasReply ? command.Reply.Length : _maxValueBytes);
         }
     }
 
     /// <summary>Expects the values of the next round to be as large as the largest reply of the round that has ended.</summary>
     public void EndRound()
     {
-        ValueBytes = _longest ?? ValueBytes;
-        _longest = null;
+        ValueBytes = _longestReply ?? ValueBytes;
+        _longestReply = null;
     }
 
     /// <summary>Resets the counters once all replies are written. The client releases the reserved memory itself.</summary>
-    public void End() => (_reserved, _held) = (RequestMemory.Small, 0);
+    public void End() => (_reserved, _unwrittenBytes) = (RequestMemory.Small, 0);
 
-    private static bool Returns(in QueuedCommand command) => LongReplies.ReturnsValue(command.Data, command.Command);
+    private static bool ReturnsValue(in QueuedCommand command) => LongReplies.ReturnsValue(command.Data, command.Command);
 }

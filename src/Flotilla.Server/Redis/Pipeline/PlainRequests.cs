@@ -45,7 +45,9 @@ internal static class PlainRequests
         }
 
         var hasUsualSizes = command.Dispatch == DispatchKind.SubBatch || client.HasUsualSizes(in command);
-        var write = hasUsualSizes ? WriteOf(in command, key, mayCount: !shard.LogSupports(FormatLevel.RedisCommands)) : null;
+        var write = hasUsualSizes ? WriteOf(in command, key, mayIncrement: !shard.LogSupports(FormatLevel.RedisCommands)) : null;
+
+        // A write that must be plain, but has no plain form, is sent as a batch in the format of earlier releases.
         return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }
 
@@ -121,7 +123,10 @@ internal static class PlainRequests
     {
         var (code, version, value) = answer.Result;
         var isString = code == ResultCode.Ok && RecordTypes.Of(value.Span) == RecordType.String;
-        if (command is { SplitAt: > 0, Data.Joining: Joining.Values } || (command.Data.Name == "get" && (isString || value.IsEmpty)))
+
+        // GET and one key of MGET reply with the value itself. Other commands, and a GET of another type, run on the fetched record.
+        var isKeyOfSplitRead = command is { SplitAt: > 0, Data.Joining: Joining.Values };
+        if (isKeyOfSplitRead || (command.Data.Name == "get" && (isString || value.IsEmpty)))
         {
             command.Answer(isString ? value : Null, isString);
         }
@@ -142,7 +147,7 @@ internal static class PlainRequests
 
     // Null if no plain write has the same meaning. A plain increment can't report why it failed, so it is used only for shards whose
     // logs can't hold Redis commands.
-    private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayCount) => command.Data.Name switch
+    private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayIncrement) => command.Data.Name switch
     {
         "set" => PutOf(in command, key),
         "mset" when command.Count == 3 => Command.Put(key, command[2]),
@@ -150,12 +155,13 @@ internal static class PlainRequests
         "setex" when TtlOf(command[2], MsPerSecond) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
         "psetex" when TtlOf(command[2], 1) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
         "del" or "unlink" when command.Count == 2 => Command.Delete(key),
-        "incr" or "decr" when mayCount => Command.Increment(key, command.Data.Name == "incr" ? 1 : -1),
-        "incrby" when mayCount && RespInteger.TryParse(command[2].Span, out var more) => Command.Increment(key, more),
-        "decrby" when mayCount && RespInteger.TryParse(command[2].Span, out var n) && n != long.MinValue => Command.Increment(key, -n),
+        "incr" or "decr" when mayIncrement => Command.Increment(key, command.Data.Name == "incr" ? 1 : -1),
+        "incrby" when mayIncrement && RespInteger.TryParse(command[2].Span, out var more) => Command.Increment(key, more),
+        "decrby" when mayIncrement && RespInteger.TryParse(command[2].Span, out var n) && n != long.MinValue => Command.Increment(key, -n),
         _ => null,
     };
 
+    // The plain form of SET key value [NX] [EX seconds | PX milliseconds]; null if the options are different or invalid.
     private static Command? PutOf(in QueuedCommand command, ReadOnlyMemory<byte> key)
     {
         var (ttlMs, isNew) = (0L, false);
@@ -166,9 +172,18 @@ internal static class PlainRequests
             {
                 isNew = true;
             }
-            else if (ttlMs > 0 || unitMs == 0 || ++i == command.Count || (ttlMs = TtlOf(command[i], unitMs)) == 0)
+            else if (ttlMs > 0 || unitMs == 0 || i + 1 == command.Count)
             {
-                return null;
+                return null; // A second TTL, another option, or EX or PX without a number.
+            }
+            else
+            {
+                i++;
+                ttlMs = TtlOf(command[i], unitMs);
+                if (ttlMs == 0)
+                {
+                    return null;
+                }
             }
         }
 

@@ -25,7 +25,11 @@ internal enum DispatchKind : byte
     Plain,
 }
 
-/// <summary>A data command that waits in a <see cref="CommandPipeline"/>, or one key of a command that is split.</summary>
+/// <summary>
+/// A data command that waits in a <see cref="CommandPipeline"/>, or one key of a command that is split.
+/// <para>A command with several keys, such as <c>MSET a 1 b 2</c>, may be split into parts: <c>MSET a 1</c> and <c>MSET b 2</c>. Each part
+/// refers to the whole command, and <see cref="SplitAt"/> says where its own arguments begin.</para>
+/// </summary>
 internal struct QueuedCommand(CommandEntry entry, RespCommand command)
 {
     private DispatchKind _dispatch;
@@ -99,7 +103,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     /// <summary>The positions of the keys among the arguments.</summary>
     public readonly KeyPositions Positions => SplitAt == 0 ? entry.KeysIn(command) : new(1, 1);
 
-    /// <summary>The number of the command's keys.</summary>
+    /// <summary>The number of the command's keys. A negative <c>LastKey</c> means that the keys continue to the last argument.</summary>
     public readonly int Keys => entry.LastKey < 0 ? (Count - 1) / entry.KeyStep : entry.LastKey;
 
     /// <summary>An upper bound on the size of the command's arguments in a batch.</summary>

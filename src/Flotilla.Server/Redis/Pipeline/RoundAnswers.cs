@@ -63,9 +63,11 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
             RetryOrFail(ref command, in subBatch, in answer, isFirst);
         }
 
-        // A plain get has no limit on its reply. Only a get may be refused this late, because the error says that nothing was written.
+        // Count the memory of the reply, unless it is a large value that is sent straight from its record. If there is no memory, only a
+        // plain get fails: its reply had no limit, and it has certainly written nothing, as the error says.
         var isCopy = !command.IsValue || answer.HoldsValue || command.Reply.Length < Data.Record.LongBytes;
-        if (isCopy && !memory.TryHold(ref command) && kind == CommandKind.Get)
+        var lacksMemory = isCopy && !memory.TryHold(ref command);
+        if (lacksMemory && kind == CommandKind.Get)
         {
             command.Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
         }

@@ -187,6 +187,9 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
         var isRead = !command.Data.IsWrite;
         var bytes = BytesOfSpanning(in command);
+
+        // The command joins this round if its slots are available, there is memory for it, and the round has not too many keys. A write
+        // that comes first goes even without memory, so that the round makes progress. TryAdd adds it to the plan.
         var isPlaced = command.Dispatch != DispatchKind.Plain
             && AreAvailable(slots, isRead)
             && (bytes == 0 || memory.TryFit(_plannedBytes + bytes) || (!isRead && index == 0))

@@ -47,9 +47,15 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
     private void TakeWrite(ref QueuedCommand command, in Answer answer)
     {
         var code = answer.Result.Code;
-        if (code is ResultCode.Ok or ResultCode.VersionMismatch)
+        if (code == ResultCode.VersionMismatch)
         {
-            command.Answer(code != ResultCode.Ok ? Zero : command.Data.Name == "msetnx" ? One : RedisBatch.RepliesOf(answer.Result)[0]);
+            command.Answer(Zero); // Only MSETNX has a condition: one of its keys exists.
+            return;
+        }
+
+        if (code == ResultCode.Ok)
+        {
+            command.Answer(command.Data.Name == "msetnx" ? One : RedisBatch.RepliesOf(answer.Result)[0]);
             return;
         }
 

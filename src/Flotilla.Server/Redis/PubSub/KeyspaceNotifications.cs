@@ -48,7 +48,8 @@ internal static class KeyspaceNotifications
             {
                 var one = new KeyEvent(KeyEventKinds.None, Encoding.ASCII.GetString(reader.Bytes().Span), reader.Bytes().ToArray());
 
-                // Any database may be a client's database 0.
+                // Publish the event under the number of its database, and also under 0, because any database may be a client's database 0.
+                // The audience keeps each message from the clients that know the database under another number.
                 foreach (var number in new[] { (int)RedisDatabase.NumberOf(one.Prefix.Span), 0 }.Distinct())
                 {
                     var audience = new Audience(number, one.Key);

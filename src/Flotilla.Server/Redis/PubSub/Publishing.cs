@@ -23,7 +23,7 @@ internal sealed class Publishing(RedisClient client)
     private const int QuickWork = 4000;
 
     private readonly List<ChannelMessage> _messages = [];
-    private RedisCommand? _entry; // Null for a command that runs by itself, which the caller counts.
+    private RedisCommand? _entry; // The queued command. Null outside a pipeline, where the caller begins and ends the reply.
     private long _bytes;
     private long _work; // The estimated number of deliveries and pattern matches for the queued messages.
 
@@ -98,25 +98,33 @@ internal sealed class Publishing(RedisClient client)
             await Task.Yield();
         }
 
-        return client.Served.Broadcast is not { } all ? [.. _messages.Select(message => subscribers.Take(message, ISubscribers.Released))]
-            : client.Ends.IsCluster ? all.Publish(_messages)
-            : await all.PublishInOrderAsync(_messages);
+        if (client.Served.Broadcast is not { } allNodes)
+        {
+            return [.. _messages.Select(message => subscribers.Take(message, ISubscribers.Released))];
+        }
+
+        return client.Ends.IsCluster ? allNodes.Publish(_messages) : await allNodes.PublishInOrderAsync(_messages);
     }
 
     /// <summary>The error for a channel or message that is too long, or a channel that is reserved; otherwise null.</summary>
-    public static string? SizeRefusal(RedisClient client, RespCommand command) =>
-        client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
-            ? $"ERR a channel may have at most {options.MaxKeyBytes} bytes and a message at most {options.MaxValueBytes}; nothing "
-                + "was published"
-            : ChannelNames.IsReserved(command[1].Span) ? Reserved
-            : null;
+    public static string? SizeRefusal(RedisClient client, RespCommand command)
+    {
+        var options = client.Server.Options;
+        if (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
+        {
+            return $"ERR a channel may have at most {options.MaxKeyBytes} bytes and a message at most {options.MaxValueBytes}; nothing "
+                + "was published";
+        }
+
+        return ChannelNames.IsReserved(command[1].Span) ? Reserved : null;
+    }
 
     private static ReadOnlyMemory<byte> ChannelOf(RespCommand command) =>
         RespArguments.Is(command[0], "spublish") ? ChannelNames.OfSharded(command[1].Span) : command[1];
 
     private async ValueTask PublishAsync()
     {
-        // Each refusal is a reply, and a line of the audit log.
+        // A client that may not publish gets an error for each message, and each error is a line of the audit log.
         while (Any && client.RefuseIfForbidden("publish", permission: null))
         {
             _messages.RemoveAt(0);

@@ -10,6 +10,8 @@ namespace Flotilla.Server.Redis.PubSub;
 /// <summary>
 /// The registry of this node's subscribers, by channel and pattern. It queues each published message in the <see cref="Subscriptions"/> of
 /// the matching clients, and each client's own task sends the message. Thread-safe.
+/// <para>Each message comes with a task, its release, which completes when clients may see the message. A subscriber that may have missed a
+/// message is disconnected, because that is the only way in which Redis clients can learn of a gap.</para>
 /// </summary>
 /// <param name="maxWaitingBytes">The maximum size of the queued messages of all clients. A shared message counts once.</param>
 /// <param name="log">Gets the reason when connections are closed.</param>
@@ -114,7 +116,12 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         lock (_gate)
         {
             var all = isPattern ? _patterns : _channels;
-            if (all.TryGetValue(name, out var set) && set.Clients.Remove(client) && set.Clients.Count == 0)
+            if (!all.TryGetValue(name, out var set) || !set.Clients.Remove(client))
+            {
+                return;
+            }
+
+            if (set.Clients.Count == 0)
             {
                 all.Remove(name);
                 _allPatterns = isPattern ? null : _allPatterns;
@@ -132,12 +139,18 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     }
 
     /// <summary>Accounts for a message that is queued for one more client.</summary>
-    public void Hold(SharedMessage message) =>
-        Interlocked.Add(ref _waitingBytes, Delivery.OwnBytes + (message.CountReaders(1) == 1 ? message.Bytes : 0));
+    public void Hold(SharedMessage message)
+    {
+        var isFirstReader = message.CountReaders(1) == 1;
+        Interlocked.Add(ref _waitingBytes, Delivery.OwnBytes + (isFirstReader ? message.Bytes : 0));
+    }
 
     /// <summary>Accounts for a message that has left one client's queue.</summary>
-    public void Drop(SharedMessage message) =>
-        Interlocked.Add(ref _waitingBytes, -Delivery.OwnBytes - (message.CountReaders(-1) == 0 ? message.Bytes : 0));
+    public void Drop(SharedMessage message)
+    {
+        var wasLastReader = message.CountReaders(-1) == 0;
+        Interlocked.Add(ref _waitingBytes, -Delivery.OwnBytes - (wasLastReader ? message.Bytes : 0));
+    }
 
     /// <inheritdoc/>
     public int Take(ChannelMessage message, Task<string?> release)
@@ -203,7 +216,8 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
         void Give(SubscriberSet set, ReadOnlyMemory<byte>? pattern)
         {
-            var delivery = new Delivery(pattern, shared ??= new SharedMessage(message, release, ++_lastNumber) { Audience = audience });
+            shared ??= new SharedMessage(message, release, ++_lastNumber) { Audience = audience };
+            var delivery = new Delivery(pattern, shared);
             foreach (var client in set.Clients)
             {
                 if (client.TryAdd(delivery))
@@ -265,13 +279,14 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// </summary>
     private void MakeRoom()
     {
-        var (count, spare) = (0, maxWaitingBytes / 2);
+        var count = 0;
+        var sparedBytesLeft = maxWaitingBytes / 2;
         var behind = AllClients().Select(static client => (Client: client, client.Oldest)).Where(static one => one.Oldest is not null);
         foreach (var (client, _) in behind.OrderBy(static one => one.Oldest).TakeWhile(_ => WaitingBytes > maxWaitingBytes))
         {
-            if (client.IsSpared && client.WaitingBytes is var bytes && bytes <= spare)
+            if (client.IsSpared && client.WaitingBytes is var bytes && bytes <= sparedBytesLeft)
             {
-                spare -= bytes;
+                sparedBytesLeft -= bytes;
                 continue;
             }
 

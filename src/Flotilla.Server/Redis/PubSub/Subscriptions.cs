@@ -10,6 +10,8 @@ namespace Flotilla.Server.Redis.PubSub;
 /// <summary>
 /// A client's subscriptions and pending messages. Any thread may add a message and wake the client's own task. Only that task writes to the
 /// connection, between two replies. Members must be called from that task, unless they say otherwise.
+/// <para>A queued message is sent only once its release task completes (<see cref="SharedMessage.Release"/>). If that task gives a reason
+/// instead, the client has missed the message, and is disconnected so that it learns of the gap.</para>
 /// </summary>
 internal sealed class Subscriptions(RedisClient client)
 {
@@ -129,7 +131,10 @@ internal sealed class Subscriptions(RedisClient client)
         lock (_gate)
         {
             left = _waiting.Count;
-            _arrival = _arrival.Task.IsCompleted ? new(TaskCreationOptions.RunContinuationsAsynchronously) : _arrival;
+            if (_arrival.Task.IsCompleted)
+            {
+                _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            }
         }
 
         if (Count > 0)
@@ -145,7 +150,8 @@ internal sealed class Subscriptions(RedisClient client)
                 await client.FlushAsync();
             }
 
-            if (await release is null)
+            var reasonWhyMissed = await release;
+            if (reasonWhyMissed is null)
             {
                 CheckPermissions();
                 await WriteAsync(First());
@@ -259,9 +265,10 @@ internal sealed class Subscriptions(RedisClient client)
         var caller = client.State.Caller!;
         var hasLostChannel = caller != _checked && caller.User?.Channels is not null
             && !Enum.GetValues<Kind>().All(AreAllowed);
-        if (hasLostChannel
+        var isRefused = hasLostChannel
             ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
-            : authorizer.Check(caller, permission: null, What) is not null)
+            : authorizer.Check(caller, permission: null, What) is not null;
+        if (isRefused)
         {
             throw new IOException("The permissions of this subscriber have expired or were revoked.");
         }
@@ -337,7 +344,7 @@ internal sealed class Subscriptions(RedisClient client)
 
     private static ValueTask SubscribeAsync(RedisClient client, RespCommand command)
     {
-        if (client.RefuseIfForbidden("subscribe", permission: null) || IsInTransaction(client, command))
+        if (client.RefuseIfForbidden("subscribe", permission: null) || RefuseInTransaction(client, command))
         {
             return default;
         }
@@ -359,7 +366,11 @@ internal sealed class Subscriptions(RedisClient client)
                     return client.Fail("OOM this node has no memory for more subscriptions; confirmed subscriptions stay active");
                 }
 
-                own.Since = own.Count == 0 ? Machine.Current.GetTimestamp() : own.Since;
+                if (own.Count == 0)
+                {
+                    own.Since = Machine.Current.GetTimestamp();
+                }
+
                 own.Names(kind).Add(name);
                 client.Server.Subscribers.Add(own, NameOf(command[i], kind), kind == Kind.Pattern);
             }
@@ -372,7 +383,7 @@ internal sealed class Subscriptions(RedisClient client)
 
     private static async ValueTask UnsubscribeAsync(RedisClient client, RespCommand command)
     {
-        if (IsInTransaction(client, command))
+        if (RefuseInTransaction(client, command))
         {
             return;
         }
@@ -424,7 +435,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Refuses a command after <c>MULTI</c>, because its confirmations can't be part of the reply to <c>EXEC</c>.</summary>
-    private static bool IsInTransaction(RedisClient client, RespCommand command)
+    private static bool RefuseInTransaction(RedisClient client, RespCommand command)
     {
         if (client.Transaction.IsOpen)
         {

@@ -9,9 +9,9 @@ namespace Flotilla.Server.Redis.Statistics;
 /// </summary>
 internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
 {
-    private CommandEntry? _entry;
-    private int _calls;
-    private long _answered;
+    private CommandEntry? _entry; // The command of the current run of equal commands.
+    private int _calls; // The length of that run, which has not reached the shared counters yet.
+    private long _answered; // The timestamp of the first reply since the last call of End.
 
     /// <summary>The timestamp at which the last commands arrived. Any thread may read it.</summary>
     public long Arrived { get; private set; } = Machine.Current.GetTimestamp();
@@ -31,10 +31,11 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
         }
         else if (!ReferenceEquals(entry, _entry))
         {
-            PassCalls();
+            FlushCalls();
         }
 
-        (_entry, _calls) = (entry, _calls + 1);
+        _entry = entry;
+        _calls++;
     }
 
     /// <summary>Adds the commands that were answered together to the server's counters.</summary>
@@ -42,14 +43,14 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
     {
         if (_calls > 0)
         {
-            PassCalls();
+            FlushCalls();
         }
 
         metrics.CountLookups(Lookups.Hits, Lookups.Misses);
         Lookups.Clear();
     }
 
-    private void PassCalls()
+    private void FlushCalls()
     {
         metrics.CountCalls(ends, _entry!, _calls, Arrived, _answered);
         _calls = 0;

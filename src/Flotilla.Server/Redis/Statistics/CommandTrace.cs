@@ -18,7 +18,7 @@ internal sealed class CommandTrace(RedisClient client)
     private const int TitleBytes = 256;
 
     private long _began;
-    private uint _keys;
+    private uint _keysSeen;
 
     /// <summary>The command that represents the running transaction in the slow log, and the transaction's number of commands.</summary>
     public (QueuedCommand Main, int Count) Transaction { get; set; }
@@ -37,9 +37,12 @@ internal sealed class CommandTrace(RedisClient client)
     public void Count(RedisCommand entry, RespCommand command)
     {
         var (samples, keys) = (Traffic.Samples, entry.KeysIn(command));
-        for (var (i, count) = (0, keys.Count); i == 0 || i < count; i++)
+
+        // A command without keys is sampled once, with an empty key, so that it still counts for its client.
+        var count = Math.Max(1, keys.Count);
+        for (var i = 0; i < count; i++)
         {
-            if (samples.Wants(_began, ++_keys, out var lot))
+            if (samples.Wants(_began, ++_keysSeen, out var lot))
             {
                 samples.Add(_began, new Sample(Shown.Cut(KeyOf(command, keys, i)), entry.Class == CommandClass.Write, Client, lot));
             }
@@ -54,11 +57,14 @@ internal sealed class CommandTrace(RedisClient client)
             return;
         }
 
-        var isSlow = EndsSlowly(out var micros);
+        var isSlow = RestartTimer(out var micros);
         for (var i = 0; i < commands.Length; i++)
         {
             var refusal = LimitRefusals.ErrorOf(in commands[i]);
-            if (refusal is not null || (isSlow && (i == 0 || !AreAlike(in commands[i], in commands[i - 1]))))
+
+            // Of several equal commands in a row, only the first is logged as slow.
+            var isLoggedAsSlow = isSlow && (i == 0 || !AreAlike(in commands[i], in commands[i - 1]));
+            if (refusal is not null || isLoggedAsSlow)
             {
                 Log(commands[i].Entry.Name, in commands[i], commands.Length, micros, refusal);
             }
@@ -70,7 +76,8 @@ internal sealed class CommandTrace(RedisClient client)
     /// </summary>
     public void End(RedisCommand entry, RespCommand command, int count = 1)
     {
-        if ((EndsSlowly(out var micros) && entry.Name != "wait") || Limit is not null)
+        var isSlow = RestartTimer(out var micros) && entry.Name != "wait";
+        if (isSlow || Limit is not null)
         {
             var (main, batch) = Transaction.Count > 0 ? Transaction : (new QueuedCommand(entry, command), count);
             Log(entry.Name, in main, batch, micros, Limit);
@@ -87,17 +94,24 @@ internal sealed class CommandTrace(RedisClient client)
     private static string? TitleOf(Script script)
     {
         var text = Encoding.UTF8.GetString(script.Text.Span[..Math.Min(script.Text.Length, TitleBytes)]);
-        text = text[(text.StartsWith('#') ? text.IndexOf('\n', StringComparison.Ordinal) + 1 : 0)..].TrimStart();
+        if (text.StartsWith('#'))
+        {
+            text = text[(text.IndexOf('\n', StringComparison.Ordinal) + 1)..]; // Skip the line #!lua.
+        }
+
+        text = text.TrimStart();
         var comment = text.StartsWith("--[[", StringComparison.Ordinal) ? text[4..].TrimStart()
             : text.StartsWith("--", StringComparison.Ordinal) ? text[2..]
             : "";
         return Shown.Name(comment.Split('\n', '\r', ']')[0].Trim());
     }
 
-    private bool EndsSlowly(out long micros)
+    // Measures the time since the timer started, and starts it again. True if that time counts as slow.
+    private bool RestartTimer(out long micros)
     {
         var now = Machine.Current.GetTimestamp();
-        (micros, _began) = ((now - _began) / 1000, now);
+        micros = (now - _began) / 1000;
+        _began = now;
         return Traffic.Slow.IsSlow(micros);
     }
 

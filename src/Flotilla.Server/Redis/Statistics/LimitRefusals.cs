@@ -44,6 +44,7 @@ internal sealed class LimitRefusals
             return command.IsBeyondLimit ? error : null;
         }
 
+        // A replica reports a limit in an ordinary error reply, which has the form "-text\r\n".
         var reply = command.Reply.Span;
         var isRefused = !command.IsValue && reply is [(byte)'-', ..]
             && (command.Data.IsScript ? reply.StartsWith(Stopped) : reply.IndexOf("; nothing was written"u8) > 0);
@@ -72,9 +73,14 @@ internal sealed class LimitRefusals
         lock (_gate)
         {
             var counted = (refused.Script ?? "", kind);
-            counted = _counts.Count < MaxCountedScripts || _counts.ContainsKey(counted) ? counted : ("", kind);
+            if (_counts.Count >= MaxCountedScripts && !_counts.ContainsKey(counted))
+            {
+                counted = ("", kind); // Each script is a series in the metrics, so further scripts are counted without their SHA-1.
+            }
+
             _counts[counted] = _counts.GetValueOrDefault(counted) + 1;
 
+            // Replace the earlier entry for the same command, and continue its count if it is still shown.
             var before = _recent.Find(one => one.What == what);
             _recent.RemoveAll(one => one == before);
             _recent.Add(new Recent(what, limit, (before is { IsShown: true } ? before.Times : 0) + 1, Machine.Current.GetTimestamp()));

@@ -34,7 +34,7 @@ internal sealed class RedisMetrics : IDisposable
         ["CLUSTERDOWN", "ERR", "LOADING", "MISCONF", "NOREPLICAS", "OOM", "TRYAGAIN", "UNAVAILABLE", "UNCERTAIN"];
 
     private readonly Meter _meter;
-    private readonly BatchHistogram[][] _seconds;
+    private readonly BatchHistogram[][] _seconds; // By port, and then by CommandClass.
     private readonly CommandCounts[] _commands = new CommandCounts[RedisCommand.WithSubcommands.Count];
     private readonly ConcurrentDictionary<(string Port, string Word), long> _errors = new();
     private volatile Sample _sample = new(Machine.Current.GetTimestamp(), 0, 0);
@@ -120,7 +120,7 @@ internal sealed class RedisMetrics : IDisposable
     /// <summary>Counts calls of a command that arrived together and were answered together. The times are timestamps.</summary>
     public void CountCalls(ClientEnds ends, CommandEntry entry, int calls, long arrived, long answered)
     {
-        _ = SampleAt(answered);
+        _ = SampleAt(answered); // Keeps CallsPerSecond up to date.
         ref var counts = ref _commands[entry.Number];
         Interlocked.Add(ref counts.Calls, calls);
         Interlocked.Add(ref counts.Ticks, calls * (answered - arrived));
@@ -141,7 +141,8 @@ internal sealed class RedisMetrics : IDisposable
         _errors.AddOrUpdate((PortOf(ends), word), 1, static (_, count) => count + 1);
         if (entry is not null)
         {
-            Interlocked.Increment(ref hasBegun ? ref _commands[entry.Number].Failed : ref _commands[entry.Number].Rejected);
+            ref var counts = ref _commands[entry.Number];
+            Interlocked.Increment(ref hasBegun ? ref counts.Failed : ref counts.Rejected);
         }
     }
 

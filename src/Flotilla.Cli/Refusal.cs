@@ -40,13 +40,15 @@ internal static class Refusal
     public static string? MisspeltFlag(ParseResult parse, IReadOnlyList<string> typed)
     {
         var command = parse.CommandResult.Command;
+
+        // Collect the words that the parser did not recognize as flags: the arguments, except for free text, and the words left over.
         var free = parse.Errors.Count == 0 ? (command as CliCommand)?.FreeText : null;
-        var taken = command.Arguments.Where(argument => argument != free)
+        var nonFlags = command.Arguments.Where(argument => argument != free)
             .SelectMany(argument => parse.GetResult(argument)?.Tokens ?? [])
             .Select(static token => token.Value)
             .Concat(parse.UnmatchedTokens)
             .ToHashSet(StringComparer.Ordinal);
-        var word = typed.TakeWhile(static word => word != "--").FirstOrDefault(word => LooksLikeFlag(word) && taken.Contains(word));
+        var word = typed.TakeWhile(static word => word != "--").FirstOrDefault(word => LooksLikeFlag(word) && nonFlags.Contains(word));
         if (word is null)
         {
             return null;

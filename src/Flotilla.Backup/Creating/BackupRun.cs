@@ -17,7 +17,7 @@ internal sealed record BackupCheck(BackupSummary? Summary, string? Damage);
 
 /// <summary>
 /// Fetches all shards of a cluster into one file. The methods that write a backup throw <see cref="FetchFailedException"/> if a shard can't
-/// be read.
+/// be read. A "backup snapshot" is a consistent state of all shards, which the nodes keep while a backup reads it.
 /// </summary>
 /// <param name="client">Sends requests to the cluster.</param>
 /// <param name="cluster">The cluster's shards and size.</param>
@@ -119,11 +119,15 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
         var hasTransactions = cluster.FormatLevel >= FormatLevel.Transactions;
         if (!hasTransactions || IgnoresTransactions)
         {
-            var separate = new SeparateFetcher(client, source, backup, OnlyNode, hasTransactions ? "none" : null);
+            // "none" asks a node for the current state of a shard. Nodes without transactions may not know the parameter.
+            var snapshotId = hasTransactions ? "none" : null;
+            var separate = new SeparateFetcher(client, source, backup, OnlyNode, snapshotId);
             var failure = await separate.FetchAsync(_clusterId, [.. cluster.Shards.Order()], stop);
 
-            // If the upgrade was finished meanwhile, transactions may have begun.
-            if (failure is not null || IgnoresTransactions || source.Level < FormatLevel.Transactions)
+            // If an upgrade has enabled transactions meanwhile, the fetched shards may hold half of a transaction. Then all shards are
+            // fetched again, from a backup snapshot.
+            var mustFetchAgain = failure is null && !IgnoresTransactions && source.Level >= FormatLevel.Transactions;
+            if (!mustFetchAgain)
             {
                 return failure;
             }

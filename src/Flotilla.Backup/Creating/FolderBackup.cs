@@ -38,7 +38,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
             series = null;
         }
 
-        return AddAsync(run, folder, series ?? RandomNumberGenerator.GetHexString(16, lowercase: true), longestChain);
+        return AddToSeriesAsync(run, folder, series ?? RandomNumberGenerator.GetHexString(16, lowercase: true), longestChain);
     }
 
     /// <summary>
@@ -75,7 +75,8 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
             && (name.Chain, name.Step).CompareTo((newBackup.Chain, newBackup.Step)) <= 0;
     }
 
-    private async Task<BackupSummary> AddAsync(BackupRun run, BackupFolder folder, string series, int longestChain)
+    /// <summary>Writes and verifies a backup. A damaged incremental backup is replaced by a full one; a damaged full one throws.</summary>
+    private async Task<BackupSummary> AddToSeriesAsync(BackupRun run, BackupFolder folder, string series, int longestChain)
     {
         var next = await folder.NextAsync(series, id, longestChain, reporter.Warn, stop);
         using var earlier = next.Base;
@@ -95,9 +96,12 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         }
 
         reporter.Warn($"this is a full backup, since the incremental one could not be restored: {damage}");
-        return await AddAsync(run, folder, series, longestChain: 1);
+        return await AddToSeriesAsync(run, folder, series, longestChain: 1);
     }
 
+    // Returns the chains to delete, oldest first. Counts restorable backups from the newest chain backwards until there are `keep` of them;
+    // all chains before that point are unneeded.
+    //
     // A damaged chain does not count towards --keep. Verifying every kept chain would take too long. So this verifies the oldest kept
     // chain, which replaces the deleted ones, and any chain that is shorter than usual, because a backup that finds damage starts a new
     // chain.
@@ -109,6 +113,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         var kept = 0;
         foreach (var chain in chains)
         {
+            // A chain's Key is its number. Its backups are ordered newest first, so verifying restorable[0] verifies its bases too.
             var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, newBackup.Chain) && other.All(IsOwn));
             var restorable = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
             if (older.Count == 0 || restorable.Count == 0)

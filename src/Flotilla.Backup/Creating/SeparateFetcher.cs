@@ -38,7 +38,7 @@ internal sealed class SeparateFetcher(
         {
             foreach (var shard in shards)
             {
-                if (await FetchAsync(new BackupShard(clusterId, shard), stop) is { } reason)
+                if (await FetchShardAsync(new BackupShard(clusterId, shard), stop) is { } reason)
                 {
                     return reason;
                 }
@@ -66,14 +66,19 @@ internal sealed class SeparateFetcher(
         }
     }
 
+    /// <summary>Whether a range, given as its first and its last slot, has any of the slots.</summary>
     private static bool Overlaps(SlotSet slots, int[] range) =>
         SlotSet.Of(Enumerable.Range(range[0], range[1] - range[0] + 1).Select(static i => new Slot((ushort)i))).Overlaps(slots);
 
-    /// <summary>Fetches one shard. Also returns null if the shard is gone, because then other shards have its slots.</summary>
-    private async Task<string?> FetchAsync(BackupShard shard, CancellationToken stop)
+    /// <summary>
+    /// Fetches one shard. Returns null, or the reason for a failure. A shard that no longer exists is no failure, because then other shards
+    /// have its slots.
+    /// </summary>
+    private async Task<string?> FetchShardAsync(BackupShard shard, CancellationToken stop)
     {
         var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
-        for (var begun = time.MonotonicMs(); ;)
+        var begun = time.MonotonicMs();
+        while (true)
         {
             var reason = "no node is known that has it";
             var status = RefusedException.Check(await client.StatusAsync(stop));
@@ -82,7 +87,8 @@ internal sealed class SeparateFetcher(
                 return null;
             }
 
-            foreach (var node in status.Document is { } document ? Candidates(document, shard.Shard, only) : [])
+            var candidates = status.Document is { } document ? Candidates(document, shard.Shard, only) : [];
+            foreach (var node in candidates)
             {
                 reason = await source.TryFetchAsync(node.Id, node.Http, shard, snapshotId, backup, stop);
                 if (reason is null)

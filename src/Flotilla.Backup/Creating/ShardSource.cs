@@ -32,7 +32,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     private readonly HttpClient _http =
         connections ?? DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
-    private readonly HashSet<HostPort> _unreached = [];
+    private readonly HashSet<HostPort> _unreachable = [];
     private long _records;
 
     /// <summary>The number of records received so far. Thread-safe.</summary>
@@ -70,18 +70,20 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     {
         IsSnapshotGone = false;
         var path = $"/backup?shard={shard.Shard}{(snapshotId is null ? "" : $"&view={snapshotId}")}";
+
+        // The node's own address is tried first. The other endpoints can forward the request to the node.
         var endpoints = options.Endpoints.Prepend(http).Distinct().ToList();
-        if (_unreached.IsSupersetOf(endpoints))
+        if (_unreachable.IsSupersetOf(endpoints))
         {
-            _unreached.Clear(); // No node is left to try, so try the unreachable ones again.
+            _unreachable.Clear(); // No node is left to try, so try the unreachable ones again.
         }
 
         string? reason = null;
         var errors = new List<CallError>();
-        foreach (var endpoint in endpoints.Where(endpoint => !_unreached.Contains(endpoint)).ToList())
+        foreach (var endpoint in endpoints.Where(endpoint => !_unreachable.Contains(endpoint)).ToList())
         {
             var nodeParameter = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
-            if (await TryFetchAsync(endpoint, path + nodeParameter, shard, into, cancel) is not { } failure)
+            if (await TryFetchViaAsync(endpoint, path + nodeParameter, shard, into, cancel) is not { } failure)
             {
                 return null;
             }
@@ -112,21 +114,23 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <inheritdoc/>
     public void Dispose() => _http.Dispose();
 
-    private async Task<NodeFailure?> TryFetchAsync(
+    /// <summary>Fetches a shard through one address. Returns null if the whole image is in the file.</summary>
+    private async Task<NodeFailure?> TryFetchViaAsync(
         HostPort from, string path, BackupShard shard, BackupWriter into, CancellationToken cancel)
     {
         var url = $"http://{from}{path}";
-        var before = _records;
+        var recordsBefore = _records;
         var isWhole = false;
         try
         {
-            var blocks = await FetchImageAsync(url, shard, into, hasValues: !UsesFingerprints || !into.HasBaseOf(shard.Shard), cancel);
+            var fetchesFingerprints = UsesFingerprints && into.HasBaseOf(shard.Shard);
+            var blocks = await FetchImageAsync(url, shard, into, hasValues: !fetchesFingerprints, cancel);
 
             // If many values have changed, downloading the whole shard again is cheaper than fetching them by key.
             if (into.MissingValues > Math.Max(FewValues, blocks.Records / RecordsPerLookup))
             {
                 into.DropImage();
-                Volatile.Write(ref _records, before);
+                Volatile.Write(ref _records, recordsBefore);
                 blocks = await FetchImageAsync(url, shard, into, hasValues: true, cancel);
             }
 
@@ -140,24 +144,26 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         {
             if (failure.IsUnreached)
             {
-                _unreached.Add(from);
+                _unreachable.Add(from);
             }
 
             return failure;
         }
         catch (BackupDamagedException damage) when (damage.File is null)
         {
+            // Damage that names no file is in the node's response, so another node may succeed.
             return new NodeFailure(damage.Message);
         }
         finally
         {
             if (!isWhole)
             {
-                Volatile.Write(ref _records, before);
+                Volatile.Write(ref _records, recordsBefore);
             }
         }
     }
 
+    /// <summary>Streams one image into the backup. Without <paramref name="hasValues"/>, the node sends fingerprints instead.</summary>
     private async Task<ShardBlocks> FetchImageAsync(
         string url, BackupShard shard, BackupWriter into, bool hasValues, CancellationToken cancel)
     {
@@ -171,6 +177,8 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
             first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
             "the node sent another shard, or the shard of another cluster");
         using var digest = new ContentDigest();
+
+        // The parser's callback can't await. So it collects the records of one frame, and the loop below writes them to the file.
         var records = new List<Change>();
         var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
         {
@@ -182,8 +190,15 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
                 Volatile.Write(ref _records, _records + 1);
             }
         });
-        while (await AsNodeFailure(NextAsync(frames, cancel), cancel) is var frame && !blocks.Take(frame))
+        while (true)
         {
+            var frame = await AsNodeFailure(NextAsync(frames, cancel), cancel);
+            var endsImage = blocks.Take(frame);
+            if (endsImage)
+            {
+                break;
+            }
+
             if (blocks.IsInHead)
             {
                 await into.AddHeadAsync(frame.Content, cancel);

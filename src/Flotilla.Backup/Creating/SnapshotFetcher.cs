@@ -61,15 +61,16 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
             {
                 source.Clear();
                 backup.Clear();
-                if (await snapshot.Shards.ToAsyncEnumerable()
-                    .AllAsync((shard, cancel) => TryFetchAsync(clusterId, snapshot, shard, cancel), stop))
+                var hasAllShards = await snapshot.Shards.ToAsyncEnumerable()
+                    .AllAsync((shard, cancel) => TryFetchAsync(clusterId, snapshot, shard, cancel), stop);
+                if (hasAllShards)
                 {
                     return source.Cover.Missing.IsEmpty ? null : $"no shard has {source.Cover.Missing.Count} of the slots";
                 }
             }
             finally
             {
-                timer.Dispose();
+                timer.Dispose(); // Ends the loop of RenewAsync.
                 await renewing;
                 await NotifyNodesAsync(HttpMethod.Delete, snapshot, endpoint);
             }
@@ -85,7 +86,8 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     private async Task<(BackupViewDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
     {
         _reason = null;
-        for (var (begun, turn) = (NowMs, 0); ; turn++)
+        var begun = NowMs;
+        for (var turn = 0; ; turn++)
         {
             _status = RefusedException.Check(await client.StatusAsync(stop)).Document ?? _status;
             var endpoint = Endpoints.ElementAt(turn % Endpoints.Count());
@@ -101,7 +103,12 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
                 throw new RefusedException(error);
             }
 
-            _reason = error is null ? _reason ?? $"{endpoint} does not answer" : $"{error.Message} ({error.Code})";
+            if (error is not null)
+            {
+                _reason = $"{error.Message} ({error.Code})";
+            }
+
+            _reason ??= $"{endpoint} does not answer";
 
             // One unresponsive node may use up the whole timeout, so a second node is always tried.
             if (turn > 0 && NowMs - begun > _options.Timeout.TotalMilliseconds)
@@ -118,16 +125,19 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
         ulong clusterId, BackupViewDocument snapshot, KeptShardDocument shard, CancellationToken stop)
     {
         // Use the requested node if it is a voter of the shard, or if no status is known that could tell.
-        var isOnly = only is not null
+        var usesRequestedNode = only is not null
             && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
-        List<string> nodes = isOnly ? [only!] : [.. shard.Nodes];
-        for (var begun = NowMs; nodes.Count > 0 && NowMs - Math.Max(begun, source.LastReceivedMs) <= _options.Timeout.TotalMilliseconds;)
+        List<string> nodes = usesRequestedNode ? [only!] : [.. shard.Nodes];
+
+        // Keep trying until all these nodes have lost the backup snapshot, or no data has arrived for the length of the timeout.
+        var begun = NowMs;
+        while (nodes.Count > 0 && NowMs - Math.Max(begun, source.LastReceivedMs) <= _options.Timeout.TotalMilliseconds)
         {
             foreach (var node in nodes.ToArray())
             {
                 var http = AddressesOf(known => known.Id == node).Concat(_options.Endpoints).First();
-                if (await source.TryFetchAsync(node, http, new BackupShard(clusterId, shard.Shard), snapshot.View, backup, stop)
-                    is not { } why)
+                var why = await source.TryFetchAsync(node, http, new BackupShard(clusterId, shard.Shard), snapshot.View, backup, stop);
+                if (why is null)
                 {
                     return true;
                 }

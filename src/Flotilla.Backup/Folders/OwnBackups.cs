@@ -45,9 +45,12 @@ internal sealed class OwnBackups
             _forgottenUntilMs = BackupName.BegunMsOf(_remembered.First(backup => backup.Folder == folder).Id);
         }
 
-        // File names use this machine's clock, while the cluster's record uses a node's clock.
-        var aheadMs = Math.Max(0, (nowMs - last.AtMs - last.AgeMs) ?? 0);
-        _withoutIdsUntilMs = (last.Begun?.SinceMs ?? last.AtMs ?? 0) + aheadMs;
+        // File names use this machine's clock, while the cluster's record uses a node's clock. The time of the last backup plus its age is
+        // the node's present time, which shows how far this machine's clock is ahead.
+        var nodeNowMs = last.AtMs + last.AgeMs;
+        var clockAheadMs = Math.Max(0, (nowMs - nodeNowMs) ?? 0);
+        var lastBackupWithoutIdMs = last.Begun?.SinceMs ?? last.AtMs ?? 0;
+        _withoutIdsUntilMs = lastBackupWithoutIdMs + clockAheadMs;
     }
 
     /// <summary>The cluster's series; null before its first backup into a folder.</summary>

@@ -29,6 +29,8 @@ internal sealed class BackupWriter : IDisposable
     private readonly (FileStream File, SectionWriter Section)? _index;
 
     private OpenImage? _image;
+
+    /// <summary>The changes whose values must still be fetched; null if the current image's records arrive with their values.</summary>
     private ChangedKeys? _changed;
     private int _abandoned;
 
@@ -104,7 +106,8 @@ internal sealed class BackupWriter : IDisposable
         _index?.File.SetLength(0);
         _changed?.Dispose();
         _changed = values is null ? null : new ChangedKeys(values, _fingerprints);
-        _image = new OpenImage(shard, Bytes, (_base?.IndexOf(shard, stop) ?? AsyncEnumerable.Empty<Change>()).GetAsyncEnumerator(stop));
+        var baseIndex = _base?.IndexOf(shard, stop) ?? AsyncEnumerable.Empty<Change>();
+        _image = new OpenImage(shard, Bytes, baseIndex.GetAsyncEnumerator(stop));
         await _image.NextBaseEntryAsync();
     }
 
@@ -114,7 +117,7 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Adds a record. Keys must come in ascending order.</summary>
     public async ValueTask AddAsync(Change record, CancellationToken stop)
     {
-        var image = await MoveToAsync(record, stop);
+        var image = await WriteUpToAsync(record, stop);
         var fingerprint = _changed is null
             ? _fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs)
             : ChangedKeys.FingerprintIn(record);
@@ -124,24 +127,25 @@ internal sealed class BackupWriter : IDisposable
             await image.NextBaseEntryAsync();
             if (old.Fingerprint == fingerprint)
             {
-                return;
+                return; // The record is unchanged since the base, so this backup need not store it.
             }
         }
 
-        await KeepAsync(record, record.Indexed(fingerprint), stop);
+        await StoreChangeAsync(record, record.Indexed(fingerprint), stop);
     }
 
     /// <summary>Fetches the values that are missing, and ends the image.</summary>
     public async Task EndImageAsync(CancellationToken stop)
     {
-        var image = await MoveToAsync(null, stop);
+        var image = await WriteUpToAsync(null, stop);
         await foreach (var change in _changed?.FetchAsync() ?? AsyncEnumerable.Empty<Change>())
         {
             await _section.AddAsync(change.Bytes, stop);
         }
 
-        _images.Add(new StoredImage(
-            image.Shard, image.Head!, await EndSectionAsync(stop), await CopyIndexAsync(stop), image.FingerprintSum));
+        var records = await EndSectionAsync(stop);
+        var index = await CopyIndexAsync(stop);
+        _images.Add(new StoredImage(image.Shard, image.Head!, records, index, image.FingerprintSum));
         _image = null;
     }
 
@@ -177,13 +181,13 @@ internal sealed class BackupWriter : IDisposable
     /// Writes everything that precedes a record: the end of the image's head, and a deletion for each smaller key of the base that the
     /// shard no longer has. With null, it does so for the end of the image.
     /// </summary>
-    private async ValueTask<OpenImage> MoveToAsync(Change? record, CancellationToken stop)
+    private async ValueTask<OpenImage> WriteUpToAsync(Change? record, CancellationToken stop)
     {
         var image = _image!;
         image.Head ??= await EndSectionAsync(stop);
         while (image.BaseEntry is { } old && (record is null || old.CompareKeys(record.Value) < 0))
         {
-            await KeepAsync(old.Deleted(), old.Deleted(), stop);
+            await StoreChangeAsync(old.Deleted(), old.Deleted(), stop);
             await image.NextBaseEntryAsync();
         }
 
@@ -191,7 +195,7 @@ internal sealed class BackupWriter : IDisposable
     }
 
     /// <summary>Stores a change and its index entry. If values are fetched later, the change waits until the image ends.</summary>
-    private async ValueTask KeepAsync(Change change, Change indexed, CancellationToken stop)
+    private async ValueTask StoreChangeAsync(Change change, Change indexed, CancellationToken stop)
     {
         if (_changed is null)
         {
@@ -214,6 +218,7 @@ internal sealed class BackupWriter : IDisposable
         return new Section(Bytes - bytes, bytes);
     }
 
+    /// <summary>Appends the image's index from its temporary file to the backup. Returns null if the backup has no index.</summary>
     private async Task<Section?> CopyIndexAsync(CancellationToken stop)
     {
         if (_index is not var (file, index))
@@ -221,7 +226,8 @@ internal sealed class BackupWriter : IDisposable
             return null;
         }
 
-        var (section, buffer) = (new Section(Bytes, await index.EndAsync(stop)), new byte[64 << 10]);
+        var section = new Section(Bytes, await index.EndAsync(stop));
+        var buffer = new byte[64 << 10];
         file.Position = 0;
         while (await file.ReadAsync(buffer, stop) is > 0 and var count)
         {

@@ -18,9 +18,11 @@ internal sealed class SectionReader(BackupFrameReader frames)
 
     /// <summary>The next item, or null at the end.</summary>
     /// <exception cref="BackupDamagedException">The section is damaged.</exception>
-    public ValueTask<byte[]?> ReadAsync(CancellationToken stop) => TakeWhole() is { } item ? new(item) : ReadAcrossChunksAsync(stop);
+    public ValueTask<byte[]?> ReadAsync(CancellationToken stop) =>
+        TakeFromCurrentChunk() is { } item ? new(item) : ReadAcrossChunksAsync(stop);
 
-    private byte[]? TakeWhole()
+    /// <summary>Takes the next length-prefixed item if all of it is in the current chunk. Otherwise returns null.</summary>
+    private byte[]? TakeFromCurrentChunk()
     {
         var unread = _unread.Span;
         if (!BinaryPrimitives.TryReadUInt32LittleEndian(unread, out var length) || length > unread.Length - sizeof(uint))
@@ -34,7 +36,7 @@ internal sealed class SectionReader(BackupFrameReader frames)
 
     private async ValueTask<byte[]?> ReadAcrossChunksAsync(CancellationToken stop)
     {
-        if (!await HasMoreAsync(stop))
+        if (!await EnsureUnreadAsync(stop))
         {
             return null;
         }
@@ -51,14 +53,16 @@ internal sealed class SectionReader(BackupFrameReader frames)
     {
         while (!into.IsEmpty)
         {
-            _frame.Require(await HasMoreAsync(stop), "an item has no end");
+            _frame.Require(await EnsureUnreadAsync(stop), "an item has no end");
             var count = Math.Min(into.Length, _unread.Length);
             _unread[..count].CopyTo(into);
-            (into, _unread) = (into[count..], _unread[count..]);
+            into = into[count..];
+            _unread = _unread[count..];
         }
     }
 
-    private async ValueTask<bool> HasMoreAsync(CancellationToken stop)
+    /// <summary>Decompresses the next chunk if the current one is used up. Returns false at the end of the section.</summary>
+    private async ValueTask<bool> EnsureUnreadAsync(CancellationToken stop)
     {
         if (_unread.IsEmpty && await frames.ReadAsync(stop) is { } frame)
         {

@@ -46,6 +46,7 @@ internal sealed class StoredBackup : IDisposable
     /// <summary>The maximum number of images whose records may be read at the same time.</summary>
     public int MaxMergedImages => MaxOpenSections / Files;
 
+    /// <summary>The number of files that make up this backup: its own, and those of all its bases.</summary>
     private int Files => 1 + (Base?.Files ?? 0);
 
     /// <summary>Opens a file of a folder.</summary>
@@ -64,6 +65,8 @@ internal sealed class StoredBackup : IDisposable
         try
         {
             await newest.ReadHeadAndContentsAsync(stop);
+
+            // Follow the chain of bases back to the full backup, which names no base.
             var later = newest;
             for (var depth = 1; later.Contents?.Base is var (name, id); depth++)
             {
@@ -151,22 +154,29 @@ internal sealed class StoredBackup : IDisposable
     private StoredImage? LastOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
 
     /// <summary>Reads the records or the index of an image, and applies them as changes to those of the same shard in the base.</summary>
-    private IAsyncEnumerable<Change> Merged(StoredImage? image, Func<StoredImage, Section?> part, CancellationToken stop, int together = 1)
+    /// <param name="image">The image; null gives no items.</param>
+    /// <param name="sectionOf">Chooses between the records and the index of an image.</param>
+    /// <param name="stop">Cancels the reading.</param>
+    /// <param name="together">The number of sections of this file that are read at the same time.</param>
+    private IAsyncEnumerable<Change> Merged(
+        StoredImage? image, Func<StoredImage, Section?> sectionOf, CancellationToken stop, int together = 1)
     {
         if (image is null)
         {
             return AsyncEnumerable.Empty<Change>();
         }
 
-        var section = part(image);
+        var section = sectionOf(image);
         Require(section is not null, "it has no index", 0);
         var earlier = Base?.LastOf(image.Shard);
         var changes = ItemsOf(section, together, Parse, stop);
-        return earlier is null ? changes : Change.ApplyAsync(Base!.Merged(earlier, part, stop, together), changes, stop);
+        return earlier is null ? changes : Change.ApplyAsync(Base!.Merged(earlier, sectionOf, stop, together), changes, stop);
 
         Change Parse(byte[] item)
         {
             var change = new Change(item);
+
+            // A deletion is valid only if the base has an image to delete from.
             var isSound = change.IsWellFormed && (earlier is not null || !change.IsDeletion);
             return isSound ? change : throw Named(new("a record is malformed", section.Offset));
         }
@@ -244,17 +254,18 @@ internal sealed class StoredBackup : IDisposable
     private async Task ReadContentsAsync(CancellationToken stop)
     {
         var offset = Bytes - BackupEnd.FrameBytes;
-        long contents;
+        long contentsOffset;
         try
         {
-            (Id, contents) = BackupEnd.Decode(await FramesOf(offset, Bytes, Head.ChecksumBehind()).ReadAsync(stop) ?? default);
+            (Id, contentsOffset) = BackupEnd.Decode(await FramesOf(offset, Bytes, Head.ChecksumBehind()).ReadAsync(stop) ?? default);
         }
         catch (BackupDamagedException)
         {
             throw new BackupDamagedException("it is truncated, or its end is damaged", offset);
         }
 
-        var items = await ItemsOf(new Section(contents, offset - contents), stop).Take(2).ToListAsync(stop);
+        // The table of contents must be the only item of its section. Taking two items detects an extra one.
+        var items = await ItemsOf(new Section(contentsOffset, offset - contentsOffset), stop).Take(2).ToListAsync(stop);
         try
         {
             Contents = items is [var json] ? JsonSerializer.Deserialize(json, ContentsJson.Default.Contents) : null;
@@ -264,6 +275,6 @@ internal sealed class StoredBackup : IDisposable
             Contents = null;
         }
 
-        Require(Contents?.Images.All(static image => image is not null) == true, "its table of contents is malformed", contents);
+        Require(Contents?.Images.All(static image => image is not null) == true, "its table of contents is malformed", contentsOffset);
     }
 }

@@ -21,6 +21,8 @@ namespace Flotilla.Backup.Reading;
 /// <item>The second gets that choice as <see cref="VerifiedCover"/>, and delivers the records to <see cref="OnRecord"/>. It relies on the
 /// checksums, and computes no digests.</item>
 /// </list>
+/// "Hidden" records are those that clients can't see, such as the pages of collections. From format 4 on, a file has a table of contents
+/// and compressed sections; older files are a plain sequence of frames.
 /// </summary>
 internal sealed class BackupReader(StoredBackup backup, Selection selection, TimeProvider time) : IDisposable
 {
@@ -112,6 +114,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <inheritdoc/>
     public void Dispose() => _digest.Dispose();
 
+    /// <summary>The first pass: counts the records of each image, and compares the sum of their fingerprints with the stored sum.</summary>
     private async Task CheckSectionsAsync(Contents contents, CancellationToken stop)
     {
         foreach (var image in contents.Images)
@@ -129,11 +132,12 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         }
     }
 
+    /// <summary>The second pass: delivers the records of one image, or of one group of merged images, after another.</summary>
     private async Task DeliverSectionsAsync(Contents contents, CancellationToken stop)
     {
         foreach (var images in contents.Images.Chunk(MergesImages ? backup.MaxMergedImages : 1))
         {
-            var first = CurrentImage;
+            var firstImage = CurrentImage;
             foreach (var image in images)
             {
                 EndImage(await ReadHeadAsync(image, stop));
@@ -142,7 +146,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             var bytes = 0;
             await foreach (var (index, record) in backup.RecordsOf(images, stop))
             {
-                Deliver(first + index, record.Key, record.Value, record.ExpiresAtMs);
+                Deliver(firstImage + index, record.Key, record.Value, record.ExpiresAtMs);
                 bytes += record.Bytes.Length;
                 if (bytes >= ImageWriter.MaxBlockBytes)
                 {
@@ -205,7 +209,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     {
         _shards.Add(shard);
         Cover.Begin();
-        return new ShardBlocks(time, Take, key =>
+        return new ShardBlocks(time, OnFrameRecord, key =>
         {
             // An idempotency key does not say which records its write changed. In a partial restore, it could confirm a write whose record
             // was left out.
@@ -216,7 +220,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         });
     }
 
-    private void Take(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    /// <summary>Handles a record of a file in formats 1 to 3: the second pass delivers it, and the first pass counts it.</summary>
+    private void OnFrameRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
         if (VerifiedCover is not null)
@@ -232,7 +237,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, UInt128 digest)
     {
         Extremes = Extremes.With(key, value, expiresAtMs);
-        Cover.Add(Slot.Of(key), digest, RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs) ? value.Length : 0);
+        var neededDiskBytes = RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs) ? value.Length : 0;
+        Cover.Add(Slot.Of(key), digest, neededDiskBytes);
         Volatile.Write(ref _records, _records + 1);
     }
 

@@ -29,6 +29,8 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     public const int MaxSteps = 900;
 
     private const int MaxBytes = 256 << 10;
+
+    // What each argument counts towards MaxBytes in addition to its own length.
     private const int ArgumentBytes = 16;
 
     // The time to live of a temporary key, so that an interrupted build leaves nothing behind.
@@ -77,17 +79,18 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
             }
 
             commands.AddRange(CommandsOf(target, steps));
-            var ending = target == key ? expire : Command("PEXPIRE", target, $"{PartialLifeMs}");
+            var setExpiry = target == key ? expire : Command("PEXPIRE", target, $"{PartialLifeMs}");
 
             // An entry of a stream may need all arguments of a transaction. The partial key then keeps its earlier expiry.
-            if (commands.Sum(static command => command.Length) + ending.Length <= RedisBatch.MaxArguments)
+            if (commands.Sum(static command => command.Length) + setExpiry.Length <= RedisBatch.MaxArguments)
             {
-                commands.Add(ending);
+                commands.Add(setExpiry);
             }
 
             yield return new(target, commands);
         }
 
+        // A collection that was built under the partial key gets its final key and its real expiry in one last transaction.
         if (target != key)
         {
             yield return new(target!, [[.. Command("RENAME", target), key], expire]);

@@ -53,7 +53,9 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
             var error = await TryBuildAsync(plan.PartsAsync(maxSteps), stop);
             if (error?.Code is "bad_request" && maxSteps > 1)
             {
-                maxSteps /= 30; // Short elements between long ones may exceed the limits of a command or a transaction.
+                // Short elements between long ones may exceed the limits of a command or a transaction. So start over with smaller
+                // transactions: 900 steps become 30, and then 1.
+                maxSteps /= 30;
             }
             else if (error?.Code is not "version_mismatch" || attempt >= MaxAttempts)
             {
@@ -64,6 +66,7 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
 
     private async Task<CallError?> TryBuildAsync(IAsyncEnumerable<BuildPart> parts, CancellationToken stop)
     {
+        // The version that the latest transaction has written; null while nothing is written.
         string? version = null;
         await foreach (var part in parts.WithCancellation(stop))
         {
@@ -71,7 +74,11 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
             var result = part.IsTooLarge
                 ? new GetResult(CallOutcome.Failed, default, null, new("too_large", "an element has over 4 MiB or 24,998 fields", 0))
                 : await SendAsync(part.Key, part.Commands, version, stop);
-            version = result.Error is null ? result.Version ?? version : version;
+            if (result.Error is null && result.Version is not null)
+            {
+                version = result.Version;
+            }
+
             if (ErrorOf(result) is { } error)
             {
                 // Delete the key, because the other commands of a transaction take effect despite an error.
@@ -107,7 +114,7 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
             var result = await send(key, body.Unsent, version, CancellationToken.None);
             if (result.Error is null || !budget.Retries(result.Outcome, result.Error))
             {
-                budget.Stored();
+                budget.Stored(); // Even a refusal shows that the cluster is available.
                 return result;
             }
         }

@@ -36,7 +36,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
         {
             (var elements, cursor, var error) = await ElementPage.ReadAsync(Call, Type, Key, cursor, count);
             ThrowIfFailed(error);
-            var bytes = 1L;
+            var bytes = 1L; // Starts at 1, so that an empty page causes no division by zero.
             foreach (var element in elements)
             {
                 bytes += element.Sum(static part => (long)part.Length);
@@ -91,6 +91,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     /// <summary>The pending entries of a group, up to its current last one.</summary>
     public async IAsyncEnumerable<PendingState> PendingAsync(GroupState group)
     {
+        // "+" stands for the highest possible ID.
         var last = CountsConsumers ? "+" : await LastPendingAsync(group);
         if (last is null)
         {
@@ -116,11 +117,16 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     public async Task<(UInt128 Digest, int LongestBytes)> DigestAsync()
     {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
-        var (sum, longest, place) = (UInt128.Zero, 0, 0L);
+        var sum = UInt128.Zero;
+        var longest = 0;
+        var position = 0L;
+        var isUnordered = Type is RecordType.Set or RecordType.Hash;
         await foreach (var step in BuildStep.AllOf(this))
         {
-            // Each server scans sets and hashes in an order of its own.
-            hash.AppendData(BitConverter.GetBytes(Type is RecordType.Set or RecordType.Hash ? 0 : place++));
+            // The digest is the sum of a hash for each step. That hash includes the step's position, except in sets and hashes, which each
+            // server scans in an order of its own.
+            hash.AppendData(BitConverter.GetBytes(isUnordered ? 0 : position));
+            position++;
             foreach (var argument in step.Arguments)
             {
                 hash.AppendData(BitConverter.GetBytes(argument.Length));
@@ -134,6 +140,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
         return (sum, longest);
     }
 
+    /// <summary>The value of a field in a reply that alternates names and values; null if the field is missing.</summary>
     private static RespReply? Field(IReadOnlyList<RespReply> pairs, string name) =>
         pairs.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1];
 
@@ -142,6 +149,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     private static IEnumerable<RespReply> ByName(IReadOnlyList<RespReply> maps) =>
         maps.OrderBy(static map => Encoding.Latin1.GetString(NameOf(map).Span), StringComparer.Ordinal);
 
+    // The reply is [count, lowest ID, highest ID, consumers]. Returns the highest ID, or null if nothing is pending.
     private async Task<string?> LastPendingAsync(GroupState group) =>
         await RequestAsync("XPENDING", group.Name) is [{ Integer: > 0 }, _, var last, _] ? last.Text : null;
 

@@ -7,7 +7,12 @@ namespace Flotilla.Backup.Rebuild;
 /// <summary>The commands that build a stream with its groups, consumers and pending entries.</summary>
 /// <remarks>
 /// Only an entry that exists can be claimed, but a pending entry may have been deleted, or lie above the stream's last id. So the groups
-/// come first, and claim placeholders. Then the stream is emptied, and gets its real entries and its counters.
+/// come first, and claim placeholders. Then the stream is emptied, and gets its real entries and its counters. In the commands, "-" is
+/// the name of a temporary group or consumer, or the field and the value of a placeholder entry.
+/// <para>
+/// A client can set a counter of a stream close to the maximum of 64 bits, so that it later overflows and becomes negative. No command
+/// accepts a negative counter. To copy one, these steps set the maximum, and then repeat an operation that increments the counter.
+/// </para>
 /// </remarks>
 internal static class StreamSteps
 {
@@ -19,7 +24,7 @@ internal static class StreamSteps
             yield break;
         }
 
-        // No other command makes an empty stream.
+        // Creating and destroying a group with MKSTREAM leaves an empty stream.
         yield return new("XGROUP CREATE", Words("- 0 MKSTREAM"));
         yield return new("XGROUP DESTROY", Words("-"));
         await foreach (var step in source.GroupsAsync().SelectMany(group => GroupAsync(source, group)))
@@ -69,6 +74,7 @@ internal static class StreamSteps
             }
         }
 
+        // Remove the last placeholder, and reset the stream's last ID and its counter.
         yield return new("XTRIM", Words("MAXLEN 0"));
         yield return new("XSETID", Words("0 ENTRIESADDED 0"));
     }

@@ -89,9 +89,10 @@ internal sealed class BackedUpUsers
         var list = string.Join("; ", tokens.Select(static token =>
             $"made {token.Made?.UtcDateTime.ToString("yyyy-MM-dd HH:mm") ?? "long ago"}, "
                 + (token.Ends is { } end ? $"ends {end.UtcDateTime:yyyy-MM-dd HH:mm}" : "never ends")));
-        return Printable.Field(
-            $"  {user.Name}: {(user.Rights.Count == 0 ? "none" : string.Join(", ", user.Rights))}; "
-                + (tokens.Length == 0 ? "no token" : $"{tokens.Length} token{(tokens.Length == 1 ? "" : "s")} ({list})"));
+        var permissions = user.Rights.Count == 0 ? "none" : string.Join(", ", user.Rights);
+        var plural = tokens.Length == 1 ? "" : "s";
+        var tokenText = tokens.Length == 0 ? "no token" : $"{tokens.Length} token{plural} ({list})";
+        return Printable.Field($"  {user.Name}: {permissions}; {tokenText}");
     });
 
     /// <summary>Restores the quotas and users to a cluster. Returns the first failure, or null.</summary>
@@ -119,7 +120,7 @@ internal sealed class BackedUpUsers
         }
 
         var admins = present.Document.Users.Where(static user => user.Rights.Contains("admin", StringComparer.Ordinal));
-        foreach (var part in Parts(admins.Select(static user => user.Name).ToHashSet(StringComparer.Ordinal)))
+        foreach (var part in RequestsInOrder(admins.Select(static user => user.Name).ToHashSet(StringComparer.Ordinal)))
         {
             var result = await client.RestoreUsersAsync(part, stop);
             if (result.Outcome != CallOutcome.Ok)
@@ -132,9 +133,10 @@ internal sealed class BackedUpUsers
     }
 
     /// <summary>Divides users into documents that each fit into one request.</summary>
-    private static IEnumerable<StoredUsersDocument> PartsOf(IEnumerable<StoredUserDocument> users) =>
+    private static IEnumerable<StoredUsersDocument> RequestsFor(IEnumerable<StoredUserDocument> users) =>
         users.Chunk(UsersAtOnce).SelectMany(Split);
 
+    /// <summary>Halves a list of users until each half is small enough, or has only one user.</summary>
     private static IEnumerable<StoredUsersDocument> Split(StoredUserDocument[] users)
     {
         var part = new StoredUsersDocument(users, null);
@@ -143,11 +145,14 @@ internal sealed class BackedUpUsers
     }
 
     // The current administrators and the revocations are sent last and together, because either may lock out the user who runs the restore.
-    private List<StoredUsersDocument> Parts(HashSet<string> admins)
+    private List<StoredUsersDocument> RequestsInOrder(HashSet<string> admins)
     {
-        var byRole = _users.ToLookup(user => admins.Contains(user.Name));
-        List<StoredUsersDocument> parts = [.. PartsOf(byRole[false])];
-        List<StoredUsersDocument> last = [.. PartsOf(byRole[true]).DefaultIfEmpty(new(null, null))];
+        var backedUpAdmins = _users.Where(user => admins.Contains(user.Name));
+        var otherUsers = _users.Where(user => !admins.Contains(user.Name));
+        List<StoredUsersDocument> earlier = [.. RequestsFor(otherUsers)];
+        List<StoredUsersDocument> last = [.. RequestsFor(backedUpAdmins).DefaultIfEmpty(new(null, null))];
+
+        // The very last request carries as many revocations as fit. Any further revocations need requests of their own before it.
         foreach (var (index, chunk) in _revoked.Chunk(RevocationsAtOnce).Index())
         {
             var revoked = chunk.ToDictionary(StringComparer.Ordinal);
@@ -157,10 +162,10 @@ internal sealed class BackedUpUsers
             }
             else
             {
-                parts.Add(new(null, revoked));
+                earlier.Add(new(null, revoked));
             }
         }
 
-        return [.. parts, .. last];
+        return [.. earlier, .. last];
     }
 }

@@ -37,7 +37,8 @@ internal static class NewVersions
             return false;
         }
 
-        // A new cluster with the same flags has the same ID, but it has no record of a backup that began in the same second as this one.
+        // The cluster ID is no proof, because a new cluster with the same flags has the same ID. So the cluster must also remember this
+        // backup. A pipe or a standalone file has no backup ID in its name, and is recognized by the second in which it began.
         if (store is null || BackupName.Parse(backup.Name) is not { } name)
         {
             return (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);
@@ -51,7 +52,7 @@ internal static class NewVersions
     /// a warning, and the result is null as after a success. Returns a failure only if the cluster refuses this client, or is unavailable.
     /// </summary>
     /// <param name="cluster">The cluster.</param>
-    /// <param name="above">The highest mode epoch in the backup.</param>
+    /// <param name="above">The highest mode epoch (the B in a version A.B.C.D) in the backup. New versions get a higher one.</param>
     /// <param name="timeout">How long to repeat the request.</param>
     /// <param name="warn">Called if versions may be reused.</param>
     /// <param name="stop">Cancels the request.</param>

@@ -13,12 +13,12 @@ namespace Flotilla.Backup.Restoring;
 /// </summary>
 internal sealed class RecordSpool : IDisposable
 {
-    private static readonly int PlaceBytes = Marshal.SizeOf<Place>();
+    private static readonly int EntryBytes = Marshal.SizeOf<IndexEntry>();
 
     private readonly FileStream _records = TemporaryFile.Create();
-    private readonly FileStream _places = TemporaryFile.Create();
+    private readonly FileStream _index = TemporaryFile.Create();
     private SafeFileHandle? _recordsHandle;
-    private SafeFileHandle? _placesHandle;
+    private SafeFileHandle? _indexHandle;
     private long _count;
 
     /// <summary>Adds a record. Keys must come in ascending order.</summary>
@@ -26,7 +26,7 @@ internal sealed class RecordSpool : IDisposable
     {
         try
         {
-            _places.Write(MemoryMarshal.AsBytes([new Place(_records.Position, key.Length, value.Length, expiresAtMs)]));
+            _index.Write(MemoryMarshal.AsBytes([new IndexEntry(_records.Position, key.Length, value.Length, expiresAtMs)]));
             _records.Write(key);
             _records.Write(value);
             _count++;
@@ -42,13 +42,15 @@ internal sealed class RecordSpool : IDisposable
     {
         // A stream flushes when it is asked for its handle.
         _recordsHandle = _records.SafeFileHandle;
-        _placesHandle = _places.SafeFileHandle;
+        _indexHandle = _index.SafeFileHandle;
         for (var index = 0L; index < _count; index++)
         {
-            if (At(index) is var (place, key) && !HiddenRange.Contains(key))
+            // Pages have hidden keys. Every other record is the root of a collection, which looks up its pages with Find.
+            var (entry, key) = At(index);
+            if (!HiddenRange.Contains(key))
             {
-                var stored = new StoredCollection(Root.Read(ValueAt(place))!.Value, Find);
-                yield return new(selection.NewKeyOf(key).ToArray(), place.ExpiresAtMs, stored);
+                var stored = new StoredCollection(Root.Read(ValueAt(entry))!.Value, Find);
+                yield return new(selection.NewKeyOf(key).ToArray(), entry.ExpiresAtMs, stored);
             }
         }
     }
@@ -56,14 +58,15 @@ internal sealed class RecordSpool : IDisposable
     /// <summary>Finds the value of a key by binary search. Returns an empty value if the key was not added.</summary>
     public ReadOnlyMemory<byte> Find(byte[] key)
     {
-        for (var (low, high) = (0L, _count); low < high;)
+        var (low, high) = (0L, _count);
+        while (low < high)
         {
             var middle = (low + high) / 2;
-            var (place, there) = At(middle);
-            var order = there.AsSpan().SequenceCompareTo(key);
+            var (entry, middleKey) = At(middle);
+            var order = middleKey.AsSpan().SequenceCompareTo(key);
             if (order == 0)
             {
-                return ValueAt(place);
+                return ValueAt(entry);
             }
 
             (low, high) = order < 0 ? (middle + 1, high) : (low, middle);
@@ -76,7 +79,7 @@ internal sealed class RecordSpool : IDisposable
     public void Dispose()
     {
         _records.Dispose();
-        _places.Dispose();
+        _index.Dispose();
     }
 
     private static byte[] Read(SafeFileHandle? file, long offset, int length)
@@ -85,15 +88,15 @@ internal sealed class RecordSpool : IDisposable
         return RandomAccess.Read(file!, bytes, offset) == length ? bytes : throw new EndOfStreamException();
     }
 
-    private (Place Place, byte[] Key) At(long index)
+    private (IndexEntry IndexEntry, byte[] Key) At(long index)
     {
-        var place = MemoryMarshal.Read<Place>(Read(_placesHandle, index * PlaceBytes, PlaceBytes));
-        return (place, Read(_recordsHandle, place.Offset, place.KeyBytes));
+        var entry = MemoryMarshal.Read<IndexEntry>(Read(_indexHandle, index * EntryBytes, EntryBytes));
+        return (entry, Read(_recordsHandle, entry.Offset, entry.KeyBytes));
     }
 
-    private byte[] ValueAt(Place place) => Read(_recordsHandle, place.Offset + place.KeyBytes, place.ValueBytes);
+    private byte[] ValueAt(IndexEntry entry) => Read(_recordsHandle, entry.Offset + entry.KeyBytes, entry.ValueBytes);
 
     /// <summary>An entry of the index file, which says where a record is in the file of records.</summary>
     [StructLayout(LayoutKind.Sequential)]
-    private readonly record struct Place(long Offset, int KeyBytes, int ValueBytes, long ExpiresAtMs);
+    private readonly record struct IndexEntry(long Offset, int KeyBytes, int ValueBytes, long ExpiresAtMs);
 }

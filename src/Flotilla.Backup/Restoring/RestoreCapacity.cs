@@ -17,7 +17,7 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     public bool IsTooSmall => shards.All(static shard => shard.Moves is null or []) && shards.Any(LacksMajority);
 
     /// <summary>A warning for each node whose disk is too small for its share of the records.</summary>
-    public IEnumerable<string> Shortages => _disks.Keys.Where(IsShort).Select(node =>
+    public IEnumerable<string> Shortages => _disks.Keys.Where(LacksSpace).Select(node =>
         $"{node} needs at least {NeededAt(node):N0} bytes for its records, but its disk can only hold {_disks[node].Room:N0}");
 
     /// <summary>Whether a record lives for at least another hour, so that it will probably still need space after the restore.</summary>
@@ -34,12 +34,13 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     public long Bytes => _bytesBySlot.Sum();
 
     private bool LacksMajority(ShardDocument shard) =>
-        BytesOf(shard) > 0 && shard.Voters.Any(IsShort) && 2 * shard.Voters.Count(IsShort) >= shard.Voters.Count;
+        BytesOf(shard) > 0 && shard.Voters.Any(LacksSpace) && 2 * shard.Voters.Count(LacksSpace) >= shard.Voters.Count;
 
     // The node's existing data counts as free space, because all of it may be overwritten or already deleted.
-    private bool IsShort(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;
+    private bool LacksSpace(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;
 
     private long NeededAt(string node) => shards.Where(shard => shard.Voters.Contains(node, StringComparer.Ordinal)).Sum(BytesOf);
 
+    // A range is its first and its last slot.
     private long BytesOf(ShardDocument shard) => shard.Ranges.Sum(range => _bytesBySlot[range[0]..(range[1] + 1)].Sum());
 }

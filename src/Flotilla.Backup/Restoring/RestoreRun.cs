@@ -74,6 +74,8 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
     private async Task<RestoreOutcome?> RenewVersionsAsync(RestorePlan plan, IStore? store)
     {
         var (cluster, backup) = (plan.Cluster, plan.Backup);
+
+        // A partial restore into the cluster that made the backup needs no renewal, because that cluster never repeats its own versions.
         if (!options.Selection.IsAll && await NewVersions.IsOwnAsync(cluster, backup.File, store, stop))
         {
             return null;

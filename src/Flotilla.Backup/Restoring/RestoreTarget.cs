@@ -13,7 +13,10 @@ namespace Flotilla.Backup.Restoring;
 /// </summary>
 internal sealed class RestoreTarget
 {
+    // The shard that owns each slot; null if that is unknown.
     private readonly ShardDocument?[] _owners = new ShardDocument?[Topology.Slot.Count];
+
+    // The default is one empty prefix, which allows all keys.
     private byte[][] _writablePrefixes = [[]];
 
     /// <summary>The lowest <c>--max-key</c> of the nodes.</summary>
@@ -44,7 +47,8 @@ internal sealed class RestoreTarget
             target.Level = Math.Min(target.Level, shard.FormatLevel ?? FormatLevel.First);
             foreach (var range in shard.Ranges)
             {
-                Array.Fill(target._owners, shard, range[0], range[1] - range[0] + 1);
+                var (firstSlot, lastSlot) = (range[0], range[1]);
+                Array.Fill(target._owners, shard, firstSlot, lastSlot - firstSlot + 1);
             }
         }
 

@@ -25,8 +25,11 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
         var temporary = $"{name}.{RandomNumberGenerator.GetHexString(8, lowercase: true)}{FileUpload.Partial}";
         try
         {
+            // Opening only tests whether an older object exists.
             using var older = await store.OpenAsync(name, stop);
-            // Without the permission to delete, each backup would leave a temporary object behind.
+
+            // The temporary object does not exist yet, so deleting it only tests the permission. Without that permission, each backup would
+            // leave a temporary object behind.
             await store.DeleteAsync(temporary, stop);
             return new S3Replacement(store, name, temporary, await store.CreateAsync(temporary, expectedBytes, stop), check);
         }

@@ -29,12 +29,14 @@ internal sealed class S3Upload(
     private MemoryStream _filling = new();
     private MemoryStream _sent = new();
     private Task _sending = Task.CompletedTask;
-    private int _number = 1;
+    private int _nextPartNumber = 1;
     private long _bytes;
     private bool _isComplete;
 
     /// <summary>The length of all parts but the last. Some stores refuse parts that differ.</summary>
     public required int PartBytes { get; init; }
+
+    private int FreeBytesInPart => PartBytes - (int)_filling.Length;
 
     /// <summary>
     /// Chooses a part size that lets the file grow to four times its expected length: a power of two, and at least 16 MiB.
@@ -45,16 +47,18 @@ internal sealed class S3Upload(
     /// <inheritdoc/>
     public async ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
     {
-        while (PartBytes - (int)_filling.Length is var space && bytes.Length > space)
+        // A full part is sent only when more bytes follow, so the last part, which CompleteAsync sends, is never empty.
+        while (bytes.Length > FreeBytesInPart)
         {
-            if (_number == MaxParts)
+            var space = FreeBytesInPart;
+            if (_nextPartNumber == MaxParts)
             {
                 throw new StoreException($"{key} needs over {MaxParts:N0} parts of {PartBytes >> 20} MiB: give a larger --s3-part-size");
             }
 
             await _filling.WriteAsync(bytes[..space], stop);
             bytes = bytes[space..];
-            await BeginPartAsync(stop);
+            await StartSendingPartAsync(stop);
         }
 
         await _filling.WriteAsync(bytes, stop);
@@ -63,7 +67,7 @@ internal sealed class S3Upload(
     /// <inheritdoc/>
     public async Task CompleteAsync(CancellationToken stop)
     {
-        await BeginPartAsync(stop);
+        await StartSendingPartAsync(stop);
         await _sending.WaitAsync(stop);
         try
         {
@@ -105,13 +109,14 @@ internal sealed class S3Upload(
         return await client.CompleteMultipartUploadAsync(new() { BucketName = bucket, Key = key, UploadId = id, PartETags = _parts }, stop);
     }
 
-    private async Task BeginPartAsync(CancellationToken stop)
+    /// <summary>Waits until the previous part is stored, swaps the two buffers, and starts to upload the buffer that was filled.</summary>
+    private async Task StartSendingPartAsync(CancellationToken stop)
     {
         await _sending.WaitAsync(stop);
         (_filling, _sent) = (_sent, _filling);
         _filling.SetLength(0);
         _bytes += _sent.Length;
-        var number = _number++;
+        var number = _nextPartNumber++;
         _sending = Task.Run(() => SendPartAsync(number), _abandoned.Token);
     }
 
@@ -139,7 +144,8 @@ internal sealed class S3Upload(
         _parts.Add(new PartETag(number, stored.ETag));
     }
 
-    // Compares the end of the object, because a backup ends with its random ID.
+    // Whether the object under the key is this upload, and not an older one. Comparing the length and the last bytes is enough, because a
+    // backup ends with its random ID.
     private async Task<bool> IsStoredAsync(CancellationToken stop)
     {
         using var stored = await open(stop);

@@ -76,6 +76,7 @@ internal sealed class BulkPuts(
     {
         for (var i = 0; i < workers; i++)
         {
+            // Each worker gets a new queue. With distinct keys only the first worker does, and the others share that queue.
             if (i == 0 || !HasDistinctKeys)
             {
                 var options = new UnboundedChannelOptions { SingleReader = !HasDistinctKeys, SingleWriter = true };
@@ -121,7 +122,7 @@ internal sealed class BulkPuts(
             var bytes = TakeBatch(queue, batch, hashes);
             while (batch.Count > 0 && !halt.IsCancellationRequested)
             {
-                await PutAsync(batch);
+                await PutBatchAsync(batch);
             }
 
             Interlocked.Add(ref _heldBytes, -bytes);
@@ -150,23 +151,24 @@ internal sealed class BulkPuts(
     }
 
     /// <summary>Sends a batch once. Afterwards the list contains only the records that must be sent again.</summary>
-    private async Task PutAsync(List<OutgoingRecord> batch)
+    private async Task PutBatchAsync(List<OutgoingRecord> batch)
     {
-        // Computed again for each attempt, so that the record expires on time.
+        // A put carries a time to live. Each attempt computes it from the present time, so that a retry does not delay the expiry.
         var now = client.Options.TimeProvider.UtcMs();
-        Interlocked.Add(ref _expired, batch.RemoveAll(record => HasExpired(record, now)));
+        Interlocked.Add(ref _expired, batch.RemoveAll(record => ReportIfExpired(record, now)));
         if (batch.Count == 0)
         {
             return;
         }
 
-        var results = batch.Count == 1 ? [await PutAsync(batch[0], now)] : await PutTogetherAsync(batch, now);
+        var results = batch.Count == 1 ? [await PutAloneAsync(batch[0], now)] : await PutTogetherAsync(batch, now);
         var (stored, toRetry) = (0, 0);
         for (var i = 0; i < batch.Count; i++)
         {
             if (results[i].Outcome == CallOutcome.Ok && IsBeyondMaxTtl(batch[i].ExpiresAtMs, now))
             {
-                // The quorum and async modes lack this command. In those modes the record keeps the longest expiry that a put allows.
+                // The expiry is later than a put can express, so PEXPIREAT sets it. The quorum and async modes lack that command. In those
+                // modes the record keeps the longest expiry that a put allows.
                 var extended = await ExpireAsync(batch[i]);
                 results[i] = extended.Error?.Code is "unsupported_in_mode" ? results[i] : extended;
             }
@@ -179,7 +181,7 @@ internal sealed class BulkPuts(
             }
             else if (budget.Retries(outcome, error!))
             {
-                batch[toRetry++] = batch[i];
+                batch[toRetry++] = batch[i]; // The records to retry collect at the front of the list.
             }
             else if (!ended(batch[i], error))
             {
@@ -199,7 +201,8 @@ internal sealed class BulkPuts(
         }
     }
 
-    private bool HasExpired(in OutgoingRecord record, long now)
+    /// <summary>Returns whether a record has expired, and if so passes it to <see cref="LeftOut"/>.</summary>
+    private bool ReportIfExpired(in OutgoingRecord record, long now)
     {
         var hasExpired = record.ExpiresAtMs > 0 && record.ExpiresAtMs <= now;
         if (hasExpired)
@@ -219,12 +222,12 @@ internal sealed class BulkPuts(
         int[] refused = [.. Enumerable.Range(0, results.Length).Where(i =>
             results[i].Outcome == CallOutcome.Failed && !RetryBudget.RejectsClient(results[i].Outcome, results[i].Error))];
         await Workers.ForEachAsync(
-            refused, SinglesAtOnce, async (i, _) => results[i] = await PutAsync(batch[i], now), CancellationToken.None);
+            refused, SinglesAtOnce, async (i, _) => results[i] = await PutAloneAsync(batch[i], now), CancellationToken.None);
         return results;
     }
 
     // A long record is sent alone and as raw bytes: JSON could be six times as long.
-    private async Task<BatchResult> PutAsync(OutgoingRecord record, long now)
+    private async Task<BatchResult> PutAloneAsync(OutgoingRecord record, long now)
     {
         var result = await client.PutAsync(record.Key, record.Value, OptionsOf(record, now), CancellationToken.None);
         return new BatchResult(result.Outcome, default, result.Version, result.Error);

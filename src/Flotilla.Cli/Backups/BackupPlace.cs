@@ -7,7 +7,7 @@ using Flotilla.Cli.Flags;
 namespace Flotilla.Cli.Backups;
 
 /// <summary>What the argument of <c>backup</c> and <c>restore</c> names: a pipe, one file, or a folder of many backups.</summary>
-/// <param name="Store">The folder, also of one file; null for a pipe.</param>
+/// <param name="Store">The folder that the argument names, or that contains the named file; null for a pipe.</param>
 /// <param name="Name">The file; empty for a folder.</param>
 internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
 {
@@ -21,6 +21,7 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
     {
         if (text.StartsWith(Scheme, StringComparison.OrdinalIgnoreCase))
         {
+            // The bucket must have a valid name, no folder may have an empty name, and no name may be "." or "..".
             if (text[Scheme.Length..].Split('/') is not [{ Length: > 0 } bucket, .. var folders, var file]
                 || !bucket.All(static c => char.IsAsciiLetterOrDigit(c) || c is '.' or '-' or '_')
                 || folders.Contains("") || folders.Append(file).Append(bucket).Any(static part => part is "." or ".."))

@@ -34,14 +34,19 @@ internal static class SelectionFlags
             throw new UsageException("--as-database needs --database, which names the database in the backup");
         }
 
+        // A Redis database is stored as a key prefix. Database 0 has no prefix, and its flag's value is null.
         var from = KeyOf(database, prefix);
-        var to = KeyOf(invocation.Has(AsDatabase) ? newDatabase : database, invocation.TryGet(AsPrefix, out text) ? text : prefix);
+        var targetDatabase = invocation.Has(AsDatabase) ? newDatabase : database;
+        var targetPrefix = invocation.TryGet(AsPrefix, out text) ? text : prefix;
+        var to = KeyOf(targetDatabase, targetPrefix);
         if (to.Length == 0 && from.Length > 0)
         {
             throw new UsageException("--as-database 0 needs --as-prefix, or the keys could collide with those of other databases");
         }
 
-        return new Selection(from, hasDatabase && database is null, from.AsSpan().SequenceEqual(to) ? null : to);
+        var selectsDatabaseZero = hasDatabase && database is null;
+        var keepsKeys = from.AsSpan().SequenceEqual(to);
+        return new Selection(from, selectsDatabaseZero, NewPrefix: keepsKeys ? null : to);
     }
 
     private static byte[] KeyOf(RedisDatabase? database, string key) =>

@@ -14,7 +14,7 @@ namespace Flotilla.Cli.Bench;
 /// <param name="LongestWriteGap">The longest time without a successful write, or null if there were no writes.</param>
 /// <param name="WriteGapsByShard">The longest time without a successful write, for each shard.</param>
 /// <param name="ClientCpuSeconds">CPU time of this process while measuring.</param>
-/// <param name="ClientCpuMicrosecondsPerOperation">The same for each operation.</param>
+/// <param name="ClientCpuMicrosecondsPerOperation">That CPU time divided by the number of successful operations.</param>
 /// <param name="PerSecondLines">Results of each second.</param>
 /// <param name="Scans">Latencies of scans, or null.</param>
 /// <param name="ReadModifyWrites">Latencies of a read together with the put after it, or null.</param>
@@ -26,7 +26,7 @@ internal sealed record BenchReport(
     IReadOnlyList<BenchSecond> PerSecondLines,
     LatencySummary? Scans, LatencySummary? ReadModifyWrites, RateReport? Rate)
 {
-    /// <summary>Measurements of all clients between two moments.</summary>
+    /// <summary>Measurements of all clients between two times, which are given in microseconds.</summary>
     public static BenchReport Of(
         BenchPlan plan, IReadOnlyList<Latencies> clients, Tally tally, long from, long to, TimeSpan cpu, IReadOnlyList<BenchSecond> lines)
     {
@@ -34,16 +34,18 @@ internal sealed record BenchReport(
         var all = Latencies.Sum(clients);
         var seconds = Math.Max((to - from) / 1e6, 1e-6);
         var writes = plan.Workload.Writes;
+        var longestGap = writes ? GapDocument.Of(null, tally.Gaps.Longest(to)) : null;
+        IReadOnlyList<GapDocument> gapsByShard =
+            writes ? [.. tally.Gaps.LongestByShard(to).Select(gap => GapDocument.Of(gap.Shard, (gap.Length, gap.Begin)))] : [];
+        var cpuPerOperation = all.Count == 0 ? 0 : Math.Round(cpu.TotalMicroseconds / all.Count, 2);
+        var rateReport = plan.Rate is { } rate
+            ? new RateReport(rate, (long)(rate * seconds), LatencySummary.Of(all), LatencySummary.Of(Latencies.SumSinceSent(clients)))
+            : null;
         return new BenchReport(
             plan.Workload.Name, plan.Clients, Math.Round(seconds, 3), all.Count, Math.Round(all.Count / seconds, 1),
             Summary(OperationKind.Put), Summary(OperationKind.Get), tally.Errors, tally.Refused, tally.UnknownWrites,
-            writes ? GapDocument.Of(null, tally.Gaps.Longest(to)) : null,
-            writes ? [.. tally.Gaps.LongestByShard(to).Select(gap => GapDocument.Of(gap.Shard, (gap.Length, gap.Begin)))] : [],
-            Math.Round(cpu.TotalSeconds, 3), all.Count == 0 ? 0 : Math.Round(cpu.TotalMicroseconds / all.Count, 2), lines,
-            Summary(OperationKind.Scan), Summary(OperationKind.ReadModifyWrite),
-            plan.Rate is { } rate
-                ? new RateReport(rate, (long)(rate * seconds), LatencySummary.Of(all), LatencySummary.Of(Latencies.SumSinceSent(clients)))
-                : null);
+            longestGap, gapsByShard, Math.Round(cpu.TotalSeconds, 3), cpuPerOperation, lines,
+            Summary(OperationKind.Scan), Summary(OperationKind.ReadModifyWrite), rateReport);
     }
 }
 

@@ -16,6 +16,10 @@ internal sealed class BenchRun(
 {
     private const int MaxFillBatchKeys = 100;
     private const int MaxFillBatchBytes = 64 << 10;
+
+    // The client number in the history for the puts that fill the keys before the run.
+    private const int FillingClient = -1;
+
     private readonly OperationSource _operations = new(plan);
     private readonly Tally _tally = new(shards, plan.Rate is not null);
 
@@ -65,7 +69,7 @@ internal sealed class BenchRun(
 
     private long Now() => time.Microseconds();
 
-    // An interrupted benchmark still reports its results.
+    // Does not throw when cancelled, so that an interrupted benchmark still reports its results.
     private async Task PauseAsync(TimeSpan pause, CancellationToken stop) =>
         await Task.Delay(pause, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
@@ -76,12 +80,13 @@ internal sealed class BenchRun(
         var batchSize = Math.Clamp(MaxFillBatchBytes / (plan.KeyBytes + plan.ValueBytes.Max), 1, MaxFillBatchKeys);
         var options = new ParallelOptions { MaxDegreeOfParallelism = plan.Clients, CancellationToken = stop };
         CallError? failure = null;
-        await Parallel.ForAsync(0, (plan.Keys + batchSize - 1) / batchSize, options, async (batch, interrupted) =>
+        var batchCount = (plan.Keys + batchSize - 1) / batchSize;
+        await Parallel.ForAsync(0, batchCount, options, async (batch, interrupted) =>
         {
             var first = batch * batchSize;
             var random = new Random(plan.Seed + first);
             var puts = Enumerable.Range(first, Math.Min(batchSize, plan.Keys - first)).Select(number => _operations.Fill(number, random));
-            failure = await FillAsync([.. puts], interrupted) ?? failure;
+            failure = await PutBatchAsync([.. puts], interrupted) ?? failure;
         });
         if (failure is not null && Refusal is null)
         {
@@ -94,7 +99,7 @@ internal sealed class BenchRun(
     /// <summary>
     /// Repeats puts until each has a definite outcome. The values stay the same, so a repeated put does no harm. Returns an error, or null.
     /// </summary>
-    private async Task<CallError?> FillAsync(List<BenchOperation> puts, CancellationToken stop)
+    private async Task<CallError?> PutBatchAsync(List<BenchOperation> puts, CancellationToken stop)
     {
         CallError? failure = null;
         while (puts.Count > 0 && Refusal is null)
@@ -108,7 +113,7 @@ internal sealed class BenchRun(
                 if (history is not null)
                 {
                     var (_, key, value, _) = puts[i];
-                    await history.AddAsync(new HistoryEntry(-1, "put", key, value, start, end, answers[i].Outcome, null));
+                    await history.AddAsync(new HistoryEntry(FillingClient, "put", key, value, start, end, answers[i].Outcome, null));
                 }
 
                 if (answers[i].Outcome == CallOutcome.Failed)
@@ -128,6 +133,7 @@ internal sealed class BenchRun(
         return failure;
     }
 
+    /// <summary>Waits until the measured time is over, and prints a line for each second. All times are in microseconds.</summary>
     private async Task<List<BenchSecond>> ReportEachSecondAsync(Latencies[] clients, long from, CancellationToken stop)
     {
         var lines = new List<BenchSecond>();
@@ -144,6 +150,7 @@ internal sealed class BenchRun(
             }
             while (Now() < end && !stop.IsCancellationRequested);
 
+            // The histograms are cumulative, so this second is their present sum minus the sum of a second ago.
             var all = Latencies.Sum(clients);
             var second = new LatencyHistogram();
             second.Add(all);

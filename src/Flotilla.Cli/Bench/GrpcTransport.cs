@@ -14,6 +14,7 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
 {
     private const string Service = "/flotilla.v1.KV/";
     private static readonly TimeSpan RefreshDelay = TimeSpan.FromMilliseconds(50);
+    private static readonly BenchAnswer Success = new(CallOutcome.Ok);
     private readonly FlotillaClient _client;
     private readonly bool _isDirect;
     private readonly int _connections;
@@ -49,10 +50,10 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
                 return failure ?? new BenchAnswer(CallOutcome.Ok, Read: read!.Value.Memory);
             case OperationKind.Scan:
                 var scan = new ScanRequest { Prefix = key, Limit = (uint)operation.Limit };
-                return (await CallAsync("Scan", scan, ScanResponse.Parser, key: null, isWrite: false)).Failure ?? default;
+                return (await CallAsync("Scan", scan, ScanResponse.Parser, key: null, isWrite: false)).Failure ?? Success;
             default:
                 var put = new PutRequest { Key = key, Value = UnsafeByteOperations.UnsafeWrap(operation.Value) };
-                return (await CallAsync("Put", put, PutResponse.Parser, operation.Key, isWrite: true)).Failure ?? default;
+                return (await CallAsync("Put", put, PutResponse.Parser, operation.Key, isWrite: true)).Failure ?? Success;
         }
     }
 
@@ -69,8 +70,8 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
         }
 
         var (answer, failure) = await CallAsync("Batch", request, BatchResponse.Parser, key: null, isWrite: true);
-        return failure is { } all
-            ? [.. operations.Select(operation => Of(all, operation))]
+        return failure is { } batchFailure
+            ? [.. operations.Select(operation => AnswerInFailedBatch(batchFailure, operation))]
             : [.. answer!.Results.Select((result, i) => AnswerOf(result, operations[i]))];
     }
 
@@ -97,8 +98,8 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
     }
 
     /// <summary>The result of one operation in a failed batch. A read is never reported as unknown.</summary>
-    private static BenchAnswer Of(in BenchAnswer all, in BenchOperation operation) =>
-        all.Outcome == CallOutcome.Unknown && operation.Value is null ? all with { Outcome = CallOutcome.Unavailable } : all;
+    private static BenchAnswer AnswerInFailedBatch(in BenchAnswer failure, in BenchOperation operation) =>
+        failure.Outcome == CallOutcome.Unknown && operation.Value is null ? failure with { Outcome = CallOutcome.Unavailable } : failure;
 
     /// <summary>Maps a status to an outcome, as docs/clients/grpc.md defines it.</summary>
     private static BenchAnswer FailureOf(RpcException e, bool isWrite)
@@ -131,13 +132,14 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
     {
         var routes = _routes;
         var turn = Interlocked.Increment(ref _requestCount);
-        var node = key is not null && _isDirect && routes.Leaders.TryGetValue(routes.Map.ShardOf(key), out var leader)
+        var nodeChannels = key is not null && _isDirect && routes.Leaders.TryGetValue(routes.Map.ShardOf(key), out var leader)
             ? leader
             : routes.Nodes[turn % routes.Nodes.Length];
         try
         {
             // Use the node's connections in turn, and advance to the next connection after each round of all nodes.
-            var channel = node[turn / (uint)routes.Nodes.Length % node.Length];
+            var round = turn / (uint)routes.Nodes.Length;
+            var channel = nodeChannels[round % nodeChannels.Length];
             return (await channel.UnaryAsync(Service + method, request, parser, _timeout), null);
         }
         catch (RpcException e)
@@ -189,5 +191,6 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
         return new Routes(map, [.. map.RpcAddresses.Keys.Select(node => _channels[node])], leaders);
     }
 
+    /// <summary>The connections to each node, and by shard ID the connections to the shard's leader.</summary>
     private sealed record Routes(ShardMap Map, RpcChannel[][] Nodes, Dictionary<int, RpcChannel[]> Leaders);
 }

@@ -11,13 +11,16 @@ internal sealed class RateLimiter(double perSecond, TimeProvider time)
 {
     private const int MicrosecondsPerMillisecond = 1000;
     private readonly long _start = time.Microseconds();
-    private long _taken;
+    private long _nextNumber;
 
     /// <summary>Waits until the next request is due.</summary>
     /// <returns>When the request was due, in microseconds.</returns>
     public async ValueTask<long> NextAsync(CancellationToken stop)
     {
-        var due = _start + (long)((Interlocked.Increment(ref _taken) - 1) * (1_000_000 / perSecond));
+        // Requests are numbered from 0, and request n is due n intervals after the start.
+        var number = Interlocked.Increment(ref _nextNumber) - 1;
+        var intervalMicroseconds = 1_000_000 / perSecond;
+        var due = _start + (long)(number * intervalMicroseconds);
 
         // Timers count in milliseconds and may fire one late. Send slightly early, so that this does not count as latency.
         var milliseconds = ((due - time.Microseconds()) / MicrosecondsPerMillisecond) - 1;
@@ -33,10 +36,12 @@ internal sealed class RateLimiter(double perSecond, TimeProvider time)
     public void SkipOverdue()
     {
         var dueByNow = (long)((time.Microseconds() - _start) * perSecond / 1_000_000);
-        var taken = Volatile.Read(ref _taken);
+
+        // Raise the next number to dueByNow, unless other threads have already advanced it that far.
+        var taken = Volatile.Read(ref _nextNumber);
         while (taken < dueByNow)
         {
-            var seen = Interlocked.CompareExchange(ref _taken, dueByNow, taken);
+            var seen = Interlocked.CompareExchange(ref _nextNumber, dueByNow, taken);
             if (seen == taken)
             {
                 return;

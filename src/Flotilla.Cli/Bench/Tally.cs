@@ -62,11 +62,14 @@ internal sealed class Tally(ShardMap shards, bool hasRate)
 
         var isWrite = operation.Value is not null;
         var isGood = answer.Outcome == CallOutcome.Ok || (!isWrite && answer.Outcome == CallOutcome.NotFound);
+
+        // A write that is answered in the measured period ends a gap, even if it was due during the warm-up.
         if (isGood && isWrite && _gaps is { } gaps && times.Answered <= Volatile.Read(ref _to) && times.Answered >= gaps.Start)
         {
             gaps.Success(shards.ShardOf(operation.Key), times.Answered);
         }
 
+        // Latencies and errors count only for operations that lie entirely within the measured period.
         if (times.Due < Volatile.Read(ref _from) || times.Answered > Volatile.Read(ref _to))
         {
             return;

@@ -41,26 +41,35 @@ internal sealed class WriteGaps
     }
 
     /// <summary>The longest gap of each shard.</summary>
-    public IReadOnlyList<(int Shard, long Length, long Begin)> LongestByShard(long now) =>
-        [.. _shards.Select(s => s.Value.Longest(now) is var (length, begin) ? (s.Key, length, begin - Start) : default)];
+    public IReadOnlyList<(int Shard, long Length, long Begin)> LongestByShard(long now)
+    {
+        var gaps = new List<(int Shard, long Length, long Begin)>();
+        foreach (var (shard, gap) in _shards)
+        {
+            var (length, begin) = gap.Longest(now);
+            gaps.Add((shard, length, begin - Start));
+        }
+
+        return gaps;
+    }
 
     private sealed class Gap(long start)
     {
         private readonly Lock _gate = new();
-        private long _last = start;
+        private long _lastSuccessAt = start;
         private long _longest;
-        private long _begin = start;
+        private long _longestBeganAt = start;
 
         public void Success(long at)
         {
             lock (_gate)
             {
-                if (at - _last > _longest)
+                if (at - _lastSuccessAt > _longest)
                 {
-                    (_longest, _begin) = (at - _last, _last);
+                    (_longest, _longestBeganAt) = (at - _lastSuccessAt, _lastSuccessAt);
                 }
 
-                _last = Math.Max(_last, at);
+                _lastSuccessAt = Math.Max(_lastSuccessAt, at);
             }
         }
 
@@ -68,7 +77,7 @@ internal sealed class WriteGaps
         {
             lock (_gate)
             {
-                return now - _last > _longest ? (now - _last, _last) : (_longest, _begin);
+                return now - _lastSuccessAt > _longest ? (now - _lastSuccessAt, _lastSuccessAt) : (_longest, _longestBeganAt);
             }
         }
     }

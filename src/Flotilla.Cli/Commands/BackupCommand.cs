@@ -86,16 +86,17 @@ internal sealed class BackupCommand : CliCommand
     private static string? RefusalOf(Invocation invocation, BackupPlace place)
     {
         // The flag that makes the command only read backups; null if the command creates one.
-        var reads = Array.Find<Toggle>([List, Verify], invocation.Get);
+        var readOnlyFlag = Array.Find<Toggle>([List, Verify], invocation.Get);
         Flag[] forWriting = [Incremental, FullEvery, Keep, Node, IgnoreTransactions, .. S3Flags.ForWriting];
-        if (reads is not null && Typed([Verify, .. forWriting]) is { } other)
+        if (readOnlyFlag is not null && FirstTyped([Verify, .. forWriting]) is { } other)
         {
-            return $"{reads.Name} does not create a backup: leave out {other.Name}";
+            return $"{readOnlyFlag.Name} does not create a backup: leave out {other.Name}";
         }
 
-        if (place.Folder is null && (reads == List ? List : Typed(Incremental, FullEvery, Keep)) is { } many)
+        var folderFlag = readOnlyFlag == List ? List : FirstTyped(Incremental, FullEvery, Keep);
+        if (place.Folder is null && folderFlag is not null)
         {
-            return $"{many.Name} needs a folder of backups: end its name with /";
+            return $"{folderFlag.Name} needs a folder of backups: end its name with /";
         }
 
         if (invocation.IsTyped(FullEvery) && !invocation.Get(Incremental))
@@ -103,7 +104,7 @@ internal sealed class BackupCommand : CliCommand
             return $"{FullEvery.Name} needs {Incremental.Name}";
         }
 
-        var writesToPipe = reads is null && place.Store is null;
+        var writesToPipe = readOnlyFlag is null && place.Store is null;
         if (writesToPipe && invocation.Shell.OutIsTerminal)
         {
             return "a backup is not written to a terminal: give a file, or a pipe to another command";
@@ -111,7 +112,8 @@ internal sealed class BackupCommand : CliCommand
 
         return writesToPipe && CommonFlags.Json(invocation) ? "the backup itself goes to standard output: leave out --output json" : null;
 
-        Flag? Typed(params Flag[] flags) => flags.FirstOrDefault(flag => flag != reads && invocation.IsTyped(flag));
+        // The first of these flags that is on the command line, other than the read-only flag itself.
+        Flag? FirstTyped(params Flag[] flags) => flags.FirstOrDefault(flag => flag != readOnlyFlag && invocation.IsTyped(flag));
     }
 
     private static async Task<int> ListAsync(Invocation invocation, IStore store)
@@ -249,8 +251,8 @@ internal sealed class BackupCommand : CliCommand
         var id = BackupName.NewId(shell.Time.GetUtcNow());
         var folder = await BackupFolder.ListAsync(store, shell.Stop);
 
-        // The result is ignored, so that a cluster that can't write is still backed up. The final report sends the ID again, and warns if
-        // that fails.
+        // Register the backup's ID, so that the cluster later recognizes the file as its own. The result is ignored, so that a cluster that
+        // can't write is still backed up. The final report sends the ID again, and warns if that fails.
         _ = await client.BeginBackupAsync(id, shell.Stop);
         var status = await client.StatusAsync(shell.Stop);
         if (status.Document is null)

@@ -81,10 +81,10 @@ internal static class ChangeRun
             {
                 shell.Stop.ThrowIfCancellationRequested();
 
-                // One shard refused the change; others may have made it. The reason is printed once, at the end.
+                // One shard may have refused the change while others have made it. Print the state of the others. The refusing shard is
+                // recognized by its detail being part of the error's message, which End prints.
                 var refusal = result.Error?.Message ?? "";
-                var otherShards = result.Error?.Shards.Where(s =>
-                    s.Done || s.Detail is not { Length: > 0 } detail || !refusal.Contains(detail, StringComparison.Ordinal));
+                var otherShards = result.Error?.Shards.Where(shard => !HasCaused(shard, refusal));
                 PrintProgress(shell, printedStates, otherShards ?? []);
                 isBegun |= result.Error?.Shards.Any(static shard => shard.Done) == true;
                 return End(shell, result.Outcome, result.Error, isBegun, undone);
@@ -92,9 +92,13 @@ internal static class ChangeRun
 
             isBegun = true;
             PrintProgress(shell, printedStates, change.Shards);
-            foreach (var warning in (change.Warnings ?? []).Where(warned.Add))
+            foreach (var warning in change.Warnings ?? [])
             {
-                shell.Err.WriteLine($"warning: {Printable.Field(warning)}");
+                var isNew = warned.Add(warning);
+                if (isNew)
+                {
+                    shell.Err.WriteLine($"warning: {Printable.Field(warning)}");
+                }
             }
 
             if (change.Done)
@@ -118,6 +122,9 @@ internal static class ChangeRun
             }
         }
     }
+
+    private static bool HasCaused(ShardChangeDocument shard, string refusal) =>
+        !shard.Done && shard.Detail is { Length: > 0 } detail && refusal.Contains(detail, StringComparison.Ordinal);
 
     /// <summary>Prints the state of each shard if it has changed.</summary>
     private static void PrintProgress(Shell shell, Dictionary<int, string> printedStates, IEnumerable<ShardChangeDocument> shards)

@@ -53,6 +53,7 @@ internal static class CommonFlags
     /// </summary>
     public static FlotillaClientOptions WithAttemptTimeout(FlotillaClientOptions options)
     {
+        // Divide most of the timeout among the endpoints, but never shorten the timeouts of an attempt.
         var share = options.Timeout * 0.8 / Math.Max(1, options.Endpoints.Count);
         return options with
         {
@@ -73,6 +74,7 @@ internal static class CommonFlags
             return command;
         }
 
+        // The flags go right after the name of the command.
         var end = command.IndexOf(' ', program.Length);
         return command.Insert(end < 0 ? command.Length : end, invocation.Typed([Endpoint, .. AuthFlags.Flags]));
     }

@@ -131,7 +131,8 @@ internal sealed class CopyRedisCommand : CliCommand
             catch (Exception problem) when (problem is CopyException or OperationCanceledException)
             {
                 retries.Say(problem is CopyException ? problem.Message : "interrupted");
-                if ((problem is CopyException { IsRestart: true } ? LostKeys : run.AdviceAfter(problem)) is { } advice)
+                var advice = problem is CopyException { IsRestart: true } ? LostKeys : run.AdviceAfter(problem);
+                if (advice is not null)
                 {
                     await invocation.Shell.Err.WriteLineAsync(advice);
                 }

@@ -14,7 +14,10 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla dev</c>.</summary>
+/// <summary>
+/// <c>flotilla dev</c>: plans the command lines of some nodes and a router, starts them as child processes (<see cref="DevCluster"/>), and
+/// then runs the chaos lab and the optional autoscaler until Ctrl-C. The "genesis" is the set of flags with which a cluster first started.
+/// </summary>
 internal sealed class DevCommand : CliCommand
 {
     private const int MaxNodes = 9;
@@ -76,6 +79,8 @@ internal sealed class DevCommand : CliCommand
         NodeFlags.CheckTuning(invocation);
         var zones = invocation.Get(Zones);
         var shards = invocation.Get(NodeFlags.Shards);
+
+        // With zones, the default is two nodes for each zone, and at least four.
         var nodes = zones is null || invocation.Has(Nodes) ? invocation.Get(Nodes) : Math.Clamp(2 * zones.Value, 4, MaxNodes);
         if (zones > nodes)
         {
@@ -94,9 +99,10 @@ internal sealed class DevCommand : CliCommand
 
         var (httpBase, rpcBase) = (invocation.Get(HttpBase), invocation.Get(RpcBase));
         var isScaled = ScaleFlags.IsOn(invocation);
-        var rules = isScaled ? ScaleFlags.Read(invocation, nodes, MaxNodes, (shards + nodes - 1) / nodes) : null;
+        var shardsPerNode = (shards + nodes - 1) / nodes;
+        var rules = isScaled ? ScaleFlags.Read(invocation, nodes, MaxNodes, shardsPerNode) : null;
         var dataDir = Path.GetFullPath(invocation.Get(DataDir));
-        var memory = HeapLimit.ShareOf(rules?.MaxNodes ?? nodes).ToString(CultureInfo.InvariantCulture);
+        var memoryPerNode = HeapLimit.ShareOf(rules?.MaxNodes ?? nodes).ToString(CultureInfo.InvariantCulture);
         var token = DevToken.Of(dataDir);
 
         // Start all nodes with the flags of the first start: a node without data would begin another cluster if its flags differed.
@@ -104,37 +110,25 @@ internal sealed class DevCommand : CliCommand
         var earlier = EarlierStart.FlagsIn(dataDir, MaxNodes);
         var genesis = earlier ?? given;
         var firstNodes = earlier?.Members.Count ?? nodes;
-        var healAfter = invocation.WrittenAnywhere(NodeCommand.HealAfter);
-        var replaceAfter = invocation.WrittenAnywhere(NodeCommand.ReplaceAfter) ?? DevReplaceAfter;
-        var database = invocation.Get(NodeCommand.RespDatabase);
-        string[] tuning =
-        [
-            .. healAfter is null ? Array.Empty<string>() : [NodeCommand.HealAfter.Name, healAfter],
-            .. zones is null ? Array.Empty<string>() : [NodeCommand.ReplaceAfter.Name, replaceAfter],
-            .. database is null ? Array.Empty<string>() : [NodeCommand.RespDatabase.Name, database.Name],
-            .. invocation.Has(NodeFlags.Memory) ? Array.Empty<string>() : [NodeFlags.Memory.Name, memory],
-            .. NodeFlags.GivenTuning(invocation),
-        ];
-        var first = DevPlan.Make(
+        var tuning = FlagsOfEveryNode(invocation, hasZones: zones is not null, memoryPerNode);
+
+        // Only the first start may bootstrap a cluster. Later, an initial node that has lost its data must wait for the others.
+        string[] tokenFlags = token is null ? [] : [DevToken.Flag, token];
+        var bootstrapAfter = earlier is null ? "0s" : "off";
+        var initial = DevPlan.Make(
             firstNodes, genesis.Shards, genesis.Replicas, httpBase, rpcBase, invocation.Get(RouterPort), dataDir,
-            [
-                "--mode", ShardModes.NameOf(genesis.Mode), .. token is not null ? [DevToken.Flag, token] : Array.Empty<string>(),
-                NodeCommand.BootstrapAfter.Name, earlier is null ? "0s" : "off", .. tuning,
-            ],
-            [
-                .. new Flag[] { NodeFlags.AllowedHosts, NodeFlags.SlowRequest }
-                    .SelectMany(flag => invocation.WrittenAnywhere(flag) is { } text ? new[] { flag.Name, text } : []),
-            ]);
+            ["--mode", ShardModes.NameOf(genesis.Mode), .. tokenFlags, NodeCommand.BootstrapAfter.Name, bootstrapAfter, .. tuning],
+            FlagsOfRouter(invocation));
         var security = DevSecurity.Make(invocation.Get(Secure), dataDir);
-        var later = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
+        var laterNumbers = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
 
         // The plan has the initial nodes, then the nodes that join later, and last the router. So SkipLast(1) selects the nodes, and [^1]
         // the router.
         IReadOnlyList<DevProcess> plan =
         [
-            .. first.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Node),
-            .. later.Where(IsWanted).Select(number => Joining(number, new HostPort("127.0.0.1", rpcBase + 1))),
-            Protected(first[^1]),
+            .. initial.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Node),
+            .. laterNumbers.Where(IsWanted).Select(number => Joining(number, new HostPort("127.0.0.1", rpcBase + 1))),
+            Protected(initial[^1]),
         ];
         if (plan.SelectMany(p => p.Ports).GroupBy(p => p.Port).FirstOrDefault(g => g.Count() > 1) is { } twice)
         {
@@ -151,8 +145,8 @@ internal sealed class DevCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        var needed = plan.SelectMany(static p => p.Ports).Select(static p => p.Port).ToHashSet();
-        var redis = new DevRedis(invocation.Get(RespBase), needed, invocation.WrittenAnywhere(NodeCommand.RespSentinelName));
+        var reservedPorts = plan.SelectMany(static p => p.Ports).Select(static p => p.Port).ToHashSet();
+        var redis = new DevRedis(invocation.Get(RespBase), reservedPorts, invocation.WrittenAnywhere(NodeCommand.RespSentinelName));
         plan = [.. plan.SkipLast(1).Select(redis.Serve), plan[^1]];
 
         if (token is not null)
@@ -202,6 +196,8 @@ internal sealed class DevCommand : CliCommand
                 new ChaosLab(cluster, clients), clients,
                 () => cluster.Nodes.Append(plan[^1]).Select(static process => process.Http),
                 NodeFlags.AllowedHostsOf(invocation), isSecure: security is not null);
+
+            // The console's page learns from the nodes and the router where the lab is.
             cluster.TellAll(LabLink.AddressWord + string.Join(' ', new[] { lab.Address.ToString(), lab.Key }.OfType<string>()));
             using var ending = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
             using var scaled = new ScaledCluster(options);
@@ -227,6 +223,7 @@ internal sealed class DevCommand : CliCommand
             await shell.Err.WriteLineAsync($"All processes have exited. The data is kept in {dataDir}.");
         }
 
+        // A node runs if --nodes asks for it, or if it has data from an earlier start.
         bool IsWanted(int number) => number <= nodes || EarlierStart.Has(dataDir, number);
 
         DevProcess Protected(DevProcess process) => security?.Protect(process) ?? process;
@@ -235,6 +232,31 @@ internal sealed class DevCommand : CliCommand
 
         DevProcess Joining(int number, HostPort contact) => Node(DevPlan.Join(number, contact, httpBase, rpcBase, dataDir, tuning));
     }
+
+    /// <summary>The flags that both initial and joining nodes get.</summary>
+    private static string[] FlagsOfEveryNode(Invocation invocation, bool hasZones, string defaultMemory)
+    {
+        var healAfter = invocation.WrittenAnywhere(NodeCommand.HealAfter);
+        var replaceAfter = invocation.WrittenAnywhere(NodeCommand.ReplaceAfter) ?? DevReplaceAfter;
+        var database = invocation.Get(NodeCommand.RespDatabase);
+        return
+        [
+            .. FlagWith(NodeCommand.HealAfter, healAfter),
+            .. FlagWith(NodeCommand.ReplaceAfter, hasZones ? replaceAfter : null),
+            .. FlagWith(NodeCommand.RespDatabase, database?.Name),
+            .. FlagWith(NodeFlags.Memory, invocation.Has(NodeFlags.Memory) ? null : defaultMemory),
+            .. NodeFlags.GivenTuning(invocation), // Includes --memory if the user has set it.
+        ];
+    }
+
+    private static string[] FlagsOfRouter(Invocation invocation) =>
+    [
+        .. FlagWith(NodeFlags.AllowedHosts, invocation.WrittenAnywhere(NodeFlags.AllowedHosts)),
+        .. FlagWith(NodeFlags.SlowRequest, invocation.WrittenAnywhere(NodeFlags.SlowRequest)),
+    ];
+
+    /// <summary>A flag and its value as arguments; none if the value is null.</summary>
+    private static string[] FlagWith(Flag flag, string? value) => value is null ? [] : [flag.Name, value];
 
     /// <summary>Switches an existing cluster to the given mode, and reports the flags that no longer have an effect.</summary>
     private static async Task ApplyToExistingClusterAsync(

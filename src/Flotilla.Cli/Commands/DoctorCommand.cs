@@ -101,6 +101,7 @@ internal sealed class DoctorCommand : CliCommand
     private static async Task<IReadOnlyList<Diagnosis>> CheckClusterAsync(
         Invocation invocation, NodeSettings settings, MachineFacts? machine)
     {
+        // This machine's node can't be asked if its settings are unreadable, or if no process uses its data directory.
         var isOwnNodeMissing = settings.Options is null ? settings.Refusal is not null : machine?.Disk is { Process: null, Failure: null };
         if (isOwnNodeMissing && !invocation.Has(CommonFlags.Endpoint))
         {
@@ -119,10 +120,15 @@ internal sealed class DoctorCommand : CliCommand
     {
         var given = CommonFlags.ClientOptions(invocation);
         var authenticates = AuthFlags.Flags.Any(flag => invocation.WrittenAnywhere(flag) is not null);
+        var endpoints = given.Endpoints;
+        if (node is not null && !invocation.Has(CommonFlags.Endpoint))
+        {
+            endpoints = [AddressCheck.IsAny(node.Http.Host) ? node.Http with { Host = "localhost" } : node.Http];
+        }
+
         return given with
         {
-            Endpoints = node is null || invocation.Has(CommonFlags.Endpoint) ? given.Endpoints
-                : [AddressCheck.IsAny(node.Http.Host) ? node.Http with { Host = "localhost" } : node.Http],
+            Endpoints = endpoints,
             Credentials = authenticates ? given.Credentials : node?.Credentials ?? given.Credentials,
             Timeout = invocation.Get(TimeoutFlag),
         };

@@ -14,8 +14,11 @@ namespace Flotilla.Cli.Commands;
 /// <summary>
 /// Finds out whether a quota change puts existing records at risk, so that the operator can be asked to confirm it. A "cache" is a quota
 /// that evicts records when it is full. Quotas can be nested, and a record counts only against the one with the longest matching prefix. So
-/// removing a quota can also expose its records to an enclosing cache.
+/// removing a quota can also expose its records to an enclosing cache. A quota is "counted" if its numbers of keys and bytes are
+/// complete; otherwise they are only lower bounds.
 /// </summary>
+/// <param name="invocation">The command's invocation.</param>
+/// <param name="present">The cluster's quotas before the change.</param>
 internal sealed class EvictionNotice(Invocation invocation, QuotasDocument present)
 {
     /// <summary>A cache evicts down to about this fraction of its quota.</summary>
@@ -26,18 +29,26 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
     /// <summary>
     /// The warning to show before a quota is set, or is removed if the new quota is null. Returns null if no record is at risk.
     /// </summary>
-    public async Task<string?> OfAsync(string prefix, Quota? next) =>
-        await RecordWarningAsync(prefix, next) is { } notice ? notice + await QueueWarningAsync(prefix, next) : null;
+    public async Task<string?> OfAsync(string prefix, Quota? next)
+    {
+        var warning = await RecordWarningAsync(prefix, next);
+        return warning is null ? null : warning + await QueueWarningAsync(prefix, next);
+    }
 
     /// <summary>Whether the total includes all records. Nodes before release 1.10.0 tell that only through their warnings.</summary>
     internal static bool IsTotalExact(SizesDocument sizes) => sizes.TotalIsExact ?? sizes.Warnings.All(
         static text => EarlierProblems.Recognize(new(StatusProblem.Warning, text)).Kind == EarlierProblems.IncompleteRows);
 
-    // Names a job queue that would be evictable after the change; empty if the search finds none.
+    // Jobs are records too, so eviction could lose them. Names a job queue that would be evictable after the change; empty if the search
+    // finds none.
     private async Task<string> QueueWarningAsync(string prefix, Quota? next)
     {
         var quotas = present.Quotas.Where(quota => quota.Prefix != prefix).Select(static quota => (quota.Prefix, quota.Evict)).ToList();
-        quotas.AddRange(next is null ? [] : [(prefix, next.Evicts)]);
+        if (next is not null)
+        {
+            quotas.Add((prefix, next.Evicts));
+        }
+
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var found = await new QueueDirectory(invocation.Shell, client).SearchAsync(prefix);
         var queues = found.Document?.Queues.Select(static queue => new QueueKeys(queue.Prefix, queue.Name)) ?? [];
@@ -48,26 +59,49 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
 
     private async Task<string?> RecordWarningAsync(string prefix, Quota? next)
     {
-        var own = present.Quotas.FirstOrDefault(quota => quota.Prefix == prefix);
-        var outer = present.Quotas.LastOrDefault(quota => IsWithin(prefix, quota.Prefix));
+        var current = present.Quotas.FirstOrDefault(quota => quota.Prefix == prefix);
         if (next is null)
         {
-            return own is not null && outer is { Evict: true } && (own.Keys > 0 || !own.Counted)
-                ? Notice(prefix, own, outer.Prefix, outer.Bytes + own.Bytes - (EvictionTarget * outer.MaxBytes))
-                : null;
+            return current is null ? null : RemovalWarning(current);
         }
 
-        if (!next.Evicts)
+        if (next.Evicts)
         {
-            return own is { Evict: true }
-                ? $"{QuotaGrid.NameOf(prefix)} is a cache. Without --evict it refuses writes when it is full."
-                : null;
+            return await CacheWarningAsync(prefix, current, next);
         }
 
-        var records = own is { Counted: true } ? own : await MeasureAsync(prefix);
-        var excess = records.Bytes - (EvictionTarget * next.MaxBytes);
-        var changesNothing = own is { Evict: true } && (own.MaxBytes <= next.MaxBytes || (records.Counted && excess <= 0));
-        return changesNothing || records is { Counted: true, Keys: 0 } ? null : Notice(prefix, records, prefix, excess);
+        // A quota that does not evict loses no records. But clients of a former cache do not expect their writes to be refused.
+        return current is { Evict: true }
+            ? $"{QuotaGrid.NameOf(prefix)} is a cache. Without --evict it refuses writes when it is full."
+            : null;
+    }
+
+    // The records of a removed quota count against the nearest enclosing quota, which may be a cache.
+    private string? RemovalWarning(QuotaDocument removed)
+    {
+        // The quotas are sorted by prefix, so the last enclosing quota is the nearest one.
+        var outer = present.Quotas.LastOrDefault(quota => IsWithin(removed.Prefix, quota.Prefix));
+        var mayHaveRecords = removed.Keys > 0 || !removed.Counted;
+        if (outer is not { Evict: true } || !mayHaveRecords)
+        {
+            return null;
+        }
+
+        var excessBytes = outer.Bytes + removed.Bytes - (EvictionTarget * outer.MaxBytes);
+        return Notice(removed.Prefix, removed, outer.Prefix, excessBytes);
+    }
+
+    // The prefix becomes a cache, or stays a cache with a new limit. `current` is null if the prefix has no quota yet.
+    private async Task<string?> CacheWarningAsync(string prefix, QuotaDocument? current, Quota next)
+    {
+        var records = current is { Counted: true } ? current : await MeasureAsync(prefix);
+        var excessBytes = records.Bytes - (EvictionTarget * next.MaxBytes);
+        var isKnownEmpty = records is { Counted: true, Keys: 0 };
+        var isKnownToFit = records.Counted && excessBytes <= 0;
+
+        // The records of an existing cache are already evictable, so only a lower limit that they may exceed is a new risk.
+        var addsNoRisk = current is { Evict: true } && (current.MaxBytes <= next.MaxBytes || isKnownToFit);
+        return isKnownEmpty || addsNoRisk ? null : Notice(prefix, records, prefix, excessBytes);
     }
 
     private static bool IsWithin(string inner, string outer) =>
@@ -94,7 +128,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
             invocation.Warn($"the records can't be counted: {Printable.Field(error?.Message ?? "no answer")}");
         }
 
-        // The totals include only the records that the user may read.
+        // The totals include only the records that the user may read. A user who may write the whole prefix may also read all of it.
         var config = await client.ConfigAsync(invocation.Shell.Stop);
         var seesAll = (config.Document?.WritablePrefixes ?? [""]).Any(allowed => prefix.StartsWith(allowed, StringComparison.Ordinal));
         var inner = present.Quotas.Where(quota => IsWithin(quota.Prefix, prefix)).ToList();

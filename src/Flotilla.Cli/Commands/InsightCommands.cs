@@ -47,7 +47,7 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
-        // The node spends most of an attempt waiting for the other nodes.
+        // The queried node collects the lists of all other nodes before it answers, so one attempt gets most of the timeout.
         var shell = invocation.Shell;
         var options = CommonFlags.WithAttemptTimeout(CommonFlags.ClientOptions(invocation));
         using var client = new FlotillaClient(options with { ReadAttemptTimeout = options.Timeout * 0.7 });
@@ -104,7 +104,18 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
         var refused = traffic.Slow.Where(static slow => slow.Limit is not null)
             .Select(static slow => (Command: $"{slow.Command} {slow.Script?[..8]}".TrimEnd(), Limit: slow.Limit!)).Distinct().ToList();
         refused.ForEach(one => refusals.Add(one.Command, one.Limit));
-        return [grid, .. named.Any() ? [scripts] : Array.Empty<Grid>(), .. refused.Count > 0 ? [refusals] : Array.Empty<Grid>()];
+        List<Grid> grids = [grid];
+        if (named.Any())
+        {
+            grids.Add(scripts);
+        }
+
+        if (refused.Count > 0)
+        {
+            grids.Add(refusals);
+        }
+
+        return [.. grids];
     }
 
     private static Grid[] KeyTable(TrafficDocument traffic)

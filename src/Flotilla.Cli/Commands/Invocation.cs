@@ -100,7 +100,8 @@ internal sealed class Invocation
         foreach (var (name, suggestion) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName), Pollers.Variable]))
         {
             var clause = suggestion is null ? "" : Suggestions.Clause(suggestion);
-            if (suggestion is not null && !hasData && Shell.Env.Find(suggestion) is null)
+            var isProbablyMisspelt = suggestion is not null && Shell.Env.Find(suggestion) is null;
+            if (isProbablyMisspelt && !hasData)
             {
                 throw new UsageException($"there is no setting {name}{clause}");
             }
@@ -123,6 +124,10 @@ internal sealed class Invocation
         }
     }
 
+    /// <summary>
+    /// The text of a setting, and its source for messages. The command line overrides the environment, which overrides the file. Null if
+    /// the setting is not given.
+    /// </summary>
     private (string Text, string Source)? Find(Flag flag)
     {
         if (flag.TextGiven(_parse) is { } typed)

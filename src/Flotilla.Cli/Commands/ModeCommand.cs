@@ -87,31 +87,30 @@ internal sealed class ModeCommand : CliCommand
         }
 
         var effects = ModeOutlook.Of(config, mode, shard, invocation.Get(Force));
-        if (isDryRun)
+        if (!isDryRun)
         {
-            // A dry run also names the limits of a mode that the shards have already.
-            effects = [.. effects.Union(ModeOutlook.LimitsOf(mode), StringComparer.Ordinal)];
+            foreach (var effect in effects)
+            {
+                shell.Tell(Printable.Field(effect));
+            }
+
+            return null;
         }
 
-        if (isDryRun && CommonFlags.Json(invocation))
+        // A dry run also names the limits of a mode that the shards have already.
+        effects = [.. effects.Union(ModeOutlook.LimitsOf(mode), StringComparer.Ordinal)];
+        if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, effects);
             return ExitCode.Done;
         }
 
-        foreach (var effect in isDryRun && effects.Count == 0 ? ["Nothing is refused or lost."] : effects)
+        foreach (var effect in effects.Count == 0 ? ["Nothing is refused or lost."] : effects)
         {
-            if (isDryRun)
-            {
-                await shell.Out.WriteLineAsync(Printable.Field(effect));
-            }
-            else
-            {
-                shell.Tell(Printable.Field(effect));
-            }
+            await shell.Out.WriteLineAsync(Printable.Field(effect));
         }
 
-        return isDryRun ? ExitCode.Done : null;
+        return ExitCode.Done;
     }
 
     private static async Task<int> ShowAsync(Invocation invocation, int? only)
@@ -145,10 +144,10 @@ internal sealed class ModeCommand : CliCommand
         foreach (var shown in modes)
         {
             var missing = shown.Voters.Except(shown.InSync, StringComparer.Ordinal).ToArray();
-            await invocation.Shell.Out.WriteLineAsync(Printable.Field(
-                $"shard {shown.Shard}: {shown.Mode}{(shown.Chain is { } chain ? $" {string.Join(" → ", chain)}" : "")}"
-                + $"{(shown.Open == false ? ", not open at this moment: it replicates as in raft" : "")}"
-                + $"{(missing.Length > 0 ? $", out of sync: {string.Join(", ", missing)}" : "")}"));
+            var order = shown.Chain is { } chain ? $" {string.Join(" → ", chain)}" : "";
+            var notOpen = shown.Open == false ? ", not open at this moment: it replicates as in raft" : "";
+            var outOfSync = missing.Length > 0 ? $", out of sync: {string.Join(", ", missing)}" : "";
+            await invocation.Shell.Out.WriteLineAsync(Printable.Field($"shard {shown.Shard}: {shown.Mode}{order}{notOpen}{outOfSync}"));
         }
 
         foreach (var effect in modes.SelectMany(shown => ModeOutlook.Of(config, shown.Mode, shown.Shard)))

@@ -94,6 +94,8 @@ internal sealed class MonitorCommand : CliCommand
                     foreach (var shard in overview.Shards)
                     {
                         var old = previous?.Shards.FirstOrDefault(s => s.Id == shard.Id);
+
+                        // There is no rate without an earlier commit index, or if only a lagging replica has answered this time.
                         rates[shard.Id] = old is null or { Replicas.Count: 0 } || shard.CommitIndex < old.CommitIndex
                             ? 0
                             : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(previousAt, now).TotalSeconds, 1);
@@ -157,6 +159,7 @@ internal sealed class MonitorCommand : CliCommand
             return new Rows(new Text(Prose.Wrap(said, width), new Style(Color.Red)));
         }
 
+        // The table with a column for each node is shown if it fits the terminal. Otherwise the shard table of `status` is shown.
         var shards = Replicas(overview, sample.EntriesPerSecond);
         var needed = ((IRenderable)shards).Measure(RenderOptions.Create(console), int.MaxValue).Max;
         return new Rows(

@@ -337,7 +337,7 @@ internal sealed class NodeCommand : CliCommand
                 $"{flag} has {name}={self.Address}, but this node's RPC address is {rpc}: use the same address in both");
         }
 
-        foreach (var twice in members.GroupBy(m => m.Address).Where(g => g.Count() > 1))
+        if (members.GroupBy(m => m.Address).FirstOrDefault(g => g.Count() > 1) is { } twice)
         {
             throw new UsageException($"{flag} gives {string.Join(" and ", twice.Select(m => m.Node))} the same address {twice.Key}");
         }

@@ -48,7 +48,8 @@ internal sealed class OkToStopCommand : CliCommand
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var check = new StopCheck(ReadStatusAsync, DelayAsync);
         var began = shell.Time.GetTimestamp();
-        for (var hasSaidWhy = false; ; await DelayAsync(PollInterval))
+        var hasSaidWhy = false;
+        while (true)
         {
             var answer = await client.ConfigAsync(shell.Stop);
             if (answer.Document is not { Nodes: not null, Shards: not null } config)
@@ -60,6 +61,7 @@ internal sealed class OkToStopCommand : CliCommand
             {
                 if (MayWait())
                 {
+                    await DelayAsync(PollInterval);
                     continue;
                 }
 
@@ -87,6 +89,8 @@ internal sealed class OkToStopCommand : CliCommand
                 var shard = result.Shards.First(static shard => !shard.TooFewVoters);
                 shell.Tell($"waiting for shard {shard.Shard}: {shard.Reason}");
             }
+
+            await DelayAsync(PollInterval);
         }
 
         bool MayWait() => shell.Time.GetElapsedTime(began) < wait;

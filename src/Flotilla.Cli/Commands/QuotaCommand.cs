@@ -71,6 +71,8 @@ internal sealed class QuotaCommand : CliCommand
         }
 
         var quota = step is "set" ? QuotaOf(invocation, words) : null;
+
+        // The quota is null unless the step is "set", and the prefix is null only for "list".
         var prefix = step is "remove" ? PrefixOf(invocation, words, "flotilla quota remove PREFIX") : quota?.Prefix;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var (outcome, present, error) = await client.QuotasAsync(invocation.Shell.Stop);
@@ -108,6 +110,7 @@ internal sealed class QuotaCommand : CliCommand
             throw new UsageException("the sharded database has no prefix of its own: name one, or the database of --resp-database");
         }
 
+        // A Redis database is stored as a key prefix. With --database, the user's prefix is optional, and follows that of the database.
         return words.Length == 1 || (words.Length == 0 && database is not null)
             ? Encoding.UTF8.GetString((database?.Prefix ?? default).Span) + string.Concat(words)
             : throw new UsageException($"write it as {form}, or with {Database.Name}");
@@ -140,8 +143,8 @@ internal sealed class QuotaCommand : CliCommand
     private static async Task<int> ChangeAsync(Invocation invocation, QuotasDocument present, string prefix, Quota? quota)
     {
         var name = QuotaGrid.NameOf(prefix);
-        if (!invocation.Get(Yes) && await new EvictionNotice(invocation, present).OfAsync(prefix, quota) is { } notice
-            && !await Consent.AskAsync(invocation.Shell, $"{notice}\n", "Nothing was changed."))
+        var notice = invocation.Get(Yes) ? null : await new EvictionNotice(invocation, present).OfAsync(prefix, quota);
+        if (notice is not null && !await Consent.AskAsync(invocation.Shell, $"{notice}\n", "Nothing was changed."))
         {
             return ExitCode.Failed;
         }

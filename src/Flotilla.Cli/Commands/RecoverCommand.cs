@@ -31,7 +31,8 @@ internal sealed class RecoverCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         var shell = invocation.Shell;
-        if (invocation.TryGet(Shard, out var only) == invocation.Get(AllShards))
+        var hasShard = invocation.TryGet(Shard, out var only);
+        if (hasShard == invocation.Get(AllShards))
         {
             throw new UsageException("give either --shard N or --all-shards");
         }
@@ -51,7 +52,7 @@ internal sealed class RecoverCommand : CliCommand
                 return CommonFlags.Explain(invocation, config.Outcome, config.Error);
             }
 
-            // A survivor that led a shard is still named as its leader.
+            // A surviving node that led a shard is still named as its leader, so also select the shards that lack a majority.
             HashSet<string> silent = [.. config.Document.Nodes.Where(static node => !node.Alive).Select(static node => node.Id)];
             shards = [.. config.Document.Shards
                 .Where(shard => shard.Leader is null || !ClusterProblems.HasMajority(shard, silent)).Select(static shard => shard.Id)];
@@ -63,11 +64,11 @@ internal sealed class RecoverCommand : CliCommand
         }
 
         // Check all shards before changing any. A shard that can't be recovered does not stop the others.
-        var (succeeded, refused) = await RequestForEachAsync(
+        var (recoverable, checkExit) = await RequestForEachAsync(
             invocation, client, [.. shards.Select(static shard => (shard, (string?)null))], confirm: false);
-        if (succeeded.Count == 0)
+        if (recoverable.Count == 0)
         {
-            return refused;
+            return checkExit;
         }
 
         if (!invocation.Get(Yes) && !await Consent.AskAsync(shell, "Are those nodes lost for good? ", "Nothing was changed."))
@@ -75,16 +76,17 @@ internal sealed class RecoverCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        var (recovered, failed) = await RequestForEachAsync(invocation, client, succeeded, confirm: true);
-        var exit = failed != ExitCode.Done ? failed : refused;
+        var (recovered, recoveryExit) = await RequestForEachAsync(invocation, client, recoverable, confirm: true);
+        var exit = recoveryExit != ExitCode.Done ? recoveryExit : checkExit;
 
         // The exit code for "unavailable" promises that nothing was changed.
         return exit == ExitCode.Unavailable && recovered.Count > 0 ? ExitCode.Failed : exit;
     }
 
     /// <summary>
-    /// Sends the request for each shard. Returns the shards that succeeded, each with the plan that was shown, and the exit code for the
-    /// failures.
+    /// Asks what the recovery of each shard would do, or with <paramref name="confirm"/> carries it out. A "plan" is the server's token
+    /// for the recovery that it has described; sending it back confirms exactly that recovery. Returns the shards that succeeded, each with
+    /// its plan if the server has sent one, and the exit code for the failures.
     /// </summary>
     private static async Task<(List<(int Shard, string? Plan)> Succeeded, int Exit)> RequestForEachAsync(
         Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)

@@ -53,12 +53,16 @@ internal sealed class RemoveNodeCommand : CliCommand
             invocation,
             async (client, wait, cancel) =>
             {
-                if (!revokes || isRevoked)
+                if (!revokes)
                 {
+                    return await client.RemoveNodeAsync(node, shard, wait, cancel);
+                }
+
+                if (isRevoked)
+                {
+                    // This request does not revoke again, but the final output must still report the revocation.
                     var removed = await client.RemoveNodeAsync(node, shard, wait, cancel);
-                    return isRevoked && removed.Document is { } document
-                        ? removed with { Document = document with { Revoked = true } }
-                        : removed;
+                    return removed.Document is { } document ? removed with { Document = document with { Revoked = true } } : removed;
                 }
 
                 var result = await client.RemoveNodeAndRevokeAsync(node, wait, cancel);

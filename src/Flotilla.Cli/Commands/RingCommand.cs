@@ -10,7 +10,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla ring</c>.</summary>
+/// <summary>
+/// <c>flotilla ring</c>. The "ring" is the consistent hashing that assigns the slots of the key space to shards. It has versions, and an
+/// upgrade moves each slot to the shard that the newest version chooses.
+/// </summary>
 internal sealed class RingCommand : CliCommand
 {
     private static readonly Toggle Yes = new("--yes", "Do not ask for confirmation");
@@ -164,17 +167,8 @@ internal sealed class RingCommand : CliCommand
             return true;
         }
 
-        await shell.Err.WriteAsync(
-            $"{Text(outlook.Moving)} of {Text(Slot.Count)} slots move while clients read and write. Type yes to continue: ");
-        await shell.Err.FlushAsync(shell.Stop);
-        using var input = new StreamReader(shell.StdIn());
-        if (string.Equals((await input.ReadLineAsync(shell.Stop))?.Trim(), "yes", StringComparison.OrdinalIgnoreCase))
-        {
-            return true;
-        }
-
-        await shell.Err.WriteLineAsync("Nothing was changed.");
-        return false;
+        var question = $"{Text(outlook.Moving)} of {Text(Slot.Count)} slots move while clients read and write. ";
+        return await Consent.AskAsync(shell, question, "Nothing was changed.");
     }
 
     private static int MovingOf(ShardDocument shard) =>

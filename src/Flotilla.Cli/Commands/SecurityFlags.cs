@@ -101,8 +101,13 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
         }
 
         // A router may use the certificate of any node or router. A node needs a certificate for its own name.
-        if (Credentials?.Set is { Identity: var named }
-            && (node is null ? named is null or { Kind: IdentityKind.User } : named != new Identity(IdentityKind.Node, node)))
+        if (Credentials?.Set is not { Identity: var named })
+        {
+            return;
+        }
+
+        var isUsable = node is null ? named is { Kind: not IdentityKind.User } : named == new Identity(IdentityKind.Node, node);
+        if (!isUsable)
         {
             invocation.Warn(
                 $"the certificate in --certs names {named?.ToString() ?? "nobody"}, so nodes with TLS refuse this process. Make one with "

@@ -98,8 +98,10 @@ internal sealed class SendBatchCommand : CliCommand
         if (results.FirstOrDefault(result => result.Outcome == worst).Error is { } error)
         {
             await shell.Out.FlushAsync(shell.Stop);
-            var hasSuccessfulNonGet = ops.Zip(results).Any(static done => done.First != "get" && done.Second.Outcome == CallOutcome.Ok);
-            if (!hasSuccessfulNonGet)
+
+            // The usual explanation may say that nothing was written, which is certain only if no command but a get has succeeded.
+            var mayHaveWritten = ops.Zip(results).Any(static done => done.First != "get" && done.Second.Outcome == CallOutcome.Ok);
+            if (!mayHaveWritten)
             {
                 return CommonFlags.Explain(invocation, worst, error);
             }
@@ -117,13 +119,14 @@ internal sealed class SendBatchCommand : CliCommand
     private static string DescribeFailures(IReadOnlyList<BatchResult> results)
     {
         const string perhaps = "may or may not have been done";
-        var unknown = Named(static outcome => outcome == CallOutcome.Unknown, perhaps, perhaps);
-        var missing = Named(static outcome => outcome is not (CallOutcome.Ok or CallOutcome.Unknown), "was not done", "were not done");
+        var unknown = Clause(static outcome => outcome == CallOutcome.Unknown, perhaps, perhaps);
+        var missing = Clause(static outcome => outcome is not (CallOutcome.Ok or CallOutcome.Unknown), "was not done", "were not done");
         return $"{unknown}{missing}the others stand.";
 
-        string Named(Func<CallOutcome, bool> which, string one, string several)
+        // Counts the commands with some outcomes. `one` and `several` are the singular and the plural of what happened to them.
+        string Clause(Func<CallOutcome, bool> which, string one, string several)
         {
-            // Each result is already on its own line.
+            // A few reasons are enough, because standard output has every result.
             const int shown = 3;
             var some = results.Index().Where(result => which(result.Item.Outcome)).ToArray();
             var reasons = some.Take(shown).Select(static result => $"command {result.Index + 1}: {Reason(result.Item.Error!)}");

@@ -9,6 +9,7 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla status</c>.</summary>
 internal sealed class StatusCommand : CliCommand
 {
+    /// <summary>The columns of the shard table that a narrow terminal may hide.</summary>
     private static readonly string[] Dispensable = ["commit", "term", "slots", "state"];
 
     public StatusCommand()
@@ -99,11 +100,16 @@ internal sealed class StatusCommand : CliCommand
 
         foreach (var problem in overview.Problems)
         {
-            // On a terminal the command gets its own line, so that it is easy to copy.
             var command = problem.Command is { } line ? CommonFlags.Reaching(invocation, line) : null;
+            if (!shell.ErrIsTerminal)
+            {
+                shell.Err.WriteLine((problem with { Command = command }).ToString());
+                continue;
+            }
+
+            // On a terminal the command gets its own line, so that it is easy to copy.
             var commands = problem.Check is { } check ? $"\n  Look first:\n    {check}\n  Last resort:\n    {command}" : $"\n    {command}";
-            shell.Err.WriteLine(!shell.ErrIsTerminal ? (problem with { Command = command }).ToString()
-                : Prose.Wrap(problem.Text, shell.Width, 2) + (command is null ? "" : commands));
+            shell.Err.WriteLine(Prose.Wrap(problem.Text, shell.Width, 2) + (command is null ? "" : commands));
         }
 
         return ExitCode.Done;
@@ -131,13 +137,14 @@ internal sealed class StatusCommand : CliCommand
                 (false, true) => "partitioned",
                 _ => "no",
             };
+            var storage = node.Memory?.Storage;
             string[] cells =
             [
                 node.Id, node.Http ?? "-", node.Rpc ?? "-", alive, Text(node.Leads), node.Answers ? Text(node.Replicas) : "-",
                 node.Answers ? About(node.Keys, node.Approximate) : "-",
                 node.Memory is { Budget: > 0 } memory ? $"{memory.Used * 100 / memory.Budget}%" : "-", node.Release ?? "-",
-                node.Memory?.Storage is { } files ? $"{(files.OnDisk + (1 << 20) - 1) >> 20} MiB" : "-",
-                node.Memory?.Storage is { } read && read.Hits + read.Misses > 0 ? $"{read.Hits * 100 / (read.Hits + read.Misses)}%" : "-",
+                storage is null ? "-" : $"{MebibytesRoundedUp(storage.OnDisk)} MiB",
+                storage is null ? "-" : HitRate(storage),
             ];
             grid.Add(hasZones ? [.. cells, node.Zone ?? "-"] : cells);
         }
@@ -252,6 +259,14 @@ internal sealed class StatusCommand : CliCommand
     }
 
     private static string Size(long bytes) => string.Create(CultureInfo.InvariantCulture, $"{bytes / 1048576.0:0.0} MiB");
+
+    private static long MebibytesRoundedUp(long bytes) => (bytes + (1 << 20) - 1) >> 20;
+
+    private static string HitRate(StorageDocument storage)
+    {
+        var reads = storage.Hits + storage.Misses;
+        return reads > 0 ? $"{storage.Hits * 100 / reads}%" : "-";
+    }
 
     private static bool IsOut(MoveDocument move) => string.Equals(move.Direction, "out", StringComparison.Ordinal);
 

@@ -63,7 +63,10 @@ internal sealed class TransferLeaderCommand : CliCommand
             var known = config.Document.Shards.FirstOrDefault(one => one.Id == shard);
             var leader = known?.Leader;
             _firstLeader ??= leader;
-            if (known is null || (leader is not null && leader == _firstLeader))
+
+            // The request is also sent for an unknown shard, so that the server reports the error.
+            var firstLeaderStillLeads = leader is not null && leader == _firstLeader;
+            if (known is null || firstLeaderStillLeads)
             {
                 return await client.TransferLeadershipAsync(shard, node: null, wait, cancel);
             }

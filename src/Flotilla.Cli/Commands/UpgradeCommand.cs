@@ -10,7 +10,10 @@ using Flotilla.Server;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary><c>flotilla upgrade</c>.</summary>
+/// <summary>
+/// <c>flotilla upgrade</c>. A shard's "format level" is the version of the formats that it writes. It stays at the old level during a
+/// rolling upgrade, so that a rollback is possible, and rises when the operator finishes the upgrade.
+/// </summary>
 internal sealed class UpgradeCommand : CliCommand
 {
     private const int ShownKeys = 20;
@@ -45,7 +48,8 @@ internal sealed class UpgradeCommand : CliCommand
     {
         using (var client = new FlotillaClient(CommonFlags.ClientOptions(invocation)))
         {
-            await NameDatabaseKeysAsync(invocation.Shell, client, (await client.ConfigAsync(invocation.Shell.Stop)).Document?.Shards ?? []);
+            var config = await client.ConfigAsync(invocation.Shell.Stop);
+            await WarnOfDatabaseKeysAsync(invocation.Shell, client, config.Document?.Shards ?? []);
         }
 
         return await ChangeRun.FollowAsync(
@@ -55,14 +59,15 @@ internal sealed class UpgradeCommand : CliCommand
     }
 
     /// <summary>Lists the existing records that become part of Redis databases when the upgrade is finished.</summary>
-    private static async Task NameDatabaseKeysAsync(Shell shell, FlotillaClient client, IReadOnlyList<ShardDocument> shards)
+    private static async Task WarnOfDatabaseKeysAsync(Shell shell, FlotillaClient client, IReadOnlyList<ShardDocument> shards)
     {
         if (shards.Count == 0 || shards.Any(static shard => shard.FormatLevel >= FormatLevel.RedisDatabases))
         {
             return;
         }
 
-        var (keys, error) = (new List<byte[]>(), (CallError?)null);
+        var keys = new List<byte[]>();
+        CallError? error = null;
         await foreach (var page in client.ScanAsync(RedisDatabase.Mark.ToArray(), cancel: shell.Stop))
         {
             error = page.Error;
@@ -127,16 +132,20 @@ internal sealed class UpgradeCommand : CliCommand
         }
 
         shards.Write(shell);
-        foreach (var line in Standing(status.Upgrade))
+        foreach (var line in DescribeProgress(status.Upgrade))
         {
             shell.Err.WriteLine(line);
         }
 
-        await NameDatabaseKeysAsync(shell, client, status.Upgrade?.Newest >= FormatLevel.RedisDatabases ? status.Shards : []);
+        if (status.Upgrade?.Newest >= FormatLevel.RedisDatabases)
+        {
+            await WarnOfDatabaseKeysAsync(shell, client, status.Shards);
+        }
+
         return ExitCode.Done;
     }
 
-    private static IEnumerable<string> Standing(UpgradeDocument? upgrade) => upgrade switch
+    private static IEnumerable<string> DescribeProgress(UpgradeDocument? upgrade) => upgrade switch
     {
         null => ["no upgrade is under way"],
         { InTheWay: { Count: > 0 } inTheWay } => [$"format level {Text(upgrade.Newest)} can't be reached yet:", .. inTheWay],

@@ -105,7 +105,7 @@ internal sealed class UserCommand : CliCommand
         }
 
         // Removing all permissions needs an explicit word, so that a forgotten argument can't remove them by accident.
-        var sent = permissions is [None] ? [] : Array.ConvertAll(permissions, PermissionOf);
+        var sent = permissions is [None] ? [] : Array.ConvertAll(permissions, ToServerSyntax);
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         return step switch
         {
@@ -121,7 +121,7 @@ internal sealed class UserCommand : CliCommand
     }
 
     /// <summary>Converts a permission to the server's syntax: <c>read=a/</c> becomes <c>read a/</c>.</summary>
-    private static string PermissionOf(string text) => text.Split('=', 2) switch
+    private static string ToServerSyntax(string text) => text.Split('=', 2) switch
     {
         [("read" or "write" or "channels") and var what, var prefix] => prefix.Length > 0 ? $"{what} {prefix}" : what,
         ["no-channels" or "backup" or "operate" or "admin"] => text,
@@ -132,7 +132,7 @@ internal sealed class UserCommand : CliCommand
                 + "or none alone is needed"),
     };
 
-    private static string PermissionsOf(IReadOnlyCollection<string> permissions) =>
+    private static string ShowPermissions(IReadOnlyCollection<string> permissions) =>
         permissions.Count == 0 ? None : string.Join(", ", permissions);
 
     private static async Task<int> ListAsync(Invocation invocation, FlotillaClient client)
@@ -149,16 +149,16 @@ internal sealed class UserCommand : CliCommand
             return ExitCode.Done;
         }
 
-        var mayEnd = found.Users.Any(static user => user.Ends is not null);
+        var hasExpiringTokens = found.Users.Any(static user => user.Ends is not null);
         var hasDatabases = found.Users.Any(static user => user.RedisDatabase is not null);
 
         // Scripts read these column names from the tab-separated output. They are the names of the JSON fields.
-        string[] columns = mayEnd ? ["user", "rights", "tokens", "ends"] : ["user", "rights", "tokens"];
+        string[] columns = hasExpiringTokens ? ["user", "rights", "tokens", "ends"] : ["user", "rights", "tokens"];
         var grid = new Grid("users", hasDatabases ? [.. columns, "Redis database"] : columns);
         foreach (var user in found.Users)
         {
-            string[] cells = [user.Name, PermissionsOf(user.Rights), user.Tokens.ToString(CultureInfo.InvariantCulture)];
-            cells = mayEnd ? [.. cells, string.Join(", ", (user.Ends ?? []).Select(static end => end ?? "never"))] : cells;
+            string[] cells = [user.Name, ShowPermissions(user.Rights), user.Tokens.ToString(CultureInfo.InvariantCulture)];
+            cells = hasExpiringTokens ? [.. cells, string.Join(", ", (user.Ends ?? []).Select(static end => end ?? "never"))] : cells;
             grid.Add(hasDatabases ? [.. cells, user.RedisDatabase ?? "-"] : cells);
         }
 
@@ -182,7 +182,7 @@ internal sealed class UserCommand : CliCommand
         else
         {
             var more = user.RedisDatabase is null ? "" : $"; Redis database {user.RedisDatabase}";
-            invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {PermissionsOf(user.Rights)}{more}"));
+            invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {ShowPermissions(user.Rights)}{more}"));
         }
 
         if (given is not null && user.RedisDatabase is null)

@@ -67,6 +67,8 @@ internal sealed class MasterCommand : CliCommand
         }
 
         var rules = isScaled ? ScaleFlags.Read(invocation, workers.Length, 1000, shardsPerNode: 1) : null;
+
+        // If all workers are on this machine, FirstOrDefault returns an empty address, whose port is 0.
         if (rules is not null && workers.FirstOrDefault(static worker => !IsOnThisMachine(worker)) is { Port: not 0 } elsewhere)
         {
             throw new UsageException(
@@ -79,6 +81,8 @@ internal sealed class MasterCommand : CliCommand
         var shell = invocation.Shell;
         var log = TextWriter.Synchronized(shell.Err);
         using var stop = InputMonitor.Start(invocation.Get(NodeCommand.ExitWithInput), shell);
+
+        // FormAsync returns when the cluster works. Its result is a task that goes on adding the workers that have not answered yet.
         Task latecomers;
         try
         {

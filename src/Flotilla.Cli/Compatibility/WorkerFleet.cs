@@ -77,18 +77,19 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
         var problem = _attempts.ProblemOf(name, File.Exists(log) ? File.ReadLines(log).LastOrDefault() : null);
         if (_attempts.Begin(name, time.GetElapsedTime(0)))
         {
+            // A first attempt begins with an empty directory. A retry keeps the directory of the earlier attempt.
             if (problem is null)
             {
                 NodeDirectory.SetAside(directory);
             }
 
-            Start(name, first with { Port = port }, directory, member);
+            Launch(name, first with { Port = port }, directory, member);
         }
 
         return problem;
     }
 
-    private void Start(string name, HostPort rpc, string directory, HostPort member)
+    private void Launch(string name, HostPort rpc, string directory, HostPort member)
     {
         Directory.CreateDirectory(directory);
         string[] node =
@@ -97,8 +98,8 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
             "--rpc", rpc.ToString(), "--data-dir", directory, "--join", member.ToString(),
         ];
 
-        // A separate session, so that Ctrl-C in the master's terminal does not reach the worker. The command line is the one that
-        // the launcher uses for workers.
+        // setsid starts a separate session, so that Ctrl-C in the master's terminal does not reach the worker. `exec -a` gives the process
+        // the name bin/worker, as the launcher does for workers. In the outer shell, $0 is the log file, and "$@" is the node's command.
         const string Detached = "exec setsid bash -c 'exec -a bin/worker \"$@\"' bash \"$@\" </dev/null >>\"$0\" 2>&1";
         var start = new ProcessStartInfo("/bin/sh", ["-c", Detached, directory + ".log", .. ChildProcess.OwnCommand, .. node]);
         Processes.ForgetSettings(start);

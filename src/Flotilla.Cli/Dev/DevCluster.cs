@@ -16,6 +16,8 @@ internal sealed class DevCluster(
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan ProbeTimeout = TimeSpan.FromMilliseconds(500);
     private readonly Lock _gate = new();
+
+    // Wakes WatchAsync when a process was started, or when one that was restarted by hand has appeared or exited.
     private readonly SemaphoreSlim _changed = new(0);
     private readonly HashSet<string> _killedForRestart = new(StringComparer.Ordinal);
     private readonly HashSet<ChildProcess> _removed = [];
@@ -147,7 +149,7 @@ internal sealed class DevCluster(
         return null;
     }
 
-    /// <summary>Monitors the processes until asked to stop (returns true) or until no node is left.</summary>
+    /// <summary>Reports each process that exits. Returns true when asked to stop, and false when no node is left.</summary>
     public async Task<bool> WatchAsync(CancellationToken stop)
     {
         var reported = new HashSet<ChildProcess>();
@@ -157,6 +159,7 @@ internal sealed class DevCluster(
         var change = _changed.WaitAsync(CancellationToken.None);
         while (true)
         {
+            // Sleep until a child exits, a process starts or is restarted by hand (`change`), or the user stops the cluster.
             var alive = Children.Where(child => !reported.Contains(child)).ToList();
             _ = await Task.WhenAny(alive.Select(c => (Task)c.Ended).Append(stopped.Task).Append(change));
             if (stopped.Task.IsCompleted)
@@ -203,13 +206,13 @@ internal sealed class DevCluster(
     public async Task StopAsync()
     {
         var children = Children;
-        var others = Nodes.Where(node => Find(node.Name) is null).ToList();
+        var externalNodes = Nodes.Where(node => Find(node.Name) is null).ToList();
         foreach (var child in children)
         {
             child.RequestExit();
         }
 
-        await Task.WhenAll(others.Select(StopExternalNodeAsync));
+        await Task.WhenAll(externalNodes.Select(StopExternalNodeAsync));
 
         var all = Task.WhenAll(children.Select(c => c.Ended));
         if (!await EndsInTimeAsync(all))
@@ -285,7 +288,8 @@ internal sealed class DevCluster(
         // By the convention of Unix, a process that a signal has killed has the exit code 128 plus the signal's number.
         var how = code > 128 ? $"was killed by signal {code - 128}" : $"exited with code {code}";
         await say.WriteLineAsync($"{gone.Plan.Name} (pid {gone.Id}) {how}; its log is {LogOf(gone.Plan)}");
-        if (code is not (0 or > 128))
+        var hasFailedByItself = code is not (0 or > 128);
+        if (hasFailedByItself)
         {
             foreach (var line in gone.Tail.TakeLast(5))
             {
@@ -299,6 +303,7 @@ internal sealed class DevCluster(
     /// <summary>Reports each time that a process is restarted in another terminal, and each time that it exits again.</summary>
     private async Task FollowAsync(ExitedProcess one, CancellationToken stop)
     {
+        // If Find has a process of that name, this class has restarted it as a child, and WatchAsync monitors it instead.
         while (await ReadyAsync(one.Plan, stop) && Find(one.Plan.Name) is null)
         {
             one.IsBack = true;
@@ -386,6 +391,7 @@ internal sealed class DevCluster(
             set => _isBack = value;
         }
 
+        /// <summary>The task of <see cref="FollowAsync"/> for this process.</summary>
         public Task Followed { get; set; } = Task.CompletedTask;
     }
 }

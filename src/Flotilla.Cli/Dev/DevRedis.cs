@@ -11,9 +11,9 @@ namespace Flotilla.Cli.Dev;
 /// ports itself, and reports afterwards which ones it got.
 /// </summary>
 /// <param name="firstPort">Node i gets this port + i, and its other ports at fixed offsets above; null for none.</param>
-/// <param name="needed">The other ports of the cluster.</param>
+/// <param name="reservedPorts">The other ports of the cluster, which must not be used for Redis.</param>
 /// <param name="masterName">The master's name for clients of Redis Sentinel; null for the default.</param>
-internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string? masterName)
+internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> reservedPorts, string? masterName)
 {
     /// <summary>The offset of a node's Redis Cluster port from its standalone Redis port.</summary>
     public const int ClusterOffset = 100;
@@ -26,12 +26,12 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string?
     private const string SingleFlag = "--resp";
     private const string SentinelFlag = "--resp-sentinel";
 
-    private readonly Dictionary<string, NodeDocument> _known = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, NodeDocument> _reportedByNode = new(StringComparer.Ordinal);
 
     /// <summary>Adds the flags for its Redis ports to a node's command line.</summary>
     public DevProcess Serve(DevProcess node)
     {
-        var ports = PortsOf(node).FindAll(one => !needed.Contains(one.Port));
+        var ports = PortsOf(node).FindAll(one => !reservedPorts.Contains(one.Port));
         if (!ports.Exists(static one => one.Flag == SingleFlag))
         {
             ports.RemoveAll(static one => one.Flag == SentinelFlag); // A node refuses a Sentinel port without a standalone port.
@@ -59,34 +59,36 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string?
             using var client = new FlotillaClient(options with { Endpoints = [node.Http] });
             if ((await client.ConfigAsync(cancel)).Document?.Nodes.FirstOrDefault(one => one.Id == node.Name) is { } own)
             {
-                _known[node.Name] = own;
+                _reportedByNode[node.Name] = own;
             }
         }
     }
 
     /// <summary>The address at which a node acts as a standalone Redis; null for none.</summary>
-    public HostPort? SingleOf(DevProcess node) => _known.GetValueOrDefault(node.Name)?.Resp is { } text ? HostPort.Parse(text) : null;
+    public HostPort? SingleOf(DevProcess node) =>
+        _reportedByNode.GetValueOrDefault(node.Name)?.Resp is { } text ? HostPort.Parse(text) : null;
 
     /// <summary>The address of a node that speaks Redis Cluster; null for none.</summary>
     public HostPort? ClusterOf(DevProcess node) =>
-        _known.GetValueOrDefault(node.Name)?.RespCluster is { } text ? HostPort.Parse(text) : null;
+        _reportedByNode.GetValueOrDefault(node.Name)?.RespCluster is { } text ? HostPort.Parse(text) : null;
 
     /// <summary>The address of a node that answers as Redis Sentinel; null for none.</summary>
     public HostPort? SentinelOf(DevProcess node) =>
-        _known.GetValueOrDefault(node.Name)?.RespSentinel is { } text ? HostPort.Parse(text) : null;
+        _reportedByNode.GetValueOrDefault(node.Name)?.RespSentinel is { } text ? HostPort.Parse(text) : null;
 
     /// <summary>The ports that a node was assigned, but did not get.</summary>
-    public IEnumerable<int> MissingOf(DevProcess node) => !_known.ContainsKey(node.Name) ? []
+    public IEnumerable<int> MissingOf(DevProcess node) => !_reportedByNode.ContainsKey(node.Name) ? []
         : PortsOf(node).Select(static one => one.Port)
             .Where(port => port != SingleOf(node)?.Port && port != ClusterOf(node)?.Port && port != SentinelOf(node)?.Port);
 
     private List<(string Flag, int Port)> PortsOf(DevProcess node)
     {
-        if (firstPort + DevPlan.NumberOf(node) is not { } port)
+        if (firstPort is null)
         {
             return [];
         }
 
+        var port = firstPort.Value + DevPlan.NumberOf(node);
         List<(string Flag, int Port)> ports = [(SingleFlag, port), ("--resp-cluster", port + ClusterOffset)];
         if (port + SentinelOffset <= IPEndPoint.MaxPort)
         {

@@ -38,6 +38,7 @@ internal static class ClusterChecks
             return [Bad("status", $"{status.Node} has not learned yet which shards there are. Ask another node with --endpoint.")];
         }
 
+        // The problems that the cluster itself reports come first. A check without such a problem gets its default diagnosis.
         var problems = (status.Problems ?? [])
             .Select(static one => new Diagnosis(CheckOf(one), one.Level, one.Text, one.Command) { LookFirst = one.Check })
             .ToLookup(static finding => finding.Check, StringComparer.Ordinal);
@@ -136,8 +137,11 @@ internal static class ClusterChecks
         }
 
         yield return Ok("addresses", $"{id} answers at {node.Http}.");
-        yield return (facts["wal_sync_seconds_sum"], facts["wal_sync_seconds_count"]) is ({ } seconds, { } count and >= EnoughSyncs)
-            ? Sync($"of {id} since its start", TimeSpan.FromSeconds(seconds / count))
+
+        // Each metric is null if the node does not report it.
+        var syncCount = facts["wal_sync_seconds_count"];
+        yield return facts["wal_sync_seconds_sum"] is { } seconds && syncCount >= EnoughSyncs
+            ? Sync($"of {id} since its start", TimeSpan.FromSeconds(seconds / syncCount.Value))
             : Unchecked("sync", $"{id} has synced fewer than {EnoughSyncs} times, which gives no reliable mean.");
         yield return (facts["disk_free_bytes"], facts["disk_reserve_bytes"]) is ({ } free, { } reserve)
             ? FreeSpace($"on {id}", (long)free, (long)reserve)

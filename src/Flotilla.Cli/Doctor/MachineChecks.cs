@@ -16,10 +16,10 @@ internal static class MachineChecks
     private const long UsualReserve = 256L << 20;
     private const int EnoughFiles = 8192;
 
-    private static readonly string[] NeedSettings = ["ports", "addresses", "certificates"];
+    private static readonly string[] ChecksThatNeedSettings = ["ports", "addresses", "certificates"];
 
     /// <summary>Replacing a CA takes longer than renewing a certificate.</summary>
-    private static readonly TimeSpan ReplaceAhead = TimeSpan.FromDays(60);
+    private static readonly TimeSpan ReplaceCaAhead = TimeSpan.FromDays(60);
 
     public static IReadOnlyList<Diagnosis> Of(MachineFacts facts) =>
     [
@@ -29,7 +29,7 @@ internal static class MachineChecks
         OpenFiles(facts.MaxOpenFiles, facts.Disk?.Process),
         Memory(facts.MemoryBytes, facts.Settings.Memory),
         .. facts.Settings.Options is null
-            ? NeedSettings.Select(static check => Unchecked(check, "This needs valid settings of a node."))
+            ? ChecksThatNeedSettings.Select(static check => Unchecked(check, "This needs valid settings of a node."))
             : [.. facts.Ports.Select(port => Port(port, facts)), .. Addresses(facts), Certificates(facts)],
     ];
 
@@ -115,10 +115,10 @@ internal static class MachineChecks
     {
         var (flag, address, failure) = port;
         var isUsed = failure?.SocketErrorCode == SocketError.AddressAlreadyInUse;
-        var twin = facts.Ports.TakeWhile(other => other != port).FirstOrDefault(other => Overlap(other.Address, address));
-        if (twin is not null)
+        var earlierWithSamePort = facts.Ports.TakeWhile(other => other != port).FirstOrDefault(other => Overlap(other.Address, address));
+        if (earlierWithSamePort is not null)
         {
-            return Bad("ports", $"{twin.Flag} and {flag} both have port {address.Port}. Give each a port of its own.");
+            return Bad("ports", $"{earlierWithSamePort.Flag} and {flag} both have port {address.Port}. Give each a port of its own.");
         }
 
         if (failure is null)
@@ -164,7 +164,7 @@ internal static class MachineChecks
             null => Warning(Check, "Whoever reaches the ports can read and change everything. Use --certs (docs/operate/security.md)."),
             { AuthorityLeft.Ticks: <= 0 } => Bad(Check, "The CA has expired. Replace it (docs/operate/security.md)."),
             { Refusal: { } refusal } => Bad(Check, $"Other nodes refuse the certificate: {refusal}. {Renew}"),
-            { AuthorityLeft: var left } when left < ReplaceAhead =>
+            { AuthorityLeft: var left } when left < ReplaceCaAhead =>
                 Warning(Check, $"The CA expires in {Span(left)}. Replace it, and all certificates (docs/operate/security.md)."),
             { Left: var left } when left < RenewAhead => Warning(Check, $"The certificate expires in {Span(left)}. {Renew}"),
             var (left, ofAuthority, _) => Ok(Check, $"The certificate is valid for {Span(left)}, and the CA for {Span(ofAuthority)}."),

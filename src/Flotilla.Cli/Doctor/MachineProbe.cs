@@ -62,9 +62,13 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
     {
         try
         {
-            var host = IPAddress.TryParse(address.Host, out var literal) ? literal
-                : (await ResolveAsync(address.Host, stop)).MinBy(static one => one.AddressFamily)
-                    ?? throw new SocketException((int)SocketError.NoData);
+            if (!IPAddress.TryParse(address.Host, out var host))
+            {
+                // The lowest address family is IPv4, which is preferred to IPv6.
+                var resolved = await ResolveAsync(address.Host, stop);
+                host = resolved.MinBy(static one => one.AddressFamily) ?? throw new SocketException((int)SocketError.NoData);
+            }
+
             using var socket = new Socket(host.AddressFamily, SocketType.Stream, ProtocolType.Tcp);
             socket.Bind(new IPEndPoint(host, address.Port));
             return new PortFacts(flag, address, null);
@@ -110,6 +114,8 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
     private async Task<List<string>> AddressWarningsAsync(NodeOptions node)
     {
         var log = new KeptLog();
+
+        // A node that listens on all interfaces advertises the host that --initial-cluster names for it. A joining node has no such entry.
         var own = node.Enters ? node.Rpc : HostPort.Parse(node.InitialCluster.First(member => member.Node == node.NodeId).Rpc);
         await new AddressCheck(log, ResolveAsync).CheckAsync(node, Advertised(node.Http), Advertised(node.Rpc), stop);
         return log.Lines;

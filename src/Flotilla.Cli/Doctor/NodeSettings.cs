@@ -32,11 +32,15 @@ internal sealed record NodeSettings
         var (shell, settings) = (invocation.Shell, new NodeSettings());
         try
         {
+            // Read the flags in a shell whose standard error collects the warnings. Each setting is stored at once, so that an invalid flag
+            // does not lose the earlier ones.
             var node = invocation.In(
                 new Shell { Runner = shell.Runner, StdIn = shell.StdIn, StdOut = Stream.Null, Err = warnings, Env = file ?? shell.Env });
             settings = settings with { DataDir = node.WrittenAnywhere(NodeCommand.DataDir) };
             node.Check(flags);
             settings = settings with { Memory = node.TryGet(NodeFlags.Memory, out var memory) ? memory : null };
+
+            // --data-dir and --memory can be checked alone. Anything else means that the user has given the settings of a whole node.
             var hasOtherFlags = node.Typed(flags.Except([NodeCommand.DataDir, NodeFlags.Memory])).Length > 0;
             if (file is not null || hasOtherFlags || node.Has(NodeCommand.NodeName))
             {

@@ -104,13 +104,14 @@ internal static class Readers
         value = 0;
         var (suffix, factor) = Array.Find(SizeUnits, u => text.EndsWith(u.Suffix, StringComparison.OrdinalIgnoreCase));
         var digits = suffix is null ? text : text[..^suffix.Length];
+        var unitBytes = suffix is null ? 1 : factor;
         if (!double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var number)
-            || !double.IsFinite(number) || number * (suffix is null ? 1 : factor) > max)
+            || !double.IsFinite(number) || number * unitBytes > max)
         {
             return false;
         }
 
-        value = (long)(number * (suffix is null ? 1 : factor));
+        value = (long)(number * unitBytes);
         return value >= min;
     };
 
@@ -141,9 +142,9 @@ internal static class Readers
 
     /// <summary>Addresses separated by commas; each may begin with <c>http://</c>.</summary>
     public static bool Addresses(string text, out IReadOnlyList<HostPort> value, out string expected) =>
-        Addresses(text, port: null, out value, out expected);
+        Addresses(text, defaultPort: null, out value, out expected);
 
-    private static bool Addresses(string text, int? port, out IReadOnlyList<HostPort> value, out string expected)
+    private static bool Addresses(string text, int? defaultPort, out IReadOnlyList<HostPort> value, out string expected)
     {
         var list = new List<HostPort>();
         value = list;
@@ -158,8 +159,9 @@ internal static class Readers
                 return false;
             }
 
+            // A URL without a port gets the default port, if there is one.
             if (!HostPort.TryParse(plain, out var address, out _)
-                && !(isUrl && port is not null && HostPort.TryParse($"{plain}:{port}", out address, out _)))
+                && !(isUrl && defaultPort is not null && HostPort.TryParse($"{plain}:{defaultPort}", out address, out _)))
             {
                 expected = "addresses such as http://127.0.0.1:8001 or 127.0.0.1:8001 (several with commas) are needed";
                 return false;

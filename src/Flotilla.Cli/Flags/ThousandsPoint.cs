@@ -14,6 +14,7 @@ internal static partial class ThousandsPoint
     /// <summary>Rewrites the number so that it can only be a fraction: 3.600 becomes 3.6, and 3.625 becomes 3.6250.</summary>
     public static string Fraction(string number) => number is [.., '0'] ? number.TrimEnd('0').TrimEnd('.') : $"{number}0";
 
+    // One to three digits, a point, and exactly three digits, but not as part of a longer, negative or exponential number.
     [GeneratedRegex(@"(?<![0-9-])[1-9][0-9]{0,2}\.[0-9]{3}(?![0-9eE])", RegexOptions.None, matchTimeoutMilliseconds: 1000)]
     private static partial Regex Ambiguous();
 }

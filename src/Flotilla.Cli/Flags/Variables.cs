@@ -29,9 +29,14 @@ internal sealed partial class Variables
     /// <summary>The variables that match no setting, each with the setting that was probably intended, or null.</summary>
     /// <param name="known">The variables of all settings.</param>
     public IEnumerable<(string Name, string? Suggestion)> Unknown(IReadOnlyCollection<string> known) =>
-        _values.Keys.Except(known, StringComparer.Ordinal).Order(StringComparer.Ordinal)
-            .Select(name => (name, Suggestions.Nearest(name[Prefix.Length..], known.Select(static k => k[Prefix.Length..])) is { } near
-                ? Prefix + near : null));
+        _values.Keys.Except(known, StringComparer.Ordinal).Order(StringComparer.Ordinal).Select(name => (name, SuggestionFor(name, known)));
+
+    // Names are compared without their common prefix, which would make all of them look similar.
+    private static string? SuggestionFor(string name, IReadOnlyCollection<string> known)
+    {
+        var nearest = Suggestions.Nearest(name[Prefix.Length..], known.Select(static other => other[Prefix.Length..]));
+        return nearest is null ? null : Prefix + nearest;
+    }
 
     // Shells and systemd remove the quotes in an env file; `docker run --env-file` keeps them.
     private static string Unquoted(string value) => value switch

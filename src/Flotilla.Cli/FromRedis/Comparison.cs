@@ -44,7 +44,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     {
         var keys = await source.CountAsync(NotCopied);
 
-        // Records of a database that is empty in Redis are never deleted, because the user has probably named the wrong Redis.
+        // Records of a database that is empty in Redis are never deleted, because the user has probably named the wrong Redis. So a run
+        // that deletes asks Redis which databases are empty now. Other runs treat only the databases that they do not read as empty.
         var empty = await source.Databases.ToAsyncEnumerable()
             .Where(async (database, _) => deletesExtra ? await source.IsEmptyAsync(database) : !source.Has(database))
             .ToListAsync(retries.Stop);
@@ -88,10 +89,13 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                 // Records of other databases are not extra records.
                 .Where(record => !prefix.IsEmpty || RedisDatabase.PrefixLength(record.Key) == 0)
                 .Where(record => Glob.Matches(source.Match, record.Key.AsSpan(prefix.Length)));
+
+            // Group the records by the Redis server that would have them. An empty database has no server, and all its keys are absent.
             foreach (var owned in records.GroupBy(record => isEmpty ? null : source.OwnerOf(database, record.Key[prefix.Length..])))
             {
-                var expiries = owned.Key is null ? owned.Select(static _ => KeyReader.Absent)
-                    : await KeyReader.ExpiriesAsync(owned.Key, owned.Select(record => record.Key[prefix.Length..]));
+                var server = owned.Key;
+                var expiries = server is null ? owned.Select(static _ => KeyReader.Absent)
+                    : await KeyReader.ExpiriesAsync(server, owned.Select(record => record.Key[prefix.Length..]));
                 var extra = new List<(byte[] Key, RecordDocument Item)>();
                 foreach (var (record, inRedis) in owned.Zip(expiries))
                 {
@@ -128,9 +132,15 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         var results = await SendAsync(extra.ConvertAll(record => BatchCommand.Delete(record.Key, record.Item.Version)));
         foreach (var (record, result) in extra.Zip(results))
         {
-            var stays = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
-            Differences.Add(ExtraReason, record.Key, stays ? 1 : 0);
-            Deleted += stays ? 0 : 1;
+            var wasRewritten = result is { Outcome: CallOutcome.VersionMismatch, Version: not null };
+            if (wasRewritten)
+            {
+                Differences.Add(ExtraReason, record.Key);
+            }
+            else
+            {
+                Deleted++;
+            }
         }
     }
 
@@ -156,13 +166,17 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     {
         // Collections and large hashes are compared afterwards, page by page. All other values are compared at once.
         var paged = new Dictionary<SourceKey, BatchResult>();
-        foreach (var (key, record) in keys.Zip(await SendAsync(keys.ConvertAll(key => BatchCommand.Get(RecordKeyOf(master, key.Key))))))
+        var records = await SendAsync(keys.ConvertAll(key => BatchCommand.Get(RecordKeyOf(master, key.Key))));
+        foreach (var (key, record) in keys.Zip(records))
         {
             if (key.IsCollection || (key.Type == RecordType.Hash && record.Type is ShownValue.LargeHash))
             {
                 paged[key] = record;
+                continue;
             }
-            else if (DifferenceOf(key, record, IsSame(key.Value, new ShownValue(record.Value, record.Type).ToStored())) is { } difference)
+
+            var storedValue = new ShownValue(record.Value, record.Type).ToStored();
+            if (DifferenceOf(key, record, IsSame(key.Value, storedValue)) is { } difference)
             {
                 Differences.Add(difference, RecordKeyOf(master, key.Key));
             }
@@ -238,6 +252,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
     private bool ExpiresSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 
+    // 0 means that the key never expires.
     private bool IsSameExpiry(long one, long other) => (one == 0) == (other == 0) && Math.Abs(one - other) <= toleranceMs;
 
     private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) => commands.Count == 0 ? []

@@ -33,9 +33,12 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     /// <param name="isFinal">Whether to start over after an interrupted copy, whose keys may have changed since.</param>
     public async Task RunAsync(string name, string path, bool force, bool isFinal)
     {
+        // This text identifies the copy, so that a progress file of another source or another cluster is not resumed.
         var copy = $"{name} into {(await retries.ReadAsync(() => client.StatusAsync(retries.Stop))).ClusterId}";
         var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition());
         var earlier = CopyProgress.Read(path);
+
+        // A new copy must not overwrite records. A resumed one finds the records that it has written itself.
         if (earlier?.Copy != copy && !force)
         {
             foreach (var database in source.Databases.Where(source.Has))
@@ -59,8 +62,9 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         }
 
         _read = progress.Position.Keys;
-        var total = await source.CountAsync();
-        await retries.ShowAsync("copying", source.Match is [(byte)'*'] ? total : 0, () => Interlocked.Read(ref _read), async () =>
+        var allKeys = await source.CountAsync();
+        var total = source.Match is [(byte)'*'] ? allKeys : 0; // How many keys match any other pattern is unknown.
+        await retries.ShowAsync("copying", total, () => Interlocked.Read(ref _read), async () =>
         {
             await using var pages = source.ScanAsync(progress.Position).GetAsyncEnumerator(CancellationToken.None);
             var position = progress.Position;

@@ -66,9 +66,13 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         var hashes = new List<(byte[] Key, ReadOnlyMemory<byte>[] Names)>();
         foreach (var key in keys)
         {
-            if ((key.Refusal ?? (IsGarnetHyperLogLog(key.Value) ? "HyperLogLog in the format of Garnet" : null)) is { } loss)
+            if (key.Refusal is { } refusal)
             {
-                losses.Add((loss, key.Key));
+                losses.Add((refusal, key.Key));
+            }
+            else if (IsGarnetHyperLogLog(key.Value))
+            {
+                losses.Add(("HyperLogLog in the format of Garnet", key.Key));
             }
             else if (HashValue.Read(key.Value) is { } hash)
             {
@@ -99,14 +103,15 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     {
         // A value of unknown size is fetched alone.
         var measured = await MeasureAsync(link, keys);
-        var groups = Groups(measured, static key => key.Key.Length + (key.IsFetchedWhole ? key.Bytes ?? GroupBytes : 0), GroupBytes);
+        var groups = GroupsUpTo(measured, static key => key.Key.Length + (key.IsFetchedWhole ? key.Bytes ?? GroupBytes : 0), GroupBytes);
         foreach (var group in groups)
         {
             yield return await FetchAsync(link, group);
         }
     }
 
-    // Returns null if the server lacks this command, and so has no fields that expire.
+    // Returns the keys of the hashes in which one of the named fields has an expiry. Returns null if the server lacks HPTTL, and so has no
+    // fields that expire.
     private static async Task<List<byte[]>?> WithExpiringFieldAsync(RedisLink link, List<(byte[] Key, ReadOnlyMemory<byte>[] Names)> hashes)
     {
         var left = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
@@ -140,32 +145,37 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     private static bool IsGarnetHyperLogLog(byte[] value) =>
         value is { Length: >= 16 } and [0, 0, 0, 0 or 1, (byte)'L', (byte)'L', (byte)'Y', (byte)'H', ..];
 
-    // A group may exceed the limit only if it has a single key.
-    private static IEnumerable<List<Measured>> Groups(List<Measured> keys, Func<Measured, long> weightOf, long limit)
+    // Splits keys into groups whose total weight is within the limit. A group may exceed the limit only if it has a single key.
+    private static IEnumerable<List<KeyFacts>> GroupsUpTo(List<KeyFacts> keys, Func<KeyFacts, long> weightOf, long limit)
     {
-        for (int start = 0, end; start < keys.Count; start = end)
+        var start = 0;
+        while (start < keys.Count)
         {
             var weight = weightOf(keys[start]);
-            for (end = start + 1; end < keys.Count && weight + weightOf(keys[end]) <= limit; end++)
+            var end = start + 1;
+            while (end < keys.Count && weight + weightOf(keys[end]) <= limit)
             {
                 weight += weightOf(keys[end]);
+                end++;
             }
 
             yield return keys[start..end];
+            start = end;
         }
     }
 
-    // Nothing comes back if the server lacks the command.
-    private static async Task<List<(Measured Key, RespReply Reply)>> CallOptionalAsync(
-        RedisLink link, List<Measured> keys, string words, params byte[][] behindKey) =>
+    // Sends a command for each key, and pairs the keys with the replies. The list is empty if the server lacks the command.
+    private static async Task<List<(KeyFacts Key, RespReply Reply)>> CallOptionalAsync(
+        RedisLink link, List<KeyFacts> keys, string words, params byte[][] behindKey) =>
         [.. keys.Zip(await link.CallOptionalAsync(words, keys.Select(byte[][] (key) => [key.Key, .. behindKey])) ?? [])];
 
-    private static async Task<List<(Measured Key, RespReply Reply)>> RequestAsync(RedisLink link, List<Measured> keys, string words) =>
+    private static async Task<List<(KeyFacts Key, RespReply Reply)>> RequestAsync(RedisLink link, List<KeyFacts> keys, string words) =>
         [.. keys.Zip(await link.CallAsync(keys.ConvertAll(key => RedisLink.Command(words, key.Key))))];
 
-    private async Task<List<Measured>> MeasureAsync(RedisLink link, byte[][] names)
+    /// <summary>Asks for the type and size of each key, to decide whether it is fetched whole, read page by page, or refused.</summary>
+    private async Task<List<KeyFacts>> MeasureAsync(RedisLink link, byte[][] names)
     {
-        var keys = names.Select(key => new Measured(key) { Refusal = KeyRefusal(link, key) }).ToList();
+        var keys = names.Select(key => new KeyFacts(key) { Refusal = KeyRefusal(link, key) }).ToList();
         foreach (var (key, type) in await RequestAsync(link, keys.FindAll(static key => key.IsFetchedWhole), "TYPE"))
         {
             key.Type = TypeOf(type.Text);
@@ -177,13 +187,15 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         var strings = keys.FindAll(static key => key.IsFetchedWhole && !key.IsHash);
         foreach (var (key, length) in await CallOptionalAsync(link, strings, "STRLEN"))
         {
-            (key.Bytes, key.Refusal) = (length.Integer, ValueRefusal(length.Integer));
+            key.Bytes = length.Integer;
+            key.Refusal = ValueRefusal(length.Integer);
         }
 
         // A field takes at least 3 bytes: two lengths and a name. Counting the bytes of millions of fields would block Redis.
         foreach (var (key, count) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsFetchedWhole && key.IsHash), "HLEN"))
         {
-            (key.Fields, key.IsPaged) = (count.Integer, count.Integer * 3 > maxValueBytes);
+            key.Fields = count.Integer;
+            key.IsPaged = count.Integer * 3 > maxValueBytes;
         }
 
         // A hash's memory usage is not its encoded size, so it can't rule out a key. It only saves measuring each field of a small hash.
@@ -193,7 +205,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
             key.Bytes = memory.Integer > 0 && memory.Integer <= maxValueBytes ? memory.Integer : null;
         }
 
-        foreach (var group in Groups(hashes.FindAll(static key => key.Bytes is null), static key => key.Fields, GroupFields))
+        foreach (var group in GroupsUpTo(hashes.FindAll(static key => key.Bytes is null), static key => key.Fields, GroupFields))
         {
             await MeasureFieldsAsync(link, group);
         }
@@ -201,7 +213,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         return keys;
     }
 
-    private async Task MeasureFieldsAsync(RedisLink link, List<Measured> hashes)
+    private async Task MeasureFieldsAsync(RedisLink link, List<KeyFacts> hashes)
     {
         var fields = (await CallOptionalAsync(link, hashes, "HKEYS"))
             .SelectMany(static hash => hash.Reply.Items.Select(name => (Hash: hash.Key, Name: name.Bytes.ToArray()))).ToList();
@@ -212,14 +224,14 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         }
     }
 
-    private void CountField(Measured hash, long nameBytes, long valueBytes)
+    private void CountField(KeyFacts hash, long nameBytes, long valueBytes)
     {
         hash.Bytes = (hash.Bytes ?? 0) + nameBytes + valueBytes;
         hash.IsPaged = hash.Bytes > maxValueBytes;
         hash.Refusal ??= ValueRefusal(Math.Max(nameBytes, valueBytes));
     }
 
-    private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<Measured> group)
+    private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<KeyFacts> group)
     {
         foreach (var (key, reply) in await RequestAsync(link, group.FindAll(static key => key.IsFetchedWhole && !key.IsHash), "GET"))
         {
@@ -237,11 +249,13 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
             await ScanFieldsAsync(link, key);
         }
 
+        // The result has the refused keys, and then the keys that still exist, each with its expiry.
         var read = group.FindAll(static key => key.Refusal is not null)
             .ConvertAll(static key => new SourceKey(key.Key, [], Refusal: key.Refusal));
         var found = group.FindAll(static key => key.Refusal is null && (key.IsPaged || key.Value is not null));
         foreach (var (key, expiresAtMs) in found.Zip(await ExpiriesAsync(link, found.Select(static key => key.Key))))
         {
+            // A value may be larger than it was measured, so check its size again.
             key.IsPaged |= key.IsHash && key.Value?.Length > maxValueBytes;
             string? refusal = null;
             if (!key.IsPaged && !key.IsHash)
@@ -264,7 +278,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     }
 
     // For servers that report no size, or forbid HGETALL. Stops at the size limit. HSCAN may return a field twice.
-    private async Task ScanFieldsAsync(RedisLink link, Measured key)
+    private async Task ScanFieldsAsync(RedisLink link, KeyFacts key)
     {
         var (fields, names, cursor) = (new List<HashField>(), new HashSet<string>(StringComparer.Ordinal), "0");
         key.Bytes = 0;
@@ -292,7 +306,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         pairs.Items.Chunk(2).Select(static field => new HashField(field[0].Bytes, field[1].Bytes));
 
     // What is known about a key so far.
-    private sealed record Measured(byte[] Key)
+    private sealed record KeyFacts(byte[] Key)
     {
         public RecordType Type { get; set; }
 

@@ -149,11 +149,14 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             return;
         }
 
+        // Prefer a DNS name, because the server name indication (SNI) of TLS can't carry an IP address.
         var name = url.TlsNames.FirstOrDefault(static name => Uri.CheckHostName(name) == UriHostNameType.Dns) ?? url.TlsNames[0];
         var (handshake, secured) = (new ClientHandshake(new HostPort(name, Address.Port), tls), new SslStream(_stream));
         _stream = secured;
         var options = handshake.Options;
         var isTrusted = options.RemoteCertificateValidationCallback!;
+
+        // The handshake checks only one name, but a certificate for any of the TlsNames is accepted. All other checks stay in force.
         options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) => isTrusted(
             sender, certificate, chain,
             url.TlsNames.Any(any => IsCertificateFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
@@ -209,10 +212,14 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             Array.ForEach(command, word => writer.WriteBulkString(word));
         }
 
-        for (var unsent = writer.Unsent; !unsent.IsEmpty; unsent = unsent[Math.Min(unsent.Length, ChunkBytes)..])
+        // Write in chunks, so that the time limit applies to each chunk, and not to all commands together.
+        var unsent = writer.Unsent;
+        while (!unsent.IsEmpty)
         {
+            var length = Math.Min(unsent.Length, ChunkBytes);
             timeLimit.Restart(silence);
-            await _stream!.WriteAsync(unsent[..Math.Min(unsent.Length, ChunkBytes)], timeLimit.Token);
+            await _stream!.WriteAsync(unsent[..length], timeLimit.Token);
+            unsent = unsent[length..];
         }
 
         var replies = new RespReply[commands.Count];

@@ -54,6 +54,8 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         }
         else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is { Count: > 0 } keyspace)
         {
+            // The URL names no database, so the copy covers all of them, except the one whose place in Flotilla database 0 takes. Only
+            // databases that have keys get a link.
             Databases.AddRange(Enumerable.Range(1, RedisDatabase.Numbers - 1).Where(number => $"{number}" != into?.Name));
             foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
             {
@@ -88,8 +90,14 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
 
             foreach (var (database, count) in await KeyspaceAsync(master))
             {
-                keys += Has(database) ? count : 0;
-                notCopied?.Add("in other databases", Encoding.ASCII.GetBytes($"db{database}"), Has(database) ? 0 : count);
+                if (Has(database))
+                {
+                    keys += count;
+                }
+                else
+                {
+                    notCopied?.Add("in other databases", Encoding.ASCII.GetBytes($"db{database}"), count);
+                }
             }
         }
 
@@ -97,9 +105,17 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     }
 
     /// <summary>True if a database has no key, matching or not.</summary>
-    public async Task<bool> IsEmptyAsync(int database) => !Has(database)
-        || !await ScanAsync(new ScanPosition(_masters.FindIndex(master => master.Database == database)), [(byte)'*'])
-            .TakeWhile(page => page.Master.Database == database).AnyAsync(static page => page.Keys.Length > 0);
+    public async Task<bool> IsEmptyAsync(int database)
+    {
+        if (!Has(database))
+        {
+            return true;
+        }
+
+        var start = new ScanPosition(_masters.FindIndex(master => master.Database == database));
+        var pages = ScanAsync(start, [(byte)'*']).TakeWhile(page => page.Master.Database == database);
+        return !await pages.AnyAsync(static page => page.Keys.Length > 0);
+    }
 
     /// <summary>Whether a database is read: it is that of the URL, or had keys at the beginning.</summary>
     public bool Has(int database) => _masters.Exists(master => master.Database == database);
@@ -168,6 +184,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     private static string? ValueOf(string name, RespReply? pairs) =>
         pairs?.Items.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1].Text;
 
+    /// <summary>Describes the slots for the <see cref="Layout"/>: by CLUSTER NODES if it is allowed, otherwise by CLUSTER SLOTS.</summary>
     private static async Task<IEnumerable<string>> SlotsOfAsync(RedisLink master)
     {
         // The slots follow eight other fields. Only a server's own line shows migrating slots, in brackets.
@@ -185,6 +202,8 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
             var master = _masters[at.Master];
             var page = (await master.CallOneAsync($"SCAN {at.Cursor} MATCH", [pattern, .. PageSize])).Items;
             var (cursor, keys) = (page[0].Text, page[1].Items);
+
+            // The cursor "0" ends the scan of this server, and also begins the scan of the next one.
             at = new ScanPosition(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
             yield return (master, [.. keys.Select(static key => key.Bytes.ToArray())], at);
         }
@@ -198,6 +217,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
             throw SlotsMove();
         }
 
+        // Replace the link to the server of the URL by a link to each master.
         Dispose();
         _masters.Clear();
         foreach (var range in ranges.Select(static range => range.Items).OrderBy(static range => range[0].Integer))

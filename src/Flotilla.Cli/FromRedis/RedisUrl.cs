@@ -24,9 +24,10 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
     /// <summary>The URL names no database, so it means all.</summary>
     public bool IsWhole { get; init; }
 
-    /// <summary>Reads a URL. As for <c>redis-cli</c>, a single word before the <c>@</c> is the password, unless there is another.</summary>
+    /// <summary>Reads a URL. As for <c>redis-cli</c>, a single word before the <c>@</c> is the password.</summary>
     /// <param name="text">The URL.</param>
-    /// <param name="password">A password from elsewhere, which overrides that of the URL; null for none.</param>
+    /// <param name="password">A password from elsewhere, which overrides that of the URL; null for none. With it, a single word before the
+    /// <c>@</c> is the user.</param>
     /// <exception cref="UsageException">It is malformed. The message does not repeat it, since any part may be a password.</exception>
     public static RedisUrl Parse(string text, byte[]? password)
     {
@@ -43,6 +44,8 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
             [var name, var secret] => (name, secret),
             var word => password is null ? ("", word[0]) : (word[0], ""),
         };
+
+        // The leading 0 makes a missing number parse as database 0.
         var database = int.Parse($"0{parts["database"]}", CultureInfo.InvariantCulture);
         return new RedisUrl(address, parts["tls"].Success, database, Decode(user), password ?? Decode(inUrl))
         {

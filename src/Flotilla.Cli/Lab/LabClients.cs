@@ -19,7 +19,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
     public const int MaxCount = 32;
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(500);
-    private static readonly TimeSpan RefusalPause = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan BackOff = TimeSpan.FromMilliseconds(500);
 
     private readonly FlotillaClient _client = new(options);
     private readonly Lock _gate = new();
@@ -101,19 +101,16 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
     private async Task CountAsync(Counter counter)
     {
-        if (!counter.HasBegun)
+        // Read the counter's initial value first, because the record may exist from an earlier run.
+        while (counter.IsWanted && !counter.HasBegun)
         {
-            // The record may exist from an earlier run.
-            while (counter.IsWanted && !counter.HasBegun)
+            if (await ReadAsync(counter) is { } first)
             {
-                if (await ReadAsync(counter) is { } first)
-                {
-                    counter.Begin(first);
-                }
-                else
-                {
-                    await PauseAsync();
-                }
+                counter.Begin(first);
+            }
+            else
+            {
+                await BackOffAsync();
             }
         }
 
@@ -129,7 +126,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
             if (result.Outcome is not CallOutcome.Ok)
             {
-                await PauseAsync();
+                await BackOffAsync();
             }
 
             if (Time.GetElapsedTime(polledAt) >= PollInterval || !counter.IsWanted)
@@ -162,7 +159,8 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
         };
     }
 
-    private Task PauseAsync() => Task.Delay(RefusalPause, Time, _stop.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
+    // Waits after a failed request. The empty continuation keeps a cancellation from throwing.
+    private Task BackOffAsync() => Task.Delay(BackOff, Time, _stop.Token).ContinueWith(static _ => { }, TaskScheduler.Default);
 
     /// <summary>One client and its record.</summary>
     private sealed class Counter(int number, TimeProvider time)
@@ -177,6 +175,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
         public Task Working { get; set; } = Task.CompletedTask;
 
+        /// <summary>Whether this client should run. A client that is stopped keeps its counts.</summary>
         public bool IsWanted
         {
             get => _isWanted;
@@ -192,6 +191,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
         public TimeSpan LongestPause { get; private set; }
 
+        /// <summary>The longest pause since the user last applied or ended a fault.</summary>
         public TimeSpan LastPause { get; set; }
 
         public string? Problem { get; set; }

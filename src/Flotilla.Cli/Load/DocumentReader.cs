@@ -53,26 +53,28 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         {
             if (!reader.Read() || reader.TokenType is not (JsonTokenType.StartObject or JsonTokenType.StartArray))
             {
-                return (begin is [(byte)'{' or (byte)'['], false);
+                return (IsJson: begin is [(byte)'{' or (byte)'['], HasRecordOnEachLine: false);
             }
 
             if (reader.TokenType == JsonTokenType.StartArray)
             {
-                return (!reader.Read() || reader.TokenType is JsonTokenType.StartObject or JsonTokenType.EndArray, false);
+                var isListOfObjects = !reader.Read() || reader.TokenType is JsonTokenType.StartObject or JsonTokenType.EndArray;
+                return (IsJson: isListOfObjects, HasRecordOnEachLine: false);
             }
 
             if (reader.Read() && IsWrapper(reader))
             {
-                return (true, false);
+                return (IsJson: true, HasRecordOnEachLine: false);
             }
         }
         catch (JsonException)
         {
-            return (false, true);
+            return (IsJson: false, HasRecordOnEachLine: true);
         }
 
+        // The text begins with a record. If that record ends on its first line, the text is taken for JSON lines.
         var end = begin.IndexOfAny("\r\n"u8);
-        return (true, end < 0 || !IsTruncated(begin[..end]));
+        return (IsJson: true, HasRecordOnEachLine: end < 0 || !IsTruncated(begin[..end]));
     }
 
     /// <inheritdoc/>
@@ -115,6 +117,9 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         }
     }
 
+    /// <summary>Whether the object that begins at the reader is a wrapper. Looks ahead in a copy of the reader.</summary>
+    private static bool BeginsWrapper(Utf8JsonReader reader) => reader.Read() && IsWrapper(reader);
+
     /// <summary>
     /// Whether an object wraps the list of records in a member <c>kvs</c>, as an export of etcd does. An object with a member <c>key</c> is
     /// itself a record. The reader must be at the object's first member.
@@ -145,6 +150,8 @@ internal sealed class DocumentReader(InputText text) : RecordReader
     {
         record = default;
         var reader = new Utf8JsonReader(_buffer.AsSpan(_start, _end - _start), _finished, _state);
+
+        // The reader is a struct, so this copy keeps the position after the last token that was fully handled.
         var before = reader;
         try
         {
@@ -155,7 +162,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
                     // Step over the brackets and braces that enclose the records.
                     case JsonTokenType.EndArray or JsonTokenType.EndObject:
                     case JsonTokenType.StartArray when reader.CurrentDepth < 2:
-                    case JsonTokenType.StartObject when reader.CurrentDepth == 0 && reader is var inner && inner.Read() && IsWrapper(inner):
+                    case JsonTokenType.StartObject when reader.CurrentDepth == 0 && BeginsWrapper(reader):
                         break;
 
                     // A member of etcd's wrapper object. Enter "kvs", and skip the values of all other members.
@@ -168,6 +175,8 @@ internal sealed class DocumentReader(InputText text) : RecordReader
 
                         _isPartialExport |= isMore && reader.TokenType == JsonTokenType.True;
                         break;
+
+                    // Any other token begins a record.
                     default:
                         if (!JsonDocument.TryParseValue(ref reader, out var document))
                         {

@@ -103,6 +103,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
             return part.IndexOf("\uFDD0"u8) < 0 ? null : $"some of its bytes are not valid {Encoding}";
         }
 
+        // Show the text around the first byte that is not ASCII as windows-1252 would read it, so that the user can judge that encoding.
         const int around = 15;
         var at = part.IndexOfAnyExceptInRange((byte)0, (byte)0x7F);
         var near = part[Math.Max(0, at - around)..Math.Min(part.Length, at + around)];
@@ -128,7 +129,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         }
 
         // UTF-16 without a mark: most letters have exactly one zero byte, always the first or always the second.
-        var zeros = (Even: 0, Odd: 0);
+        var zeros = (Even: 0, Odd: 0); // The numbers of zero bytes at even and at odd offsets.
         for (var i = 0; i < head.Length; i++)
         {
             if (head[i] == 0)

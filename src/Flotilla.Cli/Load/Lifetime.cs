@@ -77,6 +77,7 @@ internal static class Lifetime
                 $"\"{name}\" must be a number of {unit} above 0, at most a hundred years, such as 3600 or 1.5, not '{Shown(text)}'");
         }
 
+        // A number such as 3.600 may mean 3.6 or 3600. It is refused if both are plausible, and otherwise read as 3.6 with a remark.
         var doubtful = point == PointMeaning.Fraction ? null : ThousandsPoint.Find(text);
         if (doubtful is not null && point == PointMeaning.Unknown)
         {

@@ -11,6 +11,8 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 {
     private readonly byte _lineEnd = LineEnd(text.Head);
     private byte[] _buffer = new byte[64 << 10];
+
+    // The unread bytes are those from _start to _end in the buffer.
     private int _start;
     private int _end;
     private bool _finished;
@@ -70,8 +72,8 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         {
             // Read until the buffer has a line end. The bytes that were already searched are not searched again.
             var searched = 0;
-            int length;
-            while ((length = _buffer.AsSpan(_start + searched, _end - _start - searched).IndexOf(_lineEnd)) < 0 && !_finished)
+            var lineEndAt = FindLineEnd(searched);
+            while (lineEndAt < 0 && !_finished)
             {
                 searched = _end - _start;
                 if (searched > MaxLineBytes)
@@ -80,11 +82,12 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
                 }
 
                 await FillAsync(cancel);
+                lineEndAt = FindLineEnd(searched);
             }
 
             // The last line of the input may lack its line end.
-            var hasLineEnd = length >= 0;
-            var lineLength = hasLineEnd ? searched + length : _end - _start;
+            var hasLineEnd = lineEndAt >= 0;
+            var lineLength = hasLineEnd ? lineEndAt : _end - _start;
             if (!hasLineEnd && lineLength == 0)
             {
                 return null;
@@ -125,6 +128,13 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         var next = head[(end + 1)..].TrimStart((byte)'\r');
         next = next.IndexOf((byte)'\r') is >= 0 and var length ? next[..length] : next;
         return next.Contains((byte)'\t') || next is [(byte)'{', ..] ? (byte)'\r' : (byte)'\n';
+    }
+
+    /// <summary>The offset of the first line end in the unread bytes, or -1. Skips the first <paramref name="searched"/> bytes.</summary>
+    private int FindLineEnd(int searched)
+    {
+        var found = _buffer.AsSpan((_start + searched).._end).IndexOf(_lineEnd);
+        return found < 0 ? -1 : searched + found;
     }
 
     private async ValueTask FillAsync(CancellationToken cancel)
@@ -227,14 +237,14 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         }
 
         HasQuotes = true;
-        var isQuoted = IsQuotedCell(key, out var isEscaped);
-        isQuoted |= IsQuotedCell(value, out var hasEscaped);
-        if (isEscaped || hasEscaped)
+        var isKeyQuoted = IsQuotedCell(key, out var isKeyEscaped);
+        var isValueQuoted = IsQuotedCell(value, out var isValueEscaped);
+        if (isKeyEscaped || isValueEscaped)
         {
             return "it has quotes as spreadsheets write them; --format csv reads them, --format tsv stores them unchanged";
         }
 
-        if (isQuoted)
+        if (isKeyQuoted || isValueQuoted)
         {
             _quotedRecords++;
             _firstQuotedLine = _quotedRecords == 1 ? _line : _firstQuotedLine;
@@ -250,6 +260,8 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     private static bool IsQuotedCell(ReadOnlySpan<byte> text, out bool isEscaped)
     {
         isEscaped = false;
+
+        // Inside a quoted cell, every quote must be one of a doubled pair.
         if (text is not [(byte)'"', .. var inner, (byte)'"'] || inner.Count((byte)'"') != 2 * inner.Count("\"\""u8))
         {
             return false;

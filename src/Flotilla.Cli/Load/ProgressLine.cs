@@ -60,8 +60,9 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
         if (seconds > 0)
         {
             // A moving average over some seconds: readable, but quick enough to show a failover.
-            var current = Math.Max(0, records - _lastRecords) / seconds; // A backup may begin again.
-            _rate = _lastRecords == 0 ? current : _rate + ((current - _rate) * Math.Min(1, seconds / 2));
+            var current = Math.Max(0, records - _lastRecords) / seconds; // The count falls if a backup begins again.
+            var weightOfCurrent = Math.Min(1, seconds / 2);
+            _rate = _lastRecords == 0 ? current : _rate + ((current - _rate) * weightOfCurrent);
             (_lastAt, _lastRecords) = (now, records);
         }
 
@@ -77,6 +78,7 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
         }
     }
 
+    // The escape sequence erases the terminal's current line.
     private void ClearNow()
     {
         if (shell.ErrIsTerminal)

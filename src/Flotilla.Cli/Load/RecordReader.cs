@@ -109,9 +109,12 @@ internal abstract class RecordReader : IDisposable
             return new LineReader(text, isJson: false, isSure: true);
         }
 
-        var named = givenFormat ?? FormatOf(name);
+        var expectedFormat = givenFormat ?? FormatOf(name);
         var (isJson, isLines) = DocumentReader.DetectFormat(text.Head);
-        if (named == RecordFormat.Json || (isJson && givenFormat is null && named is not RecordFormat.Tsv))
+
+        // Content that looks like JSON is read as JSON, unless the user has given a format or the file's name says tab-separated.
+        var isDetectedAsJson = isJson && givenFormat is null && expectedFormat is not RecordFormat.Tsv;
+        if (expectedFormat == RecordFormat.Json || isDetectedAsJson)
         {
             return isLines || !isJson ? new LineReader(text, isJson: true, isSure: true) : new DocumentReader(text);
         }
@@ -123,8 +126,10 @@ internal abstract class RecordReader : IDisposable
         var isKeyUnfinished = header is null && first.StartsWith('"') && int.IsOddInteger(first.AsSpan().Count('"'));
         if (first.Contains('\t') || isKeyUnfinished)
         {
-            // Check this first: a file of keys, tabs and values may begin with a record whose key is "key".
-            return givenFormat == RecordFormat.Csv || (named == RecordFormat.Csv && header is not null)
+            // A file of keys, tabs and values may begin with a record whose key is "key". So a header row alone does not make it a table:
+            // the file's name must say CSV too, or the user must ask for CSV.
+            var isTable = givenFormat == RecordFormat.Csv || (expectedFormat == RecordFormat.Csv && header is not null);
+            return isTable
                 ? new TableReader(text, header ?? TableHeader.Unnamed) { MayHaveTitle = header is null }
                 : new LineReader(text, isJson: false, isSure: false) { MayHaveTitle = true };
         }
@@ -134,7 +139,7 @@ internal abstract class RecordReader : IDisposable
             return new TableReader(text, header);
         }
 
-        if (named != RecordFormat.Csv || string.IsNullOrWhiteSpace(first))
+        if (expectedFormat != RecordFormat.Csv || string.IsNullOrWhiteSpace(first))
         {
             return new LineReader(text, isJson: false, isSure: false);
         }
@@ -181,7 +186,7 @@ internal abstract class RecordReader : IDisposable
             if (next is { Problem: null } record)
             {
                 _last = record;
-                Digest = Add(Digest, record);
+                Digest = AddToDigest(Digest, record);
                 if (MayHaveTitle && record.Value.AsSpan().Trim("\t "u8).IsEmpty)
                 {
                     _emptyValues++;
@@ -214,7 +219,7 @@ internal abstract class RecordReader : IDisposable
     /// <summary>Reads the next record, or null at the end.</summary>
     protected abstract ValueTask<InputRecord?> NextAsync(CancellationToken cancel);
 
-    private static uint Add(uint digest, in InputRecord record)
+    private static uint AddToDigest(uint digest, in InputRecord record)
     {
         Span<byte> length = stackalloc byte[sizeof(int)];
         BinaryPrimitives.WriteInt32LittleEndian(length, record.Key.Length);

@@ -37,13 +37,15 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
     /// <summary>Reads the first lines of a text. Null if none names the columns.</summary>
     public static TableHeader? Find(ReadOnlySpan<byte> text)
     {
-        var (at, title) = (0, "");
+        var at = 0; // The offset of the current line.
+        var title = ""; // The last line of text above the current line.
         for (var above = 0; above <= MaxLinesAbove && at < text.Length; above++)
         {
             var length = text[at..].IndexOfAny("\r\n"u8);
-            length = length < 0 ? text.Length - at : length;
-            var line = Encoding.UTF8.GetString(text.Slice(at, length));
-            var next = at + length + (text[(at + length)..].StartsWith("\r\n"u8) ? 2 : 1);
+            var lineEnd = length < 0 ? text.Length : at + length;
+            var line = Encoding.UTF8.GetString(text[at..lineEnd]);
+            var lineBreakBytes = text[lineEnd..].StartsWith("\r\n"u8) ? 2 : 1;
+            var next = lineEnd + lineBreakBytes;
             if (Read(line, next < text.Length ? text[next..] : []) is { } header)
             {
                 return header with
@@ -78,6 +80,7 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
             var value = Array.FindIndex(names, static name => name.Equals("value", StringComparison.OrdinalIgnoreCase));
             if (key >= 0 && value >= 0)
             {
+                // Several spaces after a separator, or any space before one, show that the columns are aligned.
                 var isAligned = cells[1..].Any(static cell => cell.StartsWith("  ", StringComparison.Ordinal))
                     || cells[..^1].Any(static cell => cell.EndsWith(' '));
                 var header = new TableHeader($"{separator}", key, value, names) { IsAligned = isAligned };

@@ -81,6 +81,7 @@ internal sealed class TableReader : RecordReader
         cancel.ThrowIfCancellationRequested();
         while (await ReadRowAsync())
         {
+            // The parser reports a misplaced quote only when the cells are requested, so the flag is reset here.
             _rowHasMisplacedQuote = false;
             var cells = Cells();
             if (_isPastHeader && Array.Exists(cells, static cell => !string.IsNullOrWhiteSpace(cell)))
@@ -129,7 +130,8 @@ internal sealed class TableReader : RecordReader
             return Array.ConvertAll(cells, cell => HasBareSpace(cell) ? cell[1..] : cell);
         }
 
-        // Where people type a space after each separator, some rows lack it.
+        // If the separator is ", ", people may have left out the space in some rows. The parser then finds too few cells, so such a row is
+        // split again at the bare comma.
         var lacksSpace = cells.Length == 1 || (cells.Length < _header.Names.Length && KeyHasSeparator(cells));
         return lacksSpace && !RowHasQuotes ? [.. cells.SelectMany(cell => cell.Split(_header.Separator[0]))] : cells;
     }

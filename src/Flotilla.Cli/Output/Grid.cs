@@ -58,12 +58,8 @@ internal sealed class Grid(string title, params string[] columns)
         table.Caption = Caption is null ? null : new TableTitle(Markup.Escape(Caption));
         foreach (var (name, cells) in shown)
         {
-            var isNumber = cells.TrueForAll(
-                static cell => cell.AsSpan().TrimStart('~').ContainsAnyExceptInRange('0', '9') is false || cell is "-");
-            table.AddColumn(
-                new TableColumn(
-                    new Text(name, new Style(decoration: Decoration.Bold)))
-                { Alignment = isNumber ? Justify.Right : Justify.Left });
+            var heading = new Text(name, new Style(decoration: Decoration.Bold));
+            table.AddColumn(new TableColumn(heading) { Alignment = cells.TrueForAll(IsNumber) ? Justify.Right : Justify.Left });
         }
 
         for (var i = 0; i < _rows.Count; i++)
@@ -73,4 +69,7 @@ internal sealed class Grid(string title, params string[] columns)
 
         return table;
     }
+
+    // In a column of numbers, "-" stands for a missing number, and "~" marks an estimate.
+    private static bool IsNumber(string cell) => cell is "-" || !cell.AsSpan().TrimStart('~').ContainsAnyExceptInRange('0', '9');
 }

@@ -44,6 +44,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
             return last.Problem;
         }
 
+        // Keep waiting for the call that is still running, or else start a new one.
         var (number, run) = _running ?? (total, CallAsync(total, removed, stop));
         await ((Task)run).WaitAsync(Wait, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (run.IsCompleted || stop.IsCancellationRequested)

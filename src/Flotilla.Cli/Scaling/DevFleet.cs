@@ -17,7 +17,10 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
     {
         _attempts.Forget(info.Nodes);
         string? problem = null;
-        for (var (number, missing) = (1, total - info.Nodes.Count); missing > 0; number++)
+
+        // New nodes get the lowest unused numbers. After the first problem, no further node is started.
+        var missing = total - info.Nodes.Count;
+        for (var number = 1; missing > 0; number++)
         {
             var name = string.Create(CultureInfo.InvariantCulture, $"n{number}");
             if (info.Nodes.Any(node => node.Name == name))
@@ -48,6 +51,7 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
         return null;
     }
 
+    /// <summary>Starts a node unless it is running or must wait before a retry. Returns null, or the problem to report.</summary>
     private string? Start(string name, int number, ClusterInfo info)
     {
         var directory = Path.Combine(dataDir, name);
@@ -64,6 +68,7 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
         var problem = _attempts.ProblemOf(name, cluster.LastLineOf(name));
         if (_attempts.Begin(name, cluster.Time.GetElapsedTime(0)))
         {
+            // A first attempt begins with an empty directory. A retry keeps the directory of the earlier attempt.
             if (problem is null)
             {
                 NodeDirectory.SetAside(directory);

@@ -84,11 +84,14 @@ internal sealed class ReportReader(ReportSection report)
     {
         var load = new List<LoadInfo>();
         var reads = report.Past.Total["reads"];
-        var end = (int)Math.Min(reads.Length, (report.Time - ReportDelayMs - report.Past.From) / report.Past.Step);
+        var completePeriods = (report.Time - ReportDelayMs - report.Past.From) / report.Past.Step;
+        var end = (int)Math.Min(reads.Length, completePeriods);
         for (var i = end - 1; i >= 0 && reads[i] is { } read; i--)
         {
             var nodes = Math.Max(1, report.Past.Nodes.Values.Count(node => node["reads"][i] is not null));
             var recordsOnDisk = TotalOf("recordsOnDisk", i);
+
+            // "excess" counts the requests that got no answer because of the load, and "room" is the free space for records.
             load.Add(new LoadInfo(
                 Requests: read + TotalOf("writes", i) + TotalOf("excess", i),
                 P99: TimeSpan.FromMicroseconds(Math.Max(TotalOf("readP99", i), TotalOf("writeP99", i))),

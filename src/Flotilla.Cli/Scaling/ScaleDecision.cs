@@ -51,31 +51,32 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
                 + $"get none: remove some with flotilla remove-shard, or use flotilla autoscale --shards-per-node {enough}.");
         }
 
-        var count = (int)Math.Ceiling(rules.For.TotalSeconds / ClusterInfo.StretchSeconds);
-        if (info.Load.Count < count)
+        var periodCount = (int)Math.Ceiling(rules.For.TotalSeconds / ClusterInfo.StretchSeconds);
+        if (info.Load.Count < periodCount)
         {
             return new(null, $"The load has not been measured for {Readers.Show(rules.For)} yet.");
         }
 
-        // Latency has no total to divide by a limit, so it asks for one node more than the nodes that have shards.
-        var periods = info.Load.TakeLast(count).ToArray();
+        // A node serves load only when it has its shards, so fewer nodes may be serving than are present.
+        var periods = info.Load.TakeLast(periodCount).ToArray();
         var now = (All: nodes, Serving: shards / perNode);
-        var least = periods.Select(load => NeedOf(load, rules, now, 1)).MinBy(static need => need.Nodes)!;
-        var most = periods.Select(load => NeedOf(load, rules, now, ScaleDownFactor)).MaxBy(static need => need.Nodes)!;
+        var quietest = periods.Select(load => NeedOf(load, rules, now, limitFactor: 1)).MinBy(static need => need.Nodes)!;
+        var busiest = periods.Select(load => NeedOf(load, rules, now, ScaleDownFactor)).MaxBy(static need => need.Nodes)!;
 
         // Grow only to what even the quietest period needs. Shrink only to what the busiest period needs with the lowered limits.
-        var growTo = Clamp(least.Nodes);
-        var shrinkTo = Clamp(most.Nodes);
+        var growTo = Clamp(quietest.Nodes);
+        var shrinkTo = Clamp(busiest.Nodes);
 
-        // Removed nodes get no replicas, so the others must be as many as a shard has replicas.
+        // Shrinking must leave a node for each replica of a shard. A drained node gets no replicas, so it counts in addition, unless it is
+        // the last node, which is stopped first.
         var nodesForReplicas = info.Replicas + info.Nodes.SkipLast(1).Count(static node => node.IsDrained);
         var wanted = growTo > nodes ? growTo : Math.Min(nodes, Math.Max(shrinkTo, nodesForReplicas));
         var hasAllShards = shards >= nodes * perNode;
         if (wanted == nodes && hasAllShards)
         {
-            if (least.Nodes > nodes)
+            if (quietest.Nodes > nodes)
             {
-                return new(null, $"{nodes} nodes are as many as --max-nodes allows, but {least.Limit} would need more.");
+                return new(null, $"{nodes} nodes are as many as --max-nodes allows, but {quietest.Limit} would need more.");
             }
 
             return new(null, shrinkTo < nodes
@@ -108,13 +109,15 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             wanted = nodes;
         }
 
-        var wish = new ScaleWish(wanted, Math.Max(wanted * perNode, nodes < rules.MinNodes ? shards : 0));
+        // A cluster that has fewer nodes than the minimum keeps all its shards while it grows.
+        var shardsToKeep = nodes < rules.MinNodes ? shards : 0;
+        var wish = new ScaleWish(wanted, Math.Max(wanted * perNode, shardsToKeep));
         var why = (wanted - nodes) switch
         {
-            > 0 when least.Nodes > nodes => least.Why,
+            > 0 when quietest.Nodes > nodes => quietest.Why,
             > 0 => $"--min-nodes is {rules.MinNodes}",
             0 => "not every node has its shards yet",
-            _ when most.Nodes > wanted => $"--max-nodes is {rules.MaxNodes}",
+            _ when busiest.Nodes > wanted => $"--max-nodes is {rules.MaxNodes}",
             _ => $"at most {Show(periods.Max(static load => load.Requests))} requests a second for {Readers.Show(rules.For)}, "
                 + "and no limit is near",
         };
@@ -174,14 +177,14 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         var needs = new List<Need> { new(1, "", "") };
         if (rules.Requests is { } requests)
         {
-            var nodes = Count(load.Requests / (requests * limitFactor));
+            var nodes = RoundUp(load.Requests / (requests * limitFactor));
             var seen = $"at least {Show(load.Requests)} requests a second for {Readers.Show(rules.For)}";
             needs.Add(new(nodes, "--requests-per-node", $"{seen}, and the limit is {requests} per node"));
         }
 
         if (rules.Keys is { } keys && load.Keys is { } held)
         {
-            var shards = Count(held / (keys * limitFactor));
+            var shards = RoundUp(held / (keys * limitFactor));
             var nodes = (shards + rules.ShardsPerNode - 1) / rules.ShardsPerNode;
             needs.Add(new(nodes, "--keys-per-shard", $"{held} records, and the limit is {keys} per shard"));
         }
@@ -189,19 +192,20 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         if (rules.Memory is { } memory && load.MemoryBudget > 0)
         {
             var used = load.MemoryUsed / load.MemoryBudget;
-            var nodes = Count(serving * used / (memory * limitFactor));
+            var nodes = RoundUp(serving * used / (memory * limitFactor));
             needs.Add(new(nodes, "--memory-share", $"the nodes use {Show(100 * used)} % of their working memory"));
         }
 
         if (rules.Disk is { } disk)
         {
-            var nodes = Count(serving * load.DiskShare / (disk * limitFactor));
+            var nodes = RoundUp(serving * load.DiskShare / (disk * limitFactor));
             needs.Add(new(nodes, "--disk-share", $"records take {Show(100 * load.DiskShare)} % of the disk capacity"));
         }
 
         if (rules.P99 is { } limit)
         {
-            // The latency with fewer nodes can't be computed. Remove one node, and the next one after a cool-down.
+            // The latency with another number of nodes can't be computed, so change by one node at a time: one more above the limit, the
+            // same number near the limit, and one fewer well below it.
             var fewer = Math.Max(1, Math.Min(serving, now.All - 1));
             var nodesWithinLimit = load.P99 > limit * limitFactor ? serving : fewer;
             var nodes = load.P99 > limit ? serving + 1 : nodesWithinLimit;
@@ -211,7 +215,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         return needs.MaxBy(static need => need.Nodes)!;
     }
 
-    private static int Count(double nodes) => (int)Math.Min(1_000_000, Math.Ceiling(nodes));
+    private static int RoundUp(double nodes) => (int)Math.Min(1_000_000, Math.Ceiling(nodes));
 
     private static string Show(double number) => number.ToString("0", CultureInfo.InvariantCulture);
 }

@@ -58,14 +58,7 @@ internal sealed record ClusterOverview(
         var replicas = answers.Where(a => a.Raft is not null)
             .SelectMany(a => a.Raft!.Shards.Select(replica => (a.Node.Id, Replica: replica))).ToLookup(r => r.Replica.Shard);
         var shards = cluster.Shards.Select(shard => ShardOverview.Of(shard, [.. replicas[shard.Id]])).ToList();
-        var nodes = answers.Select(a => new NodeOverview(
-            a.Node.Id, a.Node.Http, a.Node.Rpc, a.Node.Alive,
-            Answers: a.Raft is not null,
-            Leads: shards.Count(s => string.Equals(s.Leader, a.Node.Id, StringComparison.Ordinal)),
-            Replicas: a.Raft?.Shards.Count(IsMember) ?? 0,
-            Keys: a.Raft?.Shards.Where(IsMember).Sum(ShardOverview.KeysOf) ?? 0,
-            Approximate: a.Raft?.Shards.Any(static s => IsMember(s) && s.Epoch is { Keys: > 0 }) ?? false)
-        { Memory = a.Raft?.Memory, Release = a.Node.Release, Zone = a.Node.Zone }).ToList();
+        var nodes = answers.Select(answer => OverviewOf(answer, shards)).ToList();
         var warnings = answers.SelectMany(a => a.Raft?.Warnings ?? [])
             .Concat(cluster.Warnings ?? [])
             .Distinct(StringComparer.Ordinal)
@@ -79,24 +72,51 @@ internal sealed record ClusterOverview(
                 LastBackup = cluster.LastBackup,
                 Placement = cluster.Placement,
                 Quotas = quotas is null ? null : (await quotas).Document?.Quotas,
-                Problems = ClusterProblems.Of(
-                    cluster with
-                    {
-                        // A node that responds to this client is not down, even if the queried node does not hear from it.
-                        Nodes = [.. answers.Select(static a => a.Node with { Alive = a.Node.Alive || a.Runs })],
-                        Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
-                    },
-                    answers.SelectMany(static a => a.Raft?.Shards ?? []),
-                    // The problems that the processes report themselves, and the nodes that did not answer this command.
-                    answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings))
-                        .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ClusterProblems.WarningsOf(cluster))
-                        .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []),
-                    // Pairs of a node and a peer that it does not hear from. If a peer's certificate is refused, that is reported instead.
-                    answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(silent => (a.Node.Id, silent)))
-                        .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, a.Node.Id)))
-                        .Where(pair => !answers.Any(a => a.Node.Id == pair.Item2 && a.IsRefused && waitsForSlowNodes))),
+                Problems = ProblemsOf(cluster, answers, shards, waitsForSlowNodes),
             },
             null);
+    }
+
+    private static NodeOverview OverviewOf(NodeAnswer answer, List<ShardOverview> shards)
+    {
+        var node = answer.Node;
+        var replicas = answer.Raft?.Shards.Where(IsMember).ToList() ?? [];
+        return new NodeOverview(
+            node.Id, node.Http, node.Rpc, node.Alive,
+            Answers: answer.Raft is not null,
+            Leads: shards.Count(shard => string.Equals(shard.Leader, node.Id, StringComparison.Ordinal)),
+            Replicas: replicas.Count,
+            Keys: replicas.Sum(ShardOverview.KeysOf),
+            Approximate: replicas.Exists(static replica => replica.Epoch is { Keys: > 0 }))
+        {
+            Memory = answer.Raft?.Memory,
+            Release = node.Release,
+            Zone = node.Zone,
+        };
+    }
+
+    /// <summary>Derives the problems from the queried process's view of the cluster, corrected by the nodes' own answers.</summary>
+    private static IReadOnlyList<StatusProblem> ProblemsOf(
+        StatusDocument cluster, NodeAnswer[] answers, List<ShardOverview> shards, bool waitsForSlowNodes)
+    {
+        var corrected = cluster with
+        {
+            // A node that responds to this client is not down, even if the queried node does not hear from it.
+            Nodes = [.. answers.Select(static a => a.Node with { Alive = a.Node.Alive || a.Runs })],
+            Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
+        };
+
+        // The problems that the processes report themselves, and the nodes that did not answer this command.
+        var isQueriedProcessAmongAnswers = answers.Any(a => a.Raft?.Node == cluster.Node);
+        var reported = answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings))
+            .Concat(isQueriedProcessAmongAnswers ? [] : ClusterProblems.WarningsOf(cluster))
+            .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []);
+
+        // Pairs of a node and a peer that it does not hear from. If a peer's certificate is refused, that is reported instead.
+        var unheard = answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(peer => (Node: a.Node.Id, Peer: peer)))
+            .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, Peer: a.Node.Id)))
+            .Where(pair => !answers.Any(a => a.Node.Id == pair.Peer && a.IsRefused && waitsForSlowNodes));
+        return ClusterProblems.Of(corrected, answers.SelectMany(static a => a.Raft?.Shards ?? []), reported, unheard);
     }
 
     // Earlier releases report only warnings, without suggested commands.

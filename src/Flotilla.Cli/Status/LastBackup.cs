@@ -7,6 +7,12 @@ namespace Flotilla.Cli.Status;
 internal static class LastBackup
 {
     /// <summary>Reports a backup that is safely stored. A failure is only a warning, because the backup is still valid.</summary>
+    /// <param name="shell">Receives the warning.</param>
+    /// <param name="client">The cluster.</param>
+    /// <param name="backup">The backup's ID and folder.</param>
+    /// <param name="bytes">The length of the backup's file.</param>
+    /// <param name="series">The ID that marks this cluster's backups in a folder, if the backup has begun a new one; else null.</param>
+    /// <param name="replaces">The series that the cluster had recorded before; null for none.</param>
     public static async Task ReportAsync(
         Shell shell, FlotillaClient client, BegunBackupDocument backup, long bytes, string? series, string? replaces)
     {

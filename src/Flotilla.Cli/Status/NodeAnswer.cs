@@ -47,8 +47,8 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
     {
         var time = client.Options.TimeProvider;
         var timeout = allowed > MinTimeout ? allowed : MinTimeout;
-        using var enough = new TimeLimit(timeout, time, cancel);
-        List<Task<NodeAnswer>> requested = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token), isDirect: false)];
+        using var timeLimit = new TimeLimit(timeout, time, cancel);
+        List<Task<NodeAnswer>> requested = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, timeLimit.Token), isDirect: false)];
         await ((Task)requested[0]).WaitAsync(DirectQueryDelay, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         var hasEndpointAnswered = requested[0].IsCompleted && await requested[0] is { Raft: not null };
         if (!hasEndpointAnswered && HostPort.TryParse(node.Http, out var address, out _))
@@ -56,9 +56,10 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
             // A node that the cluster does not hear from may have been bootstrapped again, with the same name and address.
             var expectedClusterId = node.Alive ? null : clusterId;
             requested.Add(AnswerAsync(
-                node, () => QueryDirectlyAsync(address, expectedClusterId, client.Options, timeout, enough.Token), isDirect: true));
+                node, () => QueryDirectlyAsync(address, expectedClusterId, client.Options, timeout, timeLimit.Token), isDirect: true));
         }
 
+        // The first report wins. Without any report, a refusal at least explains why there is none.
         var best = new NodeAnswer(node, Raft: null, Refusal: null);
         await foreach (var one in Task.WhenEach(requested))
         {
@@ -72,11 +73,11 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
             if (answer.Refusal is not null)
             {
                 best = answer;
-                enough.Restart(MinTimeout); // The node refused and is not just slow, so don't wait long for the endpoint.
+                timeLimit.Restart(MinTimeout); // The node refused and is not just slow, so don't wait long for the endpoint.
             }
         }
 
-        await enough.CancelAsync();
+        await timeLimit.CancelAsync();
         cancel.ThrowIfCancellationRequested();
         return best;
     }
@@ -109,6 +110,8 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         try
         {
             var (outcome, document, error) = await send();
+
+            // Status 0 means that no HTTP response arrived. Only in a direct query does that say something about this node.
             var refusal = isDirect && outcome == CallOutcome.Failed && error is { Status: 0 } ? error.Message : null;
             return new(node, document is { Shards: not null } && document.Node == node.Id ? document : null, refusal)
             {

@@ -30,17 +30,20 @@ internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyLis
         })];
         var flows = RingPreview.Of(shares, Ring.Newest, new RingEdit.None());
 
-        // A shard keeps the records of a moving slot until the other shard has them. Only a few moves run at a time.
+        // A node needs space for its final growth, and for the slots that are in flight, because a shard keeps the records of a moving slot
+        // until the other shard has them. Only a few moves run at a time.
         var limits = new MoveLimits();
+        var maxSlotsInFlight = limits.Moves * limits.SlotsPerMove;
         var nodes = (overview?.Nodes ?? []).Select(node =>
         {
             var shardsOfNode = status.Shards
                 .Where(shard => shard.Voters.Concat(shard.Learners).Contains(node.Id, StringComparer.Ordinal))
                 .Select(static shard => shard.Id)
                 .ToHashSet();
-            var netGrowth = flows.Where(flow => shardsOfNode.Contains(flow.Shard.Value)).Sum(static flow => flow.In.Bytes - flow.Out.Bytes);
-            var bytesInFlight = flows.Where(flow => flow.In.Slots > 0 && shardsOfNode.Contains(flow.Shard.Value)).Sum(
-                flow => flow.In.Bytes * Math.Min(flow.In.Slots, limits.Moves * limits.SlotsPerMove) / flow.In.Slots);
+            var flowsOfNode = flows.Where(flow => shardsOfNode.Contains(flow.Shard.Value)).ToList();
+            var netGrowth = flowsOfNode.Sum(static flow => flow.In.Bytes - flow.Out.Bytes);
+            var bytesInFlight = flowsOfNode.Where(static flow => flow.In.Slots > 0)
+                .Sum(flow => flow.In.Bytes * Math.Min(flow.In.Slots, maxSlotsInFlight) / flow.In.Slots);
             return new NodeOutlook(
                 node.Id,
                 Needs: Math.Max(0, netGrowth) + bytesInFlight,

@@ -63,7 +63,10 @@ internal sealed record ShardOverview(
             .OrderByDescending(static r => r.LastApplied)
             .ThenByDescending(KeysOf)
             .FirstOrDefault();
-        var epoch = (leading.Replica ?? mostCurrent)?.Epoch;
+        var bestInformed = leading.Replica ?? mostCurrent;
+        var epoch = bestInformed?.Epoch;
+
+        // The counters of transactions are summed over all replicas. The open transactions are those that the best informed one reports.
         var counts = replicas.Select(static r => r.Replica.Transactions).OfType<TransactionsDocument>().ToList();
         return new ShardOverview(
             shard.Id, shard.State, shard.Mode, shard.Open,
@@ -79,7 +82,7 @@ internal sealed record ShardOverview(
         {
             Transfers = shard.Transfers,
             Databases = mostCurrent?.Databases,
-            Transactions = counts.Count == 0 ? null : ((leading.Replica ?? mostCurrent)?.Transactions ?? new(0, 0, 0)) with
+            Transactions = counts.Count == 0 ? null : (bestInformed?.Transactions ?? new(0, 0, 0)) with
             {
                 Committed = counts.Sum(static count => count.Committed),
                 Conflicts = counts.Sum(static count => count.Conflicts),

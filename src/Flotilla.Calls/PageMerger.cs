@@ -23,27 +23,28 @@ public static class PageMerger
     {
         var merged = new List<Record>(limit);
         var indexes = new int[pages.Count];
-        var end = EndOf(pages);
+        var lastCoveredKey = EndOf(pages);
         while (true)
         {
             // A k-way merge: find the page whose next record has the lowest key; -1 if all pages are used up.
-            var first = -1;
+            var lowestPage = -1;
             for (var i = 0; i < pages.Count; i++)
             {
                 indexes[i] = SkipOthers(pages[i], indexes[i]);
-                if (indexes[i] < pages[i].Page.Records.Count && (first < 0 || KeyAt(i).SequenceCompareTo(KeyAt(first)) < 0))
+                if (indexes[i] < pages[i].Page.Records.Count && (lowestPage < 0 || KeyAt(i).SequenceCompareTo(KeyAt(lowestPage)) < 0))
                 {
-                    first = i;
+                    lowestPage = i;
                 }
             }
 
-            if (first < 0 || (end is { } last && KeyAt(first).SequenceCompareTo(last.Span) > 0))
+            // Stop if no record is left, or if the next one lies beyond the keys that all pages cover.
+            if (lowestPage < 0 || (lastCoveredKey is { } last && KeyAt(lowestPage).SequenceCompareTo(last.Span) > 0))
             {
-                next = end is { } stop ? Successor(stop) : default(ReadOnlyMemory<byte>?);
+                next = lastCoveredKey is { } stop ? Successor(stop) : default(ReadOnlyMemory<byte>?);
                 return merged;
             }
 
-            var record = pages[first].Page.Records[indexes[first]];
+            var record = pages[lowestPage].Page.Records[indexes[lowestPage]];
             if (merged.Count == limit)
             {
                 next = record.Key;
@@ -51,7 +52,7 @@ public static class PageMerger
             }
 
             merged.Add(record);
-            indexes[first]++;
+            indexes[lowestPage]++;
         }
 
         ReadOnlySpan<byte> KeyAt(int page) => pages[page].Page.Records[indexes[page]].Key.Span;
@@ -60,16 +61,16 @@ public static class PageMerger
     // The last key that every page covers; null if all pages reach the end. A page that has more holds at least one record.
     private static ReadOnlyMemory<byte>? EndOf(IReadOnlyList<PagePart> pages)
     {
-        ReadOnlyMemory<byte>? end = null;
+        ReadOnlyMemory<byte>? lastCoveredKey = null;
         foreach (var (page, _) in pages)
         {
-            if (page.More && (end is not { } least || page.Records[^1].Key.Span.SequenceCompareTo(least.Span) < 0))
+            if (page.More && (lastCoveredKey is not { } least || page.Records[^1].Key.Span.SequenceCompareTo(least.Span) < 0))
             {
-                end = page.Records[^1].Key;
+                lastCoveredKey = page.Records[^1].Key;
             }
         }
 
-        return end;
+        return lastCoveredKey;
     }
 
     // Advances an index past the records whose slots are not to be used from this page.

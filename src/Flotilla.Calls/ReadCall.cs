@@ -13,9 +13,9 @@ namespace Flotilla.Calls;
 public sealed class ReadCall : ClientCall
 {
     private readonly bool _isStale; // The client itself has asked for a stale read.
-    private bool _isBehind; // Async mode: a voter has reported a full disk, so it lacks the writes since the disk became full.
+    private bool _hasMetFullDisk; // Async mode: a voter has reported a full disk, so it lacks the writes since the disk became full.
     // The current attempt is the stale read of the fallback. Its answer counts only if the shard is still in mode async.
-    private bool _takesAny;
+    private bool _isFallback;
 
     /// <summary>A call that has not begun.</summary>
     public ReadCall(ITargets targets, in ReplicaRequest request)
@@ -27,16 +27,16 @@ public sealed class ReadCall : ClientCall
     private protected override Step? Judge(in Outcome outcome, Instant now)
     {
         var verdict = Verdicts.Of(Naming.Read, Answers.SaidIn(in outcome), inDoubt: false);
-        return verdict == Verdict.Answer && (!_takesAny || outcome.Mode == ShardMode.Async) ? End(in outcome, now) : null;
+        return verdict == Verdict.Answer && (!_isFallback || outcome.Mode == ShardMode.Async) ? End(in outcome, now) : null;
     }
 
     private protected override Outcome? Ends(in Outcome outcome)
     {
-        _isBehind |= outcome.Code == ResultCode.NoSpace;
+        _hasMetFullDisk |= outcome.Code == ResultCode.NoSpace;
 
         // Once all voters were tried, attempts alternate between the fallback and a normal read, in case the shard has left mode async.
-        _takesAny = !_takesAny && _isBehind && RetryPolicy.Attempts >= Target.Route!.EpochVoters.Count;
-        Wanted = Wanted with { Stale = _isStale || _takesAny };
+        _isFallback = !_isFallback && _hasMetFullDisk && RetryPolicy.Attempts >= Target.Route!.EpochVoters.Count;
+        Wanted = Wanted with { Stale = _isStale || _isFallback };
         return null;
     }
 

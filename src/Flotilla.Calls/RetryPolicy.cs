@@ -32,10 +32,10 @@ internal sealed class RetryPolicy
     private bool _isMoving; // The last attempt failed because the slot is moving or has moved.
     private IRoute? _route;
     private int _votersTried; // The number of voters tried in a row, without a pause.
-    private int _withoutSpace; // The number of consecutive replies that reported no free space for the write.
+    private int _repliesWithoutSpace; // The number of consecutive replies that reported no free space for the write.
     private bool? _asOpen; // Whether an epoch is open according to a replica; null if none has contradicted the table.
     private bool _wasOpen; // Whether the routing table showed an open epoch when a replica last reported the other mode.
-    private int _turns; // How often a replica has reported the other mode.
+    private int _modeSwitches; // How often a replica has reported the other mode.
 
     /// <summary>The number of attempts so far, including those for which there was no target.</summary>
     public int Attempts { get; private set; }
@@ -53,7 +53,7 @@ internal sealed class RetryPolicy
     public ShardId Moved { get; private set; }
 
     /// <summary>Every voter of the register epoch has reported that it has no free space for the write.</summary>
-    public bool NobodyHasSpace => _withoutSpace > 0 && _withoutSpace >= VotersOf(_route!);
+    public bool NobodyHasSpace => _repliesWithoutSpace > 0 && _repliesWithoutSpace >= VotersOf(_route!);
 
     /// <summary>
     /// The next attempt of a call. It follows the key's slot to its new shard, and uses the mode that the shard reported.
@@ -69,12 +69,13 @@ internal sealed class RetryPolicy
     /// <summary>Records the outcome of an attempt, and derives the target and pause of the next one.</summary>
     public void Note(in Target target, in Outcome outcome)
     {
-        _withoutSpace = outcome.Code == ResultCode.NoSpace ? _withoutSpace + 1 : 0;
+        _repliesWithoutSpace = outcome.Code == ResultCode.NoSpace ? _repliesWithoutSpace + 1 : 0;
         _isMoving = outcome.Code is ResultCode.SlotMoving or ResultCode.NotOwner;
         if (_isMoving)
         {
             Hint = default;
-            Note(target, outcome.Detail, Follow(in outcome) ? 0 : NextMovePause());
+            var isRedirected = TryFollowRedirect(in outcome);
+            CountAttempt(target, outcome.Detail, waitMs: isRedirected ? 0 : NextMovePause());
             News = target.TableNews;
             return;
         }
@@ -90,14 +91,16 @@ internal sealed class RetryPolicy
             // Another voter may succeed, so try it at once, and pause only after each voter was tried.
             Hint = default;
             _votersTried = (_votersTried + 1) % Math.Max(VotersOf(target.Route!), 1);
-            Note(target, outcome.Detail, _votersTried == 0 ? null : 0);
+            var hasTriedAll = _votersTried == 0;
+            CountAttempt(target, outcome.Detail, waitMs: hasTriedAll ? null : 0);
             return;
         }
 
         // An answer that names another leader than we knew is worth one attempt at once.
         var reported = outcome.Leader;
         Hint = Hint.IsNone && !reported.IsNone && reported != target.Leader ? reported : default;
-        Note(target, outcome.Code == ResultCode.Locked ? StepCall.KeyIsLocked : outcome.Detail, Hint.IsNone ? target.WaitMs : 0);
+        var why = outcome.Code == ResultCode.Locked ? StepCall.KeyIsLocked : outcome.Detail;
+        CountAttempt(target, why, waitMs: Hint.IsNone ? target.WaitMs : 0);
     }
 
     /// <summary>
@@ -109,14 +112,15 @@ internal sealed class RetryPolicy
         Hint = default;
         _wasOpen = IsOpen(target.Route);
         _asOpen = !target.IsOpen;
-        Note(target, why ?? $"shard {target.Route!.Shard} was between two modes", _turns++ == 0 ? 0 : null);
+        _modeSwitches++;
+        CountAttempt(target, why ?? $"shard {target.Route!.Shard} was between two modes", waitMs: _modeSwitches == 1 ? 0 : null);
     }
 
     /// <summary>Records an attempt for which there was no target.</summary>
     public void NoteNowhere(in Target target)
     {
         Hint = default;
-        Note(target, target.Why, Moved == default ? target.WaitMs : NextMovePause());
+        CountAttempt(target, target.Why, waitMs: Moved == default ? target.WaitMs : NextMovePause());
         Moved = default; // The slot may have moved on from that shard.
     }
 
@@ -154,15 +158,15 @@ internal sealed class RetryPolicy
     /// <param name="why">The message of the last refusal, or null.</param>
     public static Outcome OutOfTime(IRoute? route, string? why)
     {
-        var unled = route is null ? NothingKnown : Unled(route);
-        return OutOfTime(NotBegun(route) ?? why ?? unled, route?.Leader.Node ?? default);
+        var noLeader = route is null ? NothingKnown : NoLeaderMessage(route);
+        return OutOfTime(NotBegunMessage(route) ?? why ?? noLeader, route?.Leader.Node ?? default);
     }
 
     /// <summary>The immediate outcome for a client that wants to contact the leader itself, if the shard has no leader.</summary>
     public static Outcome Leaderless(IRoute route) =>
-        Outcome.Of(ResultCode.NoQuorum, $"nothing was written: {NotBegun(route) ?? Unled(route)}", default);
+        Outcome.Of(ResultCode.NoQuorum, $"nothing was written: {NotBegunMessage(route) ?? NoLeaderMessage(route)}", default);
 
-    private static string Unled(IRoute route) =>
+    private static string NoLeaderMessage(IRoute route) =>
         $"shard {route.Shard} had no leader that a majority of its voters ({string.Join(", ", route.Voters)}) follows";
 
     // The last refusal may itself be a timeout message, which already has the prefix.
@@ -172,7 +176,7 @@ internal sealed class RetryPolicy
     /// <summary>
     /// A message if the local replica knows that the shard still waits for its initial replicas to start; otherwise null.
     /// </summary>
-    private static string? NotBegun(IRoute? route) => route is { Leader.Node.IsNone: true, Awaited: { Count: > 0 } awaited }
+    private static string? NotBegunMessage(IRoute? route) => route is { Leader.Node.IsNone: true, Awaited: { Count: > 0 } awaited }
         ? $"shard {route.Shard} has not begun: its replica here is waiting for first contact with node {string.Join(", ", awaited)}. "
             + "All initial replicas of a new shard must be up at the same time once; start the missing nodes"
         : null;
@@ -182,7 +186,7 @@ internal sealed class RetryPolicy
     private static int VotersOf(IRoute route) => Math.Max(route.EpochVoters.Count, route.Voters.Count);
 
     // Follows a redirect. Returns true if the outcome names a shard that got the slot later than any shard named before.
-    private bool Follow(in Outcome outcome)
+    private bool TryFollowRedirect(in Outcome outcome)
     {
         if (outcome.Result.Reason is Reason.Moved hint && hint.Epoch > _movedAt)
         {
@@ -203,7 +207,7 @@ internal sealed class RetryPolicy
     }
 
     // Counts an attempt. A wait of 0 means a retry at once, and null means exponential backoff.
-    private void Note(in Target target, string? why, double? waitMs)
+    private void CountAttempt(in Target target, string? why, double? waitMs)
     {
         Attempts++;
         News = target.News;

@@ -33,9 +33,10 @@ public sealed class Targets(ICluster cluster) : ITargets
             return new Target(Location.Nowhere, null, default) { News = tableNews, TableNews = tableNews, WaitMs = double.MaxValue };
         }
 
-        var (known, news) = route.Leader;
-        var isOpen = request.AsOpen ?? route.EpochVoters.Count > 0;
-        var target = isOpen ? _voters.Choose(request, route, attempt) : OfLog(request, route, hint.IsNone ? known : hint, attempt);
+        var (knownLeader, news) = route.Leader;
+        var isOpen = request.AsOpen ?? route.EpochVoters.Count > 0; // Whether the shard is in a leaderless mode.
+        var leader = hint.IsNone ? knownLeader : hint;
+        var target = isOpen ? _voters.Choose(request, route, attempt) : OfLog(request, route, leader, attempt);
 
         // If the table has changed meanwhile, it may have replaced the route, whose change notification would then never fire.
         return target with { News = ReferenceEquals(tableNews, cluster.News) ? news : tableNews, TableNews = tableNews };
@@ -121,7 +122,8 @@ public sealed class Targets(ICluster cluster) : ITargets
             return true;
         }
 
-        // A follower gets its read index from the leader. If it could not, the next attempt goes to the leader itself.
+        // A follower gets its read index from the leader. If it could not, the next attempt goes to the leader itself. So attempts
+        // alternate between this replica and the leader. While no leader is known, only the first attempt runs here.
         return !request.NeedsLeader && request.Forward && !route.IsCatchingUpHere && (leader.IsNone ? attempt == 0 : attempt % 2 == 0);
     }
 

@@ -26,8 +26,10 @@ internal sealed class VoterTargets(ICluster cluster)
     {
         // The routing table may not show the epoch yet. Its voters are then those of the shard.
         var voters = route.EpochVoters is { Count: > 0 } known ? known : route.Voters;
-        var isMine = route.IsHere && voters.Contains(cluster.Self);
-        if (isMine && (!request.Forward || attempt % voters.Count == 0))
+        var isVoterHere = route.IsHere && voters.Contains(cluster.Self);
+
+        // The local voter takes the first attempt, and one in each further round of the voters. Without forwarding it takes all.
+        if (isVoterHere && (!request.Forward || attempt % voters.Count == 0))
         {
             return Here(route);
         }
@@ -46,7 +48,7 @@ internal sealed class VoterTargets(ICluster cluster)
             return new Target(Location.There, route, other) { IsOpen = true, AnyReplica = true, TimeoutMs = timeoutMs };
         }
 
-        return isMine
+        return isVoterHere
             ? Here(route)
             : new Target(Location.Nowhere, route, default)
             {

@@ -46,12 +46,14 @@ public sealed class WriteCall : ClientCall
     private bool _needsSession;
     private Ticket _ticket;
     private GroupId _group; // The Raft group of the ticket's shard.
+
+    // While the write waits for a session: the shard's sessions, and how many openings had finished when the wait began.
     private (ShardSessions Sessions, int Openings)? _awaited;
     private Closing? _closing;
-    private bool _isBehindClosing; // The attempt was sent after the session was closed.
+    private bool _wasSentAfterClosing; // The attempt was sent after the session was closed.
     private RegisterName? _name; // The register name that the shard in _namedAt issued.
     private ShardId _namedAt;
-    private int _forgotten; // How many voters no longer know the write's register epoch.
+    private int _votersWithoutResult; // How many voters no longer know the write's register epoch.
 
     /// <summary>Creates a call, which does not begin yet.</summary>
     /// <param name="book">The sessions of this process.</param>
@@ -78,7 +80,8 @@ public sealed class WriteCall : ClientCall
     internal Action<Outcome, Instant>? Ended { get; init; }
 
     // Whether the client has named the write. Then only the client may give it another name.
-    private bool IsNamed => _command.WriteIdentity is WriteIdentity.NameWanted or WriteIdentity.ByRegister or WriteIdentity.SameWrite;
+    private bool IsNamedByClient =>
+        _command.WriteIdentity is WriteIdentity.NameWanted or WriteIdentity.ByRegister or WriteIdentity.SameWrite;
 
     /// <summary>The call of a write whose first attempt was part of a batch. It continues with <see cref="ClientCall.Answered"/>.</summary>
     /// <param name="book">The sessions of this process.</param>
@@ -112,11 +115,11 @@ public sealed class WriteCall : ClientCall
 
     private protected override Step Send(Instant now)
     {
-        KeepKey(now);
-        _isBehindClosing = _closing is { IsDone: true };
+        ExtendIdempotencyKey(now);
+        _wasSentAfterClosing = _closing is { IsDone: true };
         if (_doubt is null)
         {
-            TakeThePathOf(Target);
+            NameForModeOf(Target);
         }
 
         if (_needsSession && TakeSession(now) is { } other)
@@ -129,15 +132,17 @@ public sealed class WriteCall : ClientCall
 
     private protected override Step? Judge(in Outcome outcome, Instant now)
     {
-        var once = Wanted.Command.WriteIdentity;
-        if (!IsNamed && once is WriteIdentity.NameWanted && outcome.Result.DrawnName is { } drawn)
+        var identity = Wanted.Command.WriteIdentity;
+
+        // In a register mode the first attempt may only have requested a name. Now send the write under that name.
+        if (!IsNamedByClient && identity is WriteIdentity.NameWanted && outcome.Result.DrawnName is { } drawn)
         {
             (_name, _namedAt) = (drawn, Target.Route!.Shard);
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Location) };
             return Retry();
         }
 
-        if (once is WriteIdentity.InSession && outcome.Result.Reason is Reason.Moving ahead)
+        if (identity is WriteIdentity.InSession && outcome.Result.Reason is Reason.Moving ahead)
         {
             // The slot's next owner gets this write in some milliseconds. The first write to a shard waits for a session, so one
             // is opened now.
@@ -145,7 +150,7 @@ public sealed class WriteCall : ClientCall
         }
 
         var said = Answers.SaidIn(in outcome);
-        if (said == Said.OtherMode && once is not WriteIdentity.ByKey)
+        if (said == Said.OtherMode && identity is not WriteIdentity.ByKey)
         {
             _doubt = null; // No attempt was executed or will be.
         }
@@ -153,26 +158,28 @@ public sealed class WriteCall : ClientCall
         switch (Verdicts.Of(Answers.NamingOf(Wanted), said, IsInDoubt))
         {
             case Verdict.Answer:
-            case Verdict.Anew when IsNamed:
+            case Verdict.Anew when IsNamedByClient:
                 return End(in outcome, now);
-            case Verdict.InDoubt when once is WriteIdentity.ByRegister && RegisterNames.NameOf(once, in outcome) is null:
+            case Verdict.InDoubt when identity is WriteIdentity.ByRegister && RegisterNames.NameOf(identity, in outcome) is null:
                 return End(in outcome, now);
             case Verdict.InDoubt:
                 _doubt ??= outcome.Detail ?? "an attempt ended without an answer";
-                Wanted = AsRetry(once, in outcome);
+                Wanted = AsRetry(identity, in outcome);
                 return null;
             case Verdict.Anew:
                 BeginAnew(said);
                 return null;
-            case Verdict.Lost when Target.IsOpen && ++_forgotten < Target.Route!.Voters.Count:
+            case Verdict.Lost when Target.IsOpen && ++_votersWithoutResult < Target.Route!.Voters.Count:
                 return null; // The next voter may still know the result, until it ends the epoch too.
             case Verdict.Lost:
                 return End(Calls.Outcome.Of(ResultCode.SessionExpired, $"{Forgotten}: {_doubt}", outcome.Leader), now);
-            case Verdict.Close when once is WriteIdentity.InSession { Origin.Value: 0 }:
+
+            // An origin of 0 means that the write has not followed its slot, so the session is at this shard.
+            case Verdict.Close when identity is WriteIdentity.InSession { Origin.Value: 0 }:
                 CloseSession(said);
                 return null;
             default:
-                Follow(once, in outcome);
+                FollowMovedSlot(identity, in outcome);
                 return null;
         }
     }
@@ -192,7 +199,7 @@ public sealed class WriteCall : ClientCall
         return base.End(in outcome, now);
     }
 
-    private void KeepKey(Instant now)
+    private void ExtendIdempotencyKey(Instant now)
     {
         if (Wanted.Command.WriteIdentity is WriteIdentity.ByKey key)
         {
@@ -201,12 +208,12 @@ public sealed class WriteCall : ClientCall
     }
 
     /// <summary>Names a write that is not in doubt for the shard's log or for its registers, whichever the shard uses now.</summary>
-    private void TakeThePathOf(in Target target)
+    private void NameForModeOf(in Target target)
     {
         var shard = target.Route!.Shard;
         if (_ticket.Session is { } session && session.Shard != shard)
         {
-            Unname(); // At another shard the name is unknown, or belongs to another session.
+            DropName(); // At another shard the name is unknown, or belongs to another session.
         }
 
         if (_namedAt != shard)
@@ -221,18 +228,18 @@ public sealed class WriteCall : ClientCall
 
         if (target.IsOpen)
         {
-            Unname();
+            DropName();
             _needsSession = false;
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, target.Location) };
         }
         else if (Wanted.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.NameWanted)
         {
-            Unname();
+            DropName();
         }
     }
 
     /// <summary>Removes the name. Nothing was executed under it, so the write may get another one.</summary>
-    private void Unname()
+    private void DropName()
     {
         _ticket.End();
         _ticket = default;
@@ -272,7 +279,7 @@ public sealed class WriteCall : ClientCall
     }
 
     /// <summary>Results in a session stay at its shard, so retries go there too. Results of idempotency keys move with the slot.</summary>
-    private ReplicaRequest AsRetry(WriteIdentity? once, in Outcome outcome) => once switch
+    private ReplicaRequest AsRetry(WriteIdentity? identity, in Outcome outcome) => identity switch
     {
         WriteIdentity.InSession inSession => Wanted with
         {
@@ -282,7 +289,7 @@ public sealed class WriteCall : ClientCall
         WriteIdentity.ByRegister => Wanted with
         {
             Shard = Target.Route!.Shard,
-            Command = _command with { WriteIdentity = new WriteIdentity.SameWrite(RegisterNames.NameOf(once, in outcome)!.Value) },
+            Command = _command with { WriteIdentity = new WriteIdentity.SameWrite(RegisterNames.NameOf(identity, in outcome)!.Value) },
         },
         _ => Wanted,
     };
@@ -296,7 +303,7 @@ public sealed class WriteCall : ClientCall
 
         _closing?.End();
         (_closing, _name) = (null, null);
-        Unname();
+        DropName();
         Wanted = Wanted with { Shard = _isBound ? Wanted.Shard : default };
     }
 
@@ -304,7 +311,7 @@ public sealed class WriteCall : ClientCall
     private void CloseSession(Said said)
     {
         // A refusal from before the closing does not say what the log has executed until then.
-        if (_isBehindClosing)
+        if (_wasSentAfterClosing)
         {
             _doubt = null;
             BeginAnew(said);
@@ -322,9 +329,9 @@ public sealed class WriteCall : ClientCall
     /// Follows a write in doubt whose slot has moved. If an attempt was executed, its result has moved too, under the group that
     /// opened the session. Each shard names the next one, which got the slot later, so this ends.
     /// </summary>
-    private void Follow(WriteIdentity? once, in Outcome outcome)
+    private void FollowMovedSlot(WriteIdentity? identity, in Outcome outcome)
     {
-        if (IsInDoubt && once is WriteIdentity.InSession inSession && outcome.Result.Reason is Reason.Moved moved)
+        if (IsInDoubt && identity is WriteIdentity.InSession inSession && outcome.Result.Reason is Reason.Moved moved)
         {
             var origin = inSession.Origin == default ? Target.Route!.Group : inSession.Origin;
             Wanted = Wanted with

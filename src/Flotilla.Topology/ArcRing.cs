@@ -87,6 +87,8 @@ internal static class ArcRing
             for (var i = 0; i < Ring.VirtualNodes; i++)
             {
                 var point = Mix(name.ChecksumOf(i));
+
+                // The virtual node lies between two slots: the one at or before its point, and the next one. Each starts one arm.
                 var before = point >> SlotShift;
                 var distance = point - (before << SlotShift);
                 Add(new Arm(shard, (int)before, -1), distance);

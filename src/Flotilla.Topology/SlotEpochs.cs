@@ -159,13 +159,16 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     /// <summary>All 16384 slots as runs of equal epochs, with <see cref="SlotEpoch.None"/> for slots that are not owned.</summary>
     public IEnumerable<(SlotEpoch Epoch, int Count)> Runs()
     {
-        var (ranges, next, index) = (Slots.Ranges(), 0, 0);
+        var ranges = Slots.Ranges();
+        var next = 0; // The first slot that no run covers yet.
+        var index = 0; // The number of owned slots before it.
         var runs = new List<(SlotEpoch, int)>((2 * ranges.Count) + 1);
         foreach (var range in ranges)
         {
             AddGap(range.First.Value - next);
             AddRuns(runs, index, range.Count);
-            (next, index) = (range.Last.Value + 1, index + range.Count);
+            next = range.Last.Value + 1;
+            index += range.Count;
         }
 
         AddGap(Slot.Count - next);
@@ -242,7 +245,8 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
             var firstDifferent = IsUniform ? -1 : _epochs.AsSpan(index, count).IndexOfAnyExcept(_epochs[index]);
             var length = firstDifferent > 0 ? firstDifferent : count;
             runs.Add((At(index), length));
-            (index, count) = (index + length, count - length);
+            index += length;
+            count -= length;
         }
     }
 

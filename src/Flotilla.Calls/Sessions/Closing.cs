@@ -22,7 +22,7 @@ internal sealed class Closing
         _book = book;
         _session = session;
         book.Of(session.Shard).Forget(session);
-        session.Leaving++;
+        session.Leaving++; // This write now only waits for the closing, so it does not prevent it.
     }
 
     /// <summary>The session is closed: the shard's log executes no more of its writes.</summary>

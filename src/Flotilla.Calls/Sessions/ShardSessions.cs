@@ -96,10 +96,10 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     {
         if (_current is not null && _current.Fits(writes))
         {
-            // These writes would fill at least half of the window, and no other session has much free space.
+            // Open the next session before it is needed: if these writes fill half of the window, and no other session has much free space.
             if (!_current.Fits(writes + (window / 2) + 1) && !_sessions.Exists(IsSpare))
             {
-                Open(now); // Open the next session before it is needed.
+                Open(now);
             }
 
             return _current;

@@ -76,6 +76,8 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
             // Advance the mark over the consecutive answered writes in this word.
             ref var word = ref _answered[WordOf(_mark)];
             var bit = (int)(_mark % WordBits);
+
+            // `run` is the number of consecutive set bits from the mark's bit on. They are cleared below, for the next turn of the ring.
             var run = Math.Min(BitOperations.TrailingZeroCount(~(word >> bit)), WordBits - bit);
             if (run == 0)
             {

@@ -19,6 +19,8 @@ namespace Flotilla.Shards.Admission;
 /// <remarks>
 /// <para>A request is checked by the <see cref="RequestRules"/>. The <see cref="ModeRouter"/> then sends it to the registers, or a write
 /// along the <see cref="WritePath"/>, or a read to the <see cref="WaitingReads"/>. <see cref="WaitReason"/> lists all waits.</para>
+/// <para>A <em>flush</em> is one pass of the replica over its inputs. The <em>registers</em> serve requests in the leaderless modes
+/// quorum and async.</para>
 /// <list type="number">
 /// <item>Each request is in one place until it is answered. While anything holds it back, that is <see cref="HeldRequests"/>. Afterwards it
 /// is in flight in <see cref="Proposals"/>, <see cref="WaitingReads"/> or <see cref="RegisterHost"/>.</item>
@@ -37,7 +39,7 @@ public sealed class Admission : ReplicaPart
     private readonly ReadBarrier _barrier;
     private readonly WaitingReads _reads;
     private readonly Waiters _waiters;
-    private ReplicaOptions? _forSmallestMember;
+    private ReplicaOptions? _optionsForSmallestMember;
     private (TransactionTable? Table, long EndedParts, long EndedHolds, Slot? HalfWritten) _seenObstacles;
 
     internal Admission(
@@ -68,7 +70,7 @@ public sealed class Admission : ReplicaPart
             if (value != field)
             {
                 field = value;
-                _forSmallestMember = value is { } bytes ? Options.WithIdempotencyBytes(bytes) : null;
+                _optionsForSmallestMember = value is { } bytes ? Options.WithIdempotencyBytes(bytes) : null;
             }
         }
     }
@@ -106,11 +108,13 @@ public sealed class Admission : ReplicaPart
     /// <param name="clock">The time.</param>
     public void Execute(RequestId id, in Command command, Instant deadline, ClockReading clock)
     {
-        var proposed = RequestRules.UnderTerms(in command, _forSmallestMember ?? Options);
-        deadline = Cap(deadline, clock.Now);
+        var proposed = RequestRules.UnderTerms(in command, _optionsForSmallestMember ?? Options);
+        deadline = LimitDeadline(deadline, clock.Now);
+
+        // In a Redis batch, Delta carries the ticket of a blocked client that was woken, and now takes (pops) its element.
         if (command is { Kind: CommandKind.RedisBatch, Delta: not 0 })
         {
-            ExecuteInTurn(id, in command, deadline, clock);
+            ExecutePopOfWaiter(id, in command, deadline, clock);
         }
         else if (CommandRules.Refusal(in proposed) is not null)
         {
@@ -145,7 +149,7 @@ public sealed class Admission : ReplicaPart
     /// <param name="clock">The time.</param>
     public void Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline, ClockReading clock)
     {
-        deadline = Cap(deadline, clock.Now);
+        deadline = LimitDeadline(deadline, clock.Now);
         if (RefusalOfGet(key.Span) is { } invalid)
         {
             Output.Replies.Add((id, invalid));
@@ -154,7 +158,7 @@ public sealed class Admission : ReplicaPart
         {
             Router.Route(RegisterCall.Get(id, key, stale, deadline), path, clock);
         }
-        else if (LeavesToOthers(stale, clock.Now))
+        else if (LagsTooFarForRead(stale, clock.Now))
         {
             Output.Refuse(id, ResultCode.NotLeader);
         }
@@ -174,7 +178,7 @@ public sealed class Admission : ReplicaPart
     /// </summary>
     public void Scan(RequestId id, in ScanRequest request, bool stale, Instant deadline, ClockReading clock)
     {
-        deadline = Cap(deadline, clock.Now);
+        deadline = LimitDeadline(deadline, clock.Now);
         if (Count >= Options.MaxWaiting)
         {
             Output.Pages.Add((id, new ScanPage(ResultCode.Overloaded, [], false)));
@@ -183,7 +187,7 @@ public sealed class Admission : ReplicaPart
         {
             Router.Route(RegisterCall.Page(id, in request, stale, deadline), path, clock);
         }
-        else if (LeavesToOthers(stale, clock.Now))
+        else if (LagsTooFarForRead(stale, clock.Now))
         {
             Output.Pages.Add((id, new ScanPage(ResultCode.NotLeader, [], false)));
         }
@@ -221,7 +225,7 @@ public sealed class Admission : ReplicaPart
         }
         else
         {
-            _reads.Gather(new PendingRead(id, Cap(deadline, clock.Now), default, null) { Commands = commands }, stale: false);
+            _reads.Gather(new PendingRead(id, LimitDeadline(deadline, clock.Now), default, null) { Commands = commands }, stale: false);
         }
     }
 
@@ -232,7 +236,7 @@ public sealed class Admission : ReplicaPart
         {
             Output.Replies.Add((id, refusal));
         }
-        else if (_waiters.SendRequest(id, in request, Cap(deadline, clock.Now), clock) is { } code)
+        else if (_waiters.SendRequest(id, in request, LimitDeadline(deadline, clock.Now), clock) is { } code)
         {
             Output.Refuse(id, code);
         }
@@ -327,8 +331,9 @@ public sealed class Admission : ReplicaPart
         Path.Locks.NoteAnswers(Output.Replies);
     }
 
-    // The ticket stays out of the log.
-    private void ExecuteInTurn(RequestId id, in Command withTicket, Instant deadline, ClockReading clock)
+    // The pop may be held, so that woken clients take their elements in order. The client's ticket is removed, since it must not enter the
+    // log.
+    private void ExecutePopOfWaiter(RequestId id, in Command withTicket, Instant deadline, ClockReading clock)
     {
         var pop = withTicket with { Delta = 0 };
         if (!_waiters.TryHoldPop(withTicket.Delta, id, in pop, deadline))
@@ -346,12 +351,13 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    // A Decide follows its slot to other shards, which may have its result. But only the anchor shard may decide the transaction.
+    // A Decide, the commit step of a two-phase commit, follows its slot if that has moved. Only the coordinating shard may decide the
+    // transaction. So at any other shard the step becomes a Recall, which only looks for a stored result.
     private ParsedCommand ForThisShard(in ParsedCommand command) => command.Step is { } step && step.Group != Context.Group
         ? ParsedCommand.Of((step with { Kind = StepKind.Recall }).ToCommand())
         : command;
 
-    // A settlement is exempt from the limit on waiting requests, since all of them may be waiting for it.
+    // A settlement ends a prepared transaction. It may exceed the limit on waiting requests, since all of them may be waiting for it.
     private void Settle(RequestId id, in Command command, Settlement settlement, Instant deadline)
     {
         if (settlement.Group != Context.Group)
@@ -402,7 +408,7 @@ public sealed class Admission : ReplicaPart
             return Leads ? ResultCode.NeedsUpgrade : ResultCode.NotLeader;
         }
 
-        return path != CallPath.Log || LeavesToOthers(stale: false, now) ? ResultCode.NotLeader : null;
+        return path != CallPath.Log || LagsTooFarForRead(stale: false, now) ? ResultCode.NotLeader : null;
     }
 
     private CommandResult? RefusalOfWait(Slot slot)
@@ -421,8 +427,8 @@ public sealed class Admission : ReplicaPart
     }
 
     // Whether this follower lags too far to answer a linearizable read soon.
-    private bool LeavesToOthers(bool stale, Instant now) =>
+    private bool LagsTooFarForRead(bool stale, Instant now) =>
         !stale && Context.BehindSince < now && !Leads && now.MsSince(Context.BehindSince) > LongBehindMs;
 
-    private Instant Cap(Instant deadline, Instant now) => Instant.Min(deadline, now.PlusMs(Options.MaxWaitMs));
+    private Instant LimitDeadline(Instant deadline, Instant now) => Instant.Min(deadline, now.PlusMs(Options.MaxWaitMs));
 }

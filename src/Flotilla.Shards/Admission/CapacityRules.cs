@@ -14,8 +14,9 @@ namespace Flotilla.Shards.Admission;
 /// <para>Decides which writes a shard refuses for lack of capacity. For a low disk the node calls <see cref="MayGrow(in Command)"/> before
 /// it hands a write to the replica (<c>LoopRequests.cs</c>). For memory the <see cref="WritePath"/> checks just before it
 /// proposes.</para>
-/// <para>Memory (docs/operate/plan.md) can be filled by overlays, or by records before an upgrade is finished. All voters hold the same
-/// data, so the shard refuses to grow as soon as one voter is full.</para> <list type="number">
+/// <para>Memory (docs/operate/plan.md) can be filled by the writes of the leaderless modes quorum and async, or by records before an
+/// upgrade is finished. All voters hold the same data, so the shard refuses to grow as soon as one voter is full.</para>
+/// <list type="number">
 /// <item>Only the replica that decides on a write refuses it: the leader before it proposes, or the coordinator before it stores. Every
 /// replica takes what is in the log or comes from a coordinator, whatever its memory. So replicas never differ in what they apply.</item>
 /// <item>Only commands that may add records are refused. Deletes, increments of existing counters, renewals of leases,
@@ -80,10 +81,10 @@ public sealed class CapacityRules : ReplicaPart
     internal bool HasSpaceForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
 
     /// <summary>Whether a write may need more space for records. A counter that is not in memory counts as new.</summary>
-    public bool MayGrow(in Command command) => MayGrow(in command, coldCountersExist: false);
+    public bool MayGrow(in Command command) => MayGrow(in command, assumesExistence: false);
 
     /// <summary>Whether a write may need more space even if its counters exist on disk. Also starts to load those counters.</summary>
-    public bool MayGrowWhateverIsOnDisk(in Command command) => MayGrow(in command, coldCountersExist: true);
+    public bool MayGrowWhateverIsOnDisk(in Command command) => MayGrow(in command, assumesExistence: true);
 
     /// <summary>The shortage of space that scripts must respect; null if there is enough space for all scripts.</summary>
     internal IShortage? ShortageForScripts()
@@ -113,16 +114,18 @@ public sealed class CapacityRules : ReplicaPart
         return full.Length == 0 ? null : CommandResult.Of(new Reason.FullMemory(full));
     }
 
-    private bool MayGrow(in Command command, bool coldCountersExist)
+    // A write counts as growing unless it renews a lease, only moves records, or is a retry whose result is stored. The flag says what to
+    // assume about a record that is not in memory: if true, it exists, so that the write needs no new space.
+    private bool MayGrow(in Command command, bool assumesExistence)
     {
         // The node calls this before the command is validated. The replica refuses a malformed command later.
-        return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists) && !RenewsLease(in command, coldCountersExist)
+        return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists) && !RenewsLease(in command, assumesExistence)
             && !IsMove(parsed.Atomic) && !Machine.TryRecall(in command, outlived: false, out _);
 
-        bool IsMove(List<Command>? batch) => _moves.AwaitsRecords(batch) ? coldCountersExist : _moves.IsMove(batch, static _ => true);
+        bool IsMove(List<Command>? batch) => _moves.AwaitsRecords(batch) ? assumesExistence : _moves.IsMove(batch, static _ => true);
 
         bool Exists(ReadOnlyMemory<byte> key) =>
-            Machine.Store.Fetch(key.Span) ? Machine.Store.TryGet(key.Span, out _) : coldCountersExist;
+            Machine.Store.Fetch(key.Span) ? Machine.Store.TryGet(key.Span, out _) : assumesExistence;
     }
 
     // The .NET locks renew a lease by a compare-and-swap with the same short value, and a time to live.

@@ -79,6 +79,7 @@ internal sealed class HeldRequests(ReplicaContext context)
             return false;
         }
 
+        // Taking all and adding back the others also recomputes the earliest deadline.
         var all = TakeAll(reason);
         foreach (var request in all)
         {
@@ -99,6 +100,7 @@ internal sealed class HeldRequests(ReplicaContext context)
     public static void ForgetRefused<T>(Queue<T> queue)
         where T : HeldRequest
     {
+        // Rotate the queue once, and put back only the requests that are still held. That keeps their order.
         for (var left = queue.Count; left > 0; left--)
         {
             if (queue.Dequeue() is { IsHeld: true } request)

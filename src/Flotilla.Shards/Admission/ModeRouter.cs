@@ -33,7 +33,7 @@ internal sealed class ModeRouter(
     SyncModes modes, CapacityRules capacity, Func<bool> isEpochOpening)
     : ReplicaPart(context)
 {
-    private readonly BarrierQueue<HeldCall> _unsupported = new(barrier);
+    private readonly BarrierQueue<HeldCall> _awaitingConfirmation = new(barrier);
     private readonly List<PendingRead> _diverted = [];
 
     /// <summary>Where a request would go now.</summary>
@@ -70,7 +70,7 @@ internal sealed class ModeRouter(
     {
         get
         {
-            if (_unsupported.MustRequest || _unsupported.HasAnswer)
+            if (_awaitingConfirmation.MustRequest || _awaitingConfirmation.HasAnswer)
             {
                 return Now;
             }
@@ -106,6 +106,7 @@ internal sealed class ModeRouter(
     {
         switch (path)
         {
+            // A retry of a write from an epoch that is over, whatever the path.
             case var _ when call.Retry is { } name && name.Version.ModeEpoch < Machine.Epochs.State.ModeEpoch:
                 SettleLate(call, name.Version);
                 break;
@@ -115,6 +116,8 @@ internal sealed class ModeRouter(
             case CallPath.Elsewhere:
                 Output.Answer(call, CommandResult.Of(ResultCode.NotLeader));
                 break;
+
+            // Registers can't read several keys together. The refusal waits until a read index confirms that the epoch still runs.
             case CallPath.Registers when call.Scan is { Keys: not null }:
                 Hold(call, WaitReason.Confirmation);
                 break;
@@ -140,8 +143,13 @@ internal sealed class ModeRouter(
         }
     }
 
-    public bool MayRouteHeld(Instant now) =>
-        HasHeld && PathOfHeld is var path && path != CallPath.Held && !(path == CallPath.Log && modes.IsInDoubt(now));
+    /// <summary>Whether requests are held, and their path is known now.</summary>
+    public bool MayRouteHeld(Instant now) => HasHeld && PathOfHeld switch
+    {
+        CallPath.Held => false,
+        CallPath.Log => !modes.IsInDoubt(now), // In sync and chain, the leader must first know which members answer.
+        _ => true,
+    };
 
     /// <summary>Routes the held requests, once their path is known.</summary>
     public void RouteHeldCalls(ClockReading clock)
@@ -195,12 +203,12 @@ internal sealed class ModeRouter(
     /// </summary>
     public void DecideUnsupported(ClockReading clock)
     {
-        if (!_unsupported.HasAnswer)
+        if (!_awaitingConfirmation.HasAnswer)
         {
             return;
         }
 
-        foreach (var waiting in _unsupported.Take(static _ => true))
+        foreach (var waiting in _awaitingConfirmation.Take(static _ => true))
         {
             held.Remove(waiting);
             var call = waiting.Call;
@@ -216,7 +224,7 @@ internal sealed class ModeRouter(
     }
 
     /// <summary>Asks for the read index that <see cref="DecideUnsupported"/> needs. The applied state may be of an ended epoch.</summary>
-    public void RequestConfirmation() => _unsupported.Request();
+    public void RequestConfirmation() => _awaitingConfirmation.Request();
 
     /// <summary>Refuses the held requests whose deadline has passed.</summary>
     public void RefuseLate()
@@ -225,7 +233,7 @@ internal sealed class ModeRouter(
         held.RefuseLate(WaitReason.Disk);
         if (held.RefuseLate(WaitReason.Confirmation))
         {
-            _unsupported.Forget(static call => !call.IsHeld);
+            _awaitingConfirmation.Forget(static call => !call.IsHeld);
         }
     }
 
@@ -328,7 +336,7 @@ internal sealed class ModeRouter(
         held.Add(waiting, reason);
         if (reason == WaitReason.Confirmation)
         {
-            _unsupported.Add(waiting);
+            _awaitingConfirmation.Add(waiting);
         }
     }
 
@@ -337,7 +345,7 @@ internal sealed class ModeRouter(
     private CommandResult? RefusalAfterConfirmation(RegisterCall call)
     {
         var servesAlone = registers.IsOpen && Machine.Epochs.State.Kind == RegisterKind.Async;
-        if (_unsupported.HasFailed && !servesAlone)
+        if (_awaitingConfirmation.HasFailed && !servesAlone)
         {
             return CommandResult.Of(ResultCode.NotLeader);
         }
@@ -350,6 +358,7 @@ internal sealed class ModeRouter(
         return Path == CallPath.Registers ? CommandResult.Of(ResultCode.UnsupportedInMode) : null;
     }
 
+    // Refuses a write that the mode does not support. Sends any other to the log's write path, or routes it as a register call.
     private void Begin(RequestId id, in ParsedCommand parsed, Instant deadline, CallPath path, ClockReading clock)
     {
         ref readonly var proposed = ref parsed.Command;
@@ -367,8 +376,7 @@ internal sealed class ModeRouter(
                 Output.Replies.Add((id, refusal));
             }
         }
-        else if (proposed.WriteIdentity is not (WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite)
-            && (path == CallPath.Log || proposed.WriteIdentity is not null))
+        else if (BelongsInLog(proposed.WriteIdentity, path))
         {
             writes.Enter(new PendingWrite(id, parsed, deadline), clock);
         }
@@ -377,6 +385,14 @@ internal sealed class ModeRouter(
             Route(RegisterCall.Write(id, in proposed, deadline), path, clock);
         }
     }
+
+    // A write with a name goes to the side that the name is for. A write without one follows the path.
+    private static bool BelongsInLog(WriteIdentity? name, CallPath path) => name switch
+    {
+        null => path == CallPath.Log,
+        WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite => false,
+        _ => true,
+    };
 
     // Answers a retry whose epoch is over, after the merge of that epoch has been applied here.
     private void SettleLate(RegisterCall call, Data.Version attempt)
@@ -395,7 +411,8 @@ internal sealed class ModeRouter(
         }
     }
 
-    // The registers make the same check, and would return such a request forever. They do answer for slots that the shard does not own.
+    // Whether a name was issued in the running epoch, and since the slot last moved. The registers would return any other request
+    // unanswered, again and again. A slot that the shard does not own passes, because the registers refuse that themselves.
     private bool IsOfThisEpoch(Data.Version name, ReadOnlySpan<byte> key) =>
         registers.Registers.Terms is { } terms && name.ModeEpoch == terms.ModeEpoch
             && terms.Slots[Slot.Of(key)] is var slot
@@ -436,21 +453,21 @@ internal sealed class ModeRouter(
     /// </remarks>
     private CommandResult? RefusalInMode(in Command command)
     {
-        var runs = Machine.Epochs.State.IsRunning || registers.IsCatchingUp(LastApplied);
+        var isEpochRunning = Machine.Epochs.State.IsRunning || registers.IsCatchingUp(LastApplied);
         if (command.WriteIdentity is WriteIdentity.SameWrite
-            || (!runs && (StateMachine.KindOf(Ownership.Mode) is null || !Leads)))
+            || (!isEpochRunning && (StateMachine.KindOf(Ownership.Mode) is null || !Leads)))
         {
             return null;
         }
 
-        if (runs && command.WriteIdentity is WriteIdentity.InSession or WriteIdentity.ByKey
+        if (isEpochRunning && command.WriteIdentity is WriteIdentity.InSession or WriteIdentity.ByKey
             && Machine.WhileEpochRuns(in command) is { Code: not ResultCode.InOtherMode } known)
         {
             return known;
         }
 
         var isIdempotencyKeySupported = command.WriteIdentity is not WriteIdentity.ByKey { Key: var key }
-            || (!runs && LogKeys.TryRead(key.Span, out _));
+            || (!isEpochRunning && LogKeys.TryRead(key.Span, out _));
         var isSupported = (command.FitsRegisters || !command.NamesKey) && isIdempotencyKeySupported;
         if (!isSupported && command.WriteIdentity is not WriteIdentity.InSession { IsRetry: true })
         {
@@ -458,6 +475,6 @@ internal sealed class ModeRouter(
         }
 
         var isNamedForLog = command.WriteIdentity is not (null or WriteIdentity.ByRegister or WriteIdentity.NameWanted);
-        return runs && isNamedForLog ? CommandResult.Of(ResultCode.InOtherMode) : null;
+        return isEpochRunning && isNamedForLog ? CommandResult.Of(ResultCode.InOtherMode) : null;
     }
 }

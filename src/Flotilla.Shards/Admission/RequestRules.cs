@@ -107,11 +107,14 @@ internal static class RequestRules
             return RedisDivision.Allows(batch) ? null : ResultCode.BadRequest;
         }
 
+        // A step may carry the results of the whole transaction, with a null for each command that this shard must execute.
         var ownResults = step.Results.Count(static result => result is null);
         var fitsShare = step.Results.Count <= AtomicBatch.MaxCommands && ownResults == command.Atomic!.Count;
         return step.Results.Count == 0 || fitsShare ? null : ResultCode.BadRequest;
     }
 
+    // A step may combine several unconditional writes to the same keys. It then carries the values of the earlier writes (Overwritten), one
+    // for each key and write.
     private static ResultCode? RefusalOfOverwritten(TransactionStep step, ReplicaOptions options)
     {
         if (BlindWrite.Of(step.Share with { WriteIdentity = null }) is not { } write || step.Overwritten.Count % write.Keys.Count != 0)
@@ -199,6 +202,8 @@ internal static class RequestRules
         }
 
         var slot = Slot.Of(batch.Key.Span);
+
+        // The keys of a Redis database share a prefix, which decides their slot. Without a prefix, each key's slot is checked.
         var isOfOneSlot = batch.Key.Span.StartsWith(prefix.Span);
         foreach (var (key, _) in decoded.Watched)
         {

@@ -22,6 +22,7 @@ internal sealed class AtomicExecutor(EntryContext entry, PlainExecutor plain)
         var nextOwn = 0;
         for (var index = 0; index < Math.Max(ofOtherShards.Count, commands.Count); index++)
         {
+            // Take the result from another shard if there is one at this index, and otherwise run the next of this shard's own commands.
             var result = ofOtherShards.ElementAtOrDefault(index) ?? ExecuteOne(commands[nextOwn++], in terms, spansSlots);
             if (result.Code is not (ResultCode.Ok or ResultCode.NotFound))
             {

@@ -51,17 +51,21 @@ internal sealed class CommandExecutor
             return _transactions.Settle(settlement);
         }
 
+        // In the leaderless modes quorum and async, commands in the log change no records.
         if (_machine.Epochs.State.IsRunning)
         {
             return _machine.WhileEpochRuns(parsed.Command);
         }
 
         var result = ExecuteOnce(in parsed, database, wantsResult);
+
+        // The time of a slot may be held, so that no record expires while a script runs. Any write to the slot ends that hold.
         if (result is not null && _machine.Guards.Holds.Any && parsed.Command.NamesKey)
         {
             Array.ForEach(parsed.Slots(), _machine.Guards.Holds.End);
         }
 
+        // A version from another entry may be older than a recovery, which has changed the versions of records since.
         if (wantsResult && result is { } stored && stored.Version.Counter != _entry.Index.Value)
         {
             return _machine.Renamed(in stored, parsed.Command);
@@ -88,6 +92,7 @@ internal sealed class CommandExecutor
             return refusal;
         }
 
+        // A batch with Lua scripts has a guard, which checks that the slot is still as the scripts saw it at the leader.
         if (parsed.Redis?.Head.Guard is { } guard && PausedBatch is null
             && _machine.Guards.RefusalOf(slot, guard, TimeOfGuarded(in parsed)) is { } cause)
         {
@@ -102,27 +107,27 @@ internal sealed class CommandExecutor
         var terms = new CommandTerms(_entry.VersionIn(slot), _machine.LogTimeMs) { Database = database };
         return identity switch
         {
-            WriteIdentity.InSession once => ExecuteInSession(in parsed, once, slot, terms),
-            WriteIdentity.ByKey once => ExecuteByKey(in parsed, once, slot, in terms),
+            WriteIdentity.InSession name => ExecuteInSession(in parsed, name, slot, terms),
+            WriteIdentity.ByKey name => ExecuteByKey(in parsed, name, slot, in terms),
             _ => Dispatch(in parsed, terms with { WantsResult = wantsResult }),
         };
     }
 
-    private CommandResult? ExecuteInSession(in ParsedCommand parsed, WriteIdentity.InSession once, Slot slot, CommandTerms terms)
+    private CommandResult? ExecuteInSession(in ParsedCommand parsed, WriteIdentity.InSession name, Slot slot, CommandTerms terms)
     {
-        if (_machine.MoveRules.SessionKeyOf(once, slot) is not { } session)
+        if (_machine.MoveRules.SessionKeyOf(name, slot) is not { } session)
         {
             return CommandResult.Of(ResultCode.SessionExpired);
         }
 
-        if (!_machine.Sessions.Admits(session, once, slot, terms.NowMs, out var known))
+        if (!_machine.Sessions.Admits(session, name, slot, terms.NowMs, out var known))
         {
             return known;
         }
 
         // A session stores these replies whole, so they must fit there.
-        var hasHead = parsed is { Step: null, Redis.Head.Form: > BatchForm.Earlier };
-        if (hasHead || parsed.Step is not null)
+        var storesRedisReplies = parsed is { Step: null, Redis.Head.Form: > BatchForm.Earlier };
+        if (storesRedisReplies || parsed.Step is not null)
         {
             terms = terms with { ReplySpace = _machine.Sessions.FreeSpaceOf(session) };
         }
@@ -132,20 +137,22 @@ internal sealed class CommandExecutor
             return null;
         }
 
-        var stored = hasHead ? _redis.UpToLastChange(in result) : Kept(parsed.Kind, in result);
-        _machine.Sessions.Record(session, once, slot, result with { Value = stored });
+        var stored = storesRedisReplies ? _redis.UpToLastChange(in result) : Kept(parsed.Kind, in result);
+        _machine.Sessions.Record(session, name, slot, result with { Value = stored });
         return result;
     }
 
-    private CommandResult? ExecuteByKey(in ParsedCommand parsed, WriteIdentity.ByKey once, Slot slot, in CommandTerms terms)
+    private CommandResult? ExecuteByKey(in ParsedCommand parsed, WriteIdentity.ByKey name, Slot slot, in CommandTerms terms)
     {
         var time = _machine.Ownership.Time;
-        if (!_machine.IdempotencyKeys.Admits(once, parsed.Command, slot, terms.NowMs, out var identity, out var known, time))
+        if (!_machine.IdempotencyKeys.Admits(name, parsed.Command, slot, terms.NowMs, out var identity, out var known, time))
         {
             return known;
         }
 
-        if (LogKeys.TryRead(once.Key.Span, out var stretch) && stretch.CompareTo(_machine.StretchOf(slot)) < 0)
+        // A key that the cluster has issued is valid for one stretch: a period in which the slot has neither moved nor been in a leaderless
+        // mode.
+        if (LogKeys.TryRead(name.Key.Span, out var stretch) && stretch.CompareTo(_machine.StretchOf(slot)) < 0)
         {
             return CommandResult.Of(new Reason.StretchEnded(_machine.StretchOf(slot)));
         }
@@ -158,7 +165,7 @@ internal sealed class CommandExecutor
         // A conflict is not stored, because the next attempt has the same idempotency key.
         if (result.Reason is not Reason.Conflict)
         {
-            _machine.IdempotencyKeys.Record(once, identity, slot, result with { Value = Kept(parsed.Kind, in result) }, terms.NowMs, time);
+            _machine.IdempotencyKeys.Record(name, identity, slot, result with { Value = Kept(parsed.Kind, in result) }, terms.NowMs, time);
         }
 
         return result;

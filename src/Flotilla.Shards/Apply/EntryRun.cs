@@ -142,6 +142,7 @@ public sealed class EntryRun
 
     private Pause ContinuePreamble()
     {
+        // The preamble does not report its work. So the work is estimated from the records that it has removed, and from its pause.
         var recordsBefore = Machine.Store.Count;
         if (_preamble is not null && !_preamble.MoveNext())
         {

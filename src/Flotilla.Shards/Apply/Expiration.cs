@@ -36,6 +36,8 @@ internal sealed class Expiration(StateMachine machine)
             }
 
             left -= keys.Count;
+
+            // The last key may be that of a garbage record, which lists the pages of a deleted collection. Its expiry removes those pages.
             var endsWithGarbage = keys is [.., var last] && HiddenKeys.Is(HiddenKind.Garbage, last);
             foreach (var pause in machine.Store.ForEach(keys.SkipLast(endsWithGarbage ? 1 : 0), static key => key, machine.Writer.Expire))
             {

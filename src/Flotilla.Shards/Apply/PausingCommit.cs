@@ -37,10 +37,14 @@ internal sealed class PausingCommit(EntryContext entry, Destination.Records dest
             }
 
             destination.Write(change, version);
+
+            // Only a commit that takes several calls counts its changes as work.
             entry.WorkDone += _changes.Count > ChangesAtOnce ? Work.OfRemoval : 0;
         }
 
         var isDone = _next == _changes.Count;
+
+        // Reads of the slot wait while some changes are written, but not all.
         entry.Machine.HalfWritten = isDone || _next == 0 ? null : slot;
         if (isDone)
         {

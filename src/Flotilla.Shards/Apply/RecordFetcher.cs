@@ -16,7 +16,7 @@ namespace Flotilla.Shards.Apply;
 internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> commands)
 {
     private readonly ChecksummedStore _store = entry.Machine.Store;
-    private int _prefetchedCommands;
+    private int _prefetchedCommands; // The records of the commands before this position were already requested.
 
     /// <summary>Whether the database of the present command is in memory, if the command lists its keys.</summary>
     public RangeFetch Database { get; private set; }
@@ -28,6 +28,7 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
     /// <summary>Whether the present command can begin, or its paused batch continue. If not, records were requested.</summary>
     public bool TryFetch(in ParsedCommand command, RedisBatchRun? paused)
     {
+        // A transaction with a command such as KEYS needs all records of its Redis database, unless they are known to be too large.
         if (paused is null && Database != RangeFetch.TooLarge && ListsDatabase(in command))
         {
             Database = entry.Changes.FetchRange(command.Redis!.Head.Prefix.Span, entry.Budget.Limits);
@@ -37,7 +38,8 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
             }
         }
 
-        if (_store.Cache is not { IsWhole: false } || TryFetchKeys(in command, paused))
+        var hasAllInMemory = _store.Cache is not { IsWhole: false };
+        if (hasAllInMemory || TryFetchKeys(in command, paused))
         {
             return true;
         }

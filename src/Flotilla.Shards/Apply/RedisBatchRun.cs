@@ -41,7 +41,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     public bool IsFetching { get; private set; }
 
     /// <summary>The records that must be in memory when the batch continues. Pinning all at each pause would take quadratic time.</summary>
-    public IEnumerable<ReadOnlyMemory<byte>> Needed => _commit?.Needed ?? (NeedsAll ? records.Needed : records.Lacking);
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => _commit?.Needed ?? (NeedsAllRecords ? records.Needed : records.Lacking);
 
     public int ReplyBytes => records.Reply.KeptBytes;
 
@@ -53,15 +53,16 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private bool IsSubBatch => batch.Head.Form == BatchForm.SubBatch;
 
-    // Below this level a batch that exceeds a limit loses its later commands or its long replies.
-    private bool FailsWhole => records.Level >= FormatLevel.WholeTransactions;
+    // Whether a batch that exceeds a limit is refused. Below this format level it loses its later commands or its long replies instead.
+    private bool RefusesAtLimit => records.Level >= FormatLevel.WholeTransactions;
 
-    private bool HasChanged => entry.Changes.Count > 0 || destination.Step is not null;
+    private bool HasChanges => entry.Changes.Count > 0 || destination.Step is not null;
 
     private int ReplySpace => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
 
-    // The next command may list the database, or its changes are committed at once after it.
-    private bool NeedsAll => _replay is not { HasEnded: false }
+    // Whether all records of the batch must be in memory for the next command, and not only its own. That is so if the command may list the
+    // database, or if the changes are committed in one go after it. It is never so in the middle of a script.
+    private bool NeedsAllRecords => _replay is not { HasEnded: false }
         && (records.StoredKeys is not null || (!batch.FetchesAsItRuns && (IsSubBatch || _next == batch.Commands.Count - 1)));
 
     /// <summary>The batch has paused, and the cache may have evicted its records meanwhile.</summary>
@@ -75,12 +76,13 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
             return Commit();
         }
 
-        if (FailsWhole && LimitOfBatch() is { } limit)
+        if (RefusesAtLimit && LimitOfBatch() is { } limit)
         {
             // A refusal would imply that the earlier commands of a sub-batch have not run either.
             return IsSubBatch && _next > 0 ? Replies() : ExceededLimit.Refusal(limit);
         }
 
+        // If the next command is a trace, its calls are replayed first, one for each call of this method. Execute then adds its reply.
         _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace, batch.Head.Guard is not null) : null;
         if (_replay is { HasEnded: false })
         {
@@ -128,7 +130,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     {
         if (_replay is { IsConfirmed: false } || batch.Commands[_next].Command.IsScript)
         {
-            return EndBefore(NotRunCause.Script);
+            return EndWithoutNextCommand(NotRunCause.Script);
         }
 
         if (_replay is { Trace.IsStopped: true } && !IsSubBatch)
@@ -141,7 +143,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private bool TryFetchEvicted()
     {
-        if (!_mayLackRecords || !NeedsAll)
+        if (!_mayLackRecords || !NeedsAllRecords)
         {
             return true;
         }
@@ -153,7 +155,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private void Execute()
     {
-        if (!FailsWhole && records.WrittenBytes > records.Limits.BatchBytes)
+        if (!RefusesAtLimit && records.WrittenBytes > records.Limits.BatchBytes)
         {
             // Matches earlier releases. Leaders of this release propose no such batch (RedisBatchCost.MayBeCut).
             records.Reply.Begin(ReplySpace);
@@ -183,7 +185,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
             return ExceededLimit.Refusal(_exceeded);
         }
 
-        // One value always fits.
+        // A prepared transaction stays in memory, so its changes may exceed its commands only by a limited size. One value always fits.
         if (destination.Step is { MakesPart: true, Share: var share }
             && entry.Changes.Bytes - share.Value.Length > Math.Max(records.Limits.PartBytes, records.MaxValueBytes))
         {
@@ -191,10 +193,11 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
 
         var reply = records.Reply;
-        if (FailsWhole && (reply.IsTooLong || (HasChanged && reply.KeptBytes + reply.Length > sessionSpace)))
+        if (RefusesAtLimit && (reply.IsTooLong || (HasChanges && reply.KeptBytes + reply.Length > sessionSpace)))
         {
+            // A retry may help if the client has allowed less than the maximum, or if earlier replies of a pipeline have used the space.
             var canNeverFit = reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!IsSubBatch || _next == 0);
-            return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndBefore(NotRunCause.NoSpaceForReply);
+            return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndWithoutNextCommand(NotRunCause.NoSpaceForReply);
         }
 
         return null;
@@ -205,7 +208,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     {
         entry.Budget.SpendOnReply(records.Reply.Length);
         records.Reply.Keep(IsSubBatch ? records.Found : null);
-        if (HasChanged)
+        if (HasChanges)
         {
             BytesUpToLastChange = records.Reply.Kept.Length;
         }
@@ -248,7 +251,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private CommandResult Replies() => new(ResultCode.Ok, records.Version, records.Reply.Kept);
 
     // A sub-batch keeps the commands that have run. A transaction counts as not run at all.
-    private CommandResult EndBefore(NotRunCause cause)
+    private CommandResult EndWithoutNextCommand(NotRunCause cause)
     {
         var replies = IsSubBatch ? records.Reply.Kept : default;
         return replies.IsEmpty && records.Level >= FormatLevel.EntryLimits

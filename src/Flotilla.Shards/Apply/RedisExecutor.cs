@@ -62,6 +62,9 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
         foreach (var (key, expected) in batch.Watched)
         {
             var present = machine.Writer.TryFind(key, terms.NowMs, out var record) ? record.Version : Version.None;
+
+            // For a key that was missing at its WATCH, `expected` is no version, but the moment of the WATCH. The key must still be
+            // missing.
             if (present != (MissingKeys.IsMoment(batch.Head, expected) ? Version.None : expected))
             {
                 return new CommandResult(ResultCode.VersionMismatch, present, default);

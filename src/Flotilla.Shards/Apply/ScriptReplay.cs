@@ -39,6 +39,7 @@ internal sealed class ScriptReplay
     /// <summary>False if the call has requested records from the disk.</summary>
     public bool TryRunNext(Workspace records)
     {
+        // A guarded trace omits the script's reads. So each call says how many random numbers the script had drawn before it.
         if (_isGuarded)
         {
             records.Picks = _calls.Current.Picks;
@@ -52,6 +53,8 @@ internal sealed class ScriptReplay
         _hasMetLimit |= records.Exceeded is not null;
         _digest.Add(records.Reply.Last.Span);
         HasEnded = !_calls.MoveNext();
+
+        // A guarded trace has a digest only if scripts are audited, as in the simulator.
         if (HasEnded && _isGuarded && Trace.Digest != 0 && !_hasMetLimit && !HasSameReplies)
         {
             throw new InvalidOperationException("A guard has admitted a script whose commands get other replies than at its leader.");

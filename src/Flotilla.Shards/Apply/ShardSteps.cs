@@ -52,6 +52,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             yield return pause;
         }
 
+        // A hold stops the time of one slot, so that no record there expires while a Lua script runs.
         if (entry.Step is ShardLogEntry.Hold hold)
         {
             machine.Guards.Holds.Begin(hold.Slot, hold.UntilMs);
@@ -79,6 +80,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             machine.Guards.Holds.EndAll();
         }
 
+        // All remaining steps may change the shard's slots, mode or quotas. LastStepTook says whether the step has had an effect.
         var logTimeMs = machine.LogTimeMs;
         var mode = machine.Ownership.Mode;
         machine.LastStepTook = entry.Step is ShardLogEntry.Renew renew
@@ -104,6 +106,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             NoteMove(events, entry.Step);
         }
 
+        // The step's remaining work on records, which may pause for the disk.
         foreach (var pause in machine.MoveRules.TakeRest())
         {
             yield return pause;

@@ -19,7 +19,7 @@ namespace Flotilla.Shards.Apply;
 /// </summary>
 internal sealed class TransactionExecutor(StateMachine machine, EntryContext entry, AtomicExecutor atomic, RedisExecutor redis)
 {
-    private Destination? _ofPausedStep;
+    private Destination? _destinationOfPausedStep;
 
     private TransactionTable Table => machine.Transactions;
 
@@ -39,29 +39,30 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     /// <summary>Begins or continues a step. Returns its result; null if it has paused.</summary>
     public CommandResult? Execute(in ParsedCommand parsed, TransactionStep step, CommandTerms terms)
     {
-        if (_ofPausedStep is null && !MayBegin(in parsed, step))
+        if (_destinationOfPausedStep is null && !MayBegin(in parsed, step))
         {
             return CommandResult.Of(new Reason.Conflict(Table.Floor));
         }
 
-        // Each overwritten write has a version of its own.
+        // A step may combine several writes to the same keys, of which only the last is stored. Each overwritten write gets a version of
+        // its own. The first of the command's keys only routes the step, and so is not counted.
         var overwritten = step.Overwritten.Count > 0 ? step.Overwritten.Count / (parsed.Keys().Count() - 1) : 0;
-        for (var i = 0; i < overwritten && _ofPausedStep is null; i++)
+        for (var i = 0; i < overwritten && _destinationOfPausedStep is null; i++)
         {
             terms = terms with { Version = entry.TakeVersionAfter(terms.Version) };
         }
 
-        var destination = _ofPausedStep ?? DestinationOf(in parsed, step, terms);
-        var ended = parsed.Atomic is { } commands
+        var destination = _destinationOfPausedStep ?? DestinationOf(in parsed, step, terms);
+        var resultOrPause = parsed.Atomic is { } commands
             ? atomic.Execute(commands, in terms, destination)
             : redis.Execute(in parsed, in terms, destination);
-        if (ended is not { } result)
+        if (resultOrPause is not { } result)
         {
-            _ofPausedStep = destination;
+            _destinationOfPausedStep = destination;
             return null;
         }
 
-        _ofPausedStep = null;
+        _destinationOfPausedStep = null;
         if (result.ReasonOfBatch is Reason.NotRun notRun && !NeedsMoreSpace(parsed.Redis!, notRun))
         {
             return CommandResult.Of(new Reason.Conflict(Table.Floor)); // The session has no space for the replies now.
@@ -150,6 +151,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             return true;
         }
 
+        // The Finish names the log entry whose part has committed. Any other part is discarded.
         var changes = part.Index == committed ? part.Changes : [];
         if (!machine.Store.Fetch(changes.Where(static change => !change.IsNew).Select(static change => change.Key)))
         {

@@ -36,7 +36,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     private List<ReadOnlyMemory<byte>>? _needed;
     private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the state before the current command, for undo
     private long _grownBefore; // GrownBytes before the current command, for undo
-    private uint _ids;
+    private uint _idCount;
+
+    // The seed of random numbers: the command's index in the batch (upper 32 bits), and how many numbers it has drawn (lower 32 bits).
     private ulong _picks;
     private long _touchedBytes;
     private int _misses;
@@ -110,7 +112,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public uint Picks
     {
         get => (uint)_picks;
-        set => _picks = _picks - Picks + value;
+        set => _picks = _picks - Picks + value; // Replaces the lower 32 bits.
     }
 
     /// <summary>The <see cref="Work"/> of the last command.</summary>
@@ -135,13 +137,15 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
-        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _ids, _picks), 0, 0, 0);
+        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _idCount, _picks), 0, 0, 0);
         _needed?.Clear();
         _grownBefore = GrownBytes;
         var outcome = Call.Run(command, arguments, maxReplyBytes);
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
         Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
         Named = outcome == RunOutcome.NotFetched ? [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))] : [];
+
+        // Only a write that has succeeded causes notifications. An error reply begins with '-'.
         if (KeyEvents is { } wanted && outcome == RunOutcome.Done && command.IsWrite && Reply.Last.Span is not [(byte)'-', ..])
         {
             AddEvents(wanted);
@@ -188,7 +192,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public void Undo()
     {
         changes.Undo(_before.Changes);
-        (_, WrittenBytes, _ids, _picks) = _before;
+        (_, WrittenBytes, _idCount, _picks) = _before;
         GrownBytes = _grownBefore;
     }
 
@@ -213,8 +217,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
-        var isThere = changes.TryFind(key = Fetched(key), LogTimeMs, out record);
-        if (isThere)
+        var isFound = changes.TryFind(key = FetchOrInterrupt(key), LogTimeMs, out record);
+        if (isFound)
         {
             if (store.Reads is { IsKept: true } reads)
             {
@@ -226,7 +230,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
             NoteExpiry(record.ExpiresAtMs);
         }
 
-        return isThere;
+        return isFound;
     }
 
     public void Prefetch(IEnumerable<byte[]> keys) => store.Prefetch(keys.Select(key => KeyOf(key)));
@@ -235,6 +239,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
     {
+        // For a page that is still on disk, this returns false. A page that is known not to exist means that the collection is damaged.
         page = !Fetch(key) ? default : changes.TryFind(key, NowMs, out var record) ? record.Value : throw DataErrors.LostPage();
         _touchedBytes += page.Length;
         return !page.IsEmpty;
@@ -250,13 +255,13 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
-        DropPages(key = Fetched(key), value.Span);
+        DropPages(key = FetchOrInterrupt(key), value.Span);
         Set(key, new Record(key, value, Version, expiresAtMs));
     }
 
     public void Remove(ReadOnlyMemory<byte> key)
     {
-        DropPages(key = Fetched(key), []);
+        DropPages(key = FetchOrInterrupt(key), []);
         Set(key, null);
     }
 
@@ -270,12 +275,14 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public byte[] NewId(ReadOnlyMemory<byte> key)
     {
         var hash = new StableHash(0);
-        hash.Add(_ids++);
+        hash.Add(_idCount++);
         hash.Add(((ulong)Version.SlotEpoch << 32) | Version.ModeEpoch);
         hash.Add(Version.Counter);
         hash.Add(Version.Sub);
         Span<byte> name = stackalloc byte[2 * sizeof(long)];
         BinaryPrimitives.WriteUInt128BigEndian(name, new UInt128((ulong)NowMs, hash.Value));
+
+        // The id is the key's hash tag, the low 48 bits of the time, and the 64 bits of the hash.
         return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
     }
 
@@ -328,7 +335,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     }
 
     // Returns the key with its database's prefix. If the record is not in memory, requests it and interrupts the command.
-    private ReadOnlyMemory<byte> Fetched(ReadOnlyMemory<byte> key)
+    private ReadOnlyMemory<byte> FetchOrInterrupt(ReadOnlyMemory<byte> key)
     {
         if (Fetch(key = KeyOf(key)))
         {

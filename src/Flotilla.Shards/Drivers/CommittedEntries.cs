@@ -11,9 +11,9 @@ internal sealed class CommittedEntries(NodeId self)
     private const int FetchBytes = 4 << 20;
     private const double RetryMs = 50;
 
-    private readonly Queue<Entry> _fetched = new();
-    private readonly List<Entry> _read = [];
-    private int _next; // in _read
+    private readonly Queue<Entry> _fromDisk = new();
+    private readonly List<Entry> _fromMemory = [];
+    private int _nextFromMemory; // The index in _fromMemory of the next entry to hand out.
     private bool _fetching;
 
     /// <summary>When to repeat a fetch that returned nothing; never if there is none to repeat.</summary>
@@ -25,32 +25,32 @@ internal sealed class CommittedEntries(NodeId self)
     /// </summary>
     public bool TryTake(Raft.Raft raft, LogIndex index, int maxBytes, Instant now, List<Effect> effects, out Entry entry)
     {
-        while (_fetched.TryPeek(out entry) && entry.Index < index)
+        while (_fromDisk.TryPeek(out entry) && entry.Index < index)
         {
-            _fetched.Dequeue();
+            _fromDisk.Dequeue();
         }
 
-        if (_fetched.TryPeek(out entry) && entry.Index == index)
+        if (_fromDisk.TryPeek(out entry) && entry.Index == index)
         {
-            _fetched.Dequeue();
+            _fromDisk.Dequeue();
             return entry.Term == raft.Log.TermAt(index)
                 ? true
                 : throw new InvalidOperationException($"The disk holds {entry}, but the log says {index}/{raft.Log.TermAt(index)}.");
         }
 
         // A committed entry is never replaced, so entries that were read ahead stay valid.
-        if (_next == _read.Count)
+        if (_nextFromMemory == _fromMemory.Count)
         {
-            _read.Clear();
-            _next = 0;
-            if (!raft.Log.TryRead(index, raft.CommitIndex, maxBytes, _read))
+            _fromMemory.Clear();
+            _nextFromMemory = 0;
+            if (!raft.Log.TryRead(index, raft.CommitIndex, maxBytes, _fromMemory))
             {
                 Fetch(raft, index, now, effects);
                 return false;
             }
         }
 
-        entry = _read[_next++];
+        entry = _fromMemory[_nextFromMemory++];
         return entry.Index == index ? true : throw new InvalidOperationException($"Entry {entry} was read where {index} was asked for.");
     }
 
@@ -58,7 +58,9 @@ internal sealed class CommittedEntries(NodeId self)
     public List<Entry> After(Raft.Raft raft, LogIndex index, int maxBytes)
     {
         var bytes = 0L;
-        var after = _fetched.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= maxBytes).ToList();
+
+        // First the entries that have come from the disk, as far as they fit. If bytes are left, continue in Raft's memory.
+        var after = _fromDisk.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= maxBytes).ToList();
         var last = after.Count > 0 ? after[^1].Index : index;
         if (bytes < maxBytes && last < raft.Log.LastIndex)
         {
@@ -75,15 +77,15 @@ internal sealed class CommittedEntries(NodeId self)
         RetryAt = entries.Count == 0 ? now.PlusMs(RetryMs) : Instant.Never;
         foreach (var entry in entries)
         {
-            _fetched.Enqueue(entry);
+            _fromDisk.Enqueue(entry);
         }
     }
 
     /// <summary>Drops the entries that were read ahead. Called when a flush has applied its share.</summary>
     public void Forget()
     {
-        _read.Clear();
-        _next = 0;
+        _fromMemory.Clear();
+        _nextFromMemory = 0;
     }
 
     private void Fetch(Raft.Raft raft, LogIndex index, Instant now, List<Effect> effects)

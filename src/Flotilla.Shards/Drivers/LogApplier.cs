@@ -97,6 +97,8 @@ internal sealed class LogApplier(
         var epochBefore = Machine.Epochs.State;
         var workBefore = Run.WorkDone;
         var pause = Run.Resume(Options.ApplyBytesPerFlush);
+
+        // The writes of the entry may have reached their deadlines during the pause. Then nobody needs the results any more.
         _wantsResults = _wantsResults && writes.Applying(entry.Index, entry.Term, Output);
         AfterRun(in entry, pause, epochBefore, clock);
         return Run.WorkDone - workBefore;

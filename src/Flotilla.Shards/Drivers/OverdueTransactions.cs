@@ -27,16 +27,19 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
     /// </summary>
     public (Part[] Parts, Decision[] Decisions) Find(Instant now)
     {
-        var held = modes.HeldByAll ?? LastApplied;
+        var storedByAll = modes.HeldByAll ?? LastApplied;
         _samples.Add((now, LastApplied));
+
+        // Of the samples that are older than the longest possible timeout, only the newest is still needed.
         _samples.RemoveRange(0, Math.Max(0, _samples.FindLastIndex(sample => now.MsSince(sample.At) >= TransactionAttempt.MaxTimeoutMs)));
         return !Leads ? ([], []) : (
             [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index) || IsOld(part))],
             [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
 
+        // An entry is overdue if it was already applied at a sample that is at least one timeout old.
         bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
-            index <= held && index <= _samples.FindLast(sample => now.MsSince(sample.At) >= attempt.TimeoutMs).Applied;
+            index <= storedByAll && index <= _samples.FindLast(sample => now.MsSince(sample.At) >= attempt.TimeoutMs).Applied;
 
-        bool IsOld(Part part) => part.Index <= held && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs;
+        bool IsOld(Part part) => part.Index <= storedByAll && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs;
     }
 }

@@ -62,6 +62,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             _requestedKeys -= _unapplied.Dequeue().Keys;
         }
 
+        // First finish the keys that the last flush has left. Then find out how many records may be requested ahead.
         var lookups = LookUp(cache, KeysPerFlush);
 
         var averageRecordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
@@ -97,6 +98,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
         var keys = 0;
         for (; keys < maxKeys && _keysToLookUp.TryDequeue(out var key); keys++)
         {
+            // Fetch requests a record that is not in memory. Such a miss keeps read-ahead on.
             _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilIdle;
         }
 

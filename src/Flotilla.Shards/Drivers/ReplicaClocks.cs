@@ -39,6 +39,8 @@ public sealed class ReplicaClocks : ReplicaPart
     /// <summary>Writes that have waited need another flush.</summary>
     internal Instant NextDeadline => HoldsWrites && !Context.LogClock.IsUncertain ? Now : Instant.Never;
 
+    // Whether no correction by another leader can still be waiting to be applied. A leader knows that once it has applied all entries of
+    // earlier terms, and a follower once it has applied all that the present leader has committed.
     private bool KnowsOffset => Leads
         ? Machine.LastTerm == Raft.Term || Raft.Log.TermAt(LastApplied.Next) == Raft.Term
         : Machine.LastTerm == Raft.Term && !Raft.Leader.IsNone && !HasUnapplied;
@@ -65,6 +67,8 @@ public sealed class ReplicaClocks : ReplicaPart
         if (Raft.Level >= FormatLevel.AgreedTime)
         {
             Context.LogClock.Saw(Machine.LogTimeMs, Now);
+
+            // False while _caughtUpAtMs is null.
             if (Machine.LogTimeMs > _caughtUpAtMs)
             {
                 Context.LogClock.Confirm(Machine.LogTimeMs, clock);
@@ -77,6 +81,7 @@ public sealed class ReplicaClocks : ReplicaPart
         SkewMs = position is { Leads: true, KnowsOffset: true, RunsEpoch: false } ? Context.LogClock.SkewMs(vote, clock) : 0;
     }
 
+    // The time that the voters agree on, as an origin: what their clock showed when this process's monotonic clock was zero.
     private ClockVote VoteAt(ClockReading clock)
     {
         var voters = Raft.Configuration.Voters;

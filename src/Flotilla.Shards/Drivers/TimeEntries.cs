@@ -14,7 +14,7 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
 {
     private const double ExpiryHorizonMs = 3_600_000;
 
-    private Instant _nextTimeEntry = context.Now;
+    private Instant _earliestNextEntry = context.Now;
 
     /// <summary>When <see cref="Drive"/> has work.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
@@ -52,20 +52,21 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
         if (stampMs < dueMs)
         {
             // The wall clock may be set meanwhile. So the deadline is computed again, after the horizon at the latest.
-            NextDeadline = Later(Instant.Min(Context.LogClock.When(dueMs, clock), clock.Now.PlusMs(ExpiryHorizonMs)), _nextTimeEntry);
+            var dueAt = Instant.Min(Context.LogClock.When(dueMs, clock), clock.Now.PlusMs(ExpiryHorizonMs));
+            NextDeadline = Later(dueAt, _earliestNextEntry);
             return false;
         }
 
-        if (clock.Now < _nextTimeEntry && reads.AwaitedTimeMs == long.MaxValue)
+        if (clock.Now < _earliestNextEntry && reads.AwaitedTimeMs == long.MaxValue)
         {
-            NextDeadline = _nextTimeEntry;
+            NextDeadline = _earliestNextEntry;
             return false;
         }
 
-        _nextTimeEntry = clock.Now.PlusMs(Options.TimeEntrySpacingMs);
+        _earliestNextEntry = clock.Now.PlusMs(Options.TimeEntrySpacingMs);
         if (!Propose(stampMs, clock))
         {
-            NextDeadline = _nextTimeEntry;
+            NextDeadline = _earliestNextEntry;
             return false;
         }
 

@@ -13,7 +13,7 @@ internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool Know
 /// <summary>
 /// A replica's estimate of the present <em>log time</em>, the time by which a shard's records expire. The leader writes its estimate into
 /// each log entry, as the entry's <em>stamp</em>, and reads compare expiry times with the estimate. The state changes only by the stamps in
-/// the log, so this clock alone decides nothing (hazard 8).
+/// the log, so this clock alone decides nothing. Otherwise replicas with skewed clocks would diverge (hazard 8).
 /// <para>The shard's <em>offset</em> is its log time minus its wall time. An <em>origin</em> describes a clock by what it showed when this
 /// process's monotonic clock was zero, so it stays constant while both clocks advance evenly.</para>
 /// </summary>
@@ -56,10 +56,10 @@ internal sealed class LogClock(Instant now)
     // The estimate when the monotonic clock was zero. Null below the level with agreed time.
     private long? _originMs;
     private long _offsetMs;
-    private bool _isSet;
+    private bool _isSet; // The estimate has taken the agreed time since the start (invariant 4), and now ignores jumps.
     private bool _hasHeardMajority;
-    private bool _isConfirmed;
-    private Instant _differsSince = Instant.Never;
+    private bool _isConfirmed; // A leader's stamp has limited the estimate, or this replica has led (invariant 5).
+    private Instant _differsSince = Instant.Never; // Since when this follower's estimate is more than a step from the agreed time.
 
     /// <summary>This leader's estimate may rest on an outdated offset. Writes must wait, since their lifetimes begin at a stamp.</summary>
     public bool IsUncertain { get; private set; }
@@ -119,6 +119,7 @@ internal sealed class LogClock(Instant now)
             _differsSince = Instant.Never;
         }
 
+        // Until a leader has confirmed the estimate, it follows the clocks back at once (invariant 5).
         var isAgreed = vote.Agreement == ClockAgreement.Agreed;
         _isConfirmed |= replica.Leads && _isSet;
         if (isAgreed && !_isConfirmed)
@@ -126,6 +127,7 @@ internal sealed class LogClock(Instant now)
             originMs = Math.Min(originMs, votedOriginMs);
         }
 
+        // If the leader does not correct a difference in time, this follower's estimate is wrong, and must be set again (invariant 4).
         var differs = isAgreed && Math.Abs(votedOriginMs - originMs) > ShardTime.StepMs;
         _differsSince = differs && replica is { Leads: false, KnowsOffset: true } ? Instant.Min(_differsSince, clock.Now) : Instant.Never;
         var isUncorrected = _differsSince != Instant.Never && clock.Now.MsSince(_differsSince) > CorrectionTimeoutMs;

@@ -286,7 +286,7 @@ public static class DescriptorCodec
         };
     }
 
-    // Rules for every descriptor, checked when it is written and when it is read.
+    // Rules for every descriptor, checked when it is written and read. Each line is a fault with its message. The first one counts.
     private static string? RefusalOf(ShardDescriptor d) =>
         d.Key.Shard.Value is < 1 or > MaxShard ? "there is no such shard"
         : d.Key.Group == 0 ? "it has no group"

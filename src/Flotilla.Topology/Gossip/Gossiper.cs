@@ -286,6 +286,7 @@ public sealed class Gossiper
             var bytesLeft = gossiper._options.StepBytes;
             foreach (var item in ours)
             {
+                // Skip an item that the peer has sent too, or that its message has just replaced by a newer one.
                 if (hashes.Contains(item.Hash) || gossiper.Table.Find(item) is not { } current || !current.IsSame(item))
                 {
                     continue;

@@ -111,6 +111,8 @@ public sealed class NodeItem : GossipItem
         var flags = (record.AvoidsLeadership ? AvoidsLeadershipFlag : 0) | (record.IsShuttingDown ? ShuttingDownFlag : 0);
         flags |= record.Traits.IsFull ? FullFlag : 0;
         to.Byte((byte)(flags | ((int)record.Load << LoadShift)));
+
+        // The remaining fields are optional, and are recognized by their position. So the traits are written whenever the addresses are.
         var hasSentinelAddresses = (record.Addresses.RespSentinel ?? record.Addresses.RespReplica) is not null;
         if (record.Traits != default || hasSentinelAddresses)
         {

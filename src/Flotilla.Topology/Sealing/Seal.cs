@@ -59,7 +59,7 @@ internal static class Seal
         }
     }
 
-    // Detects the usual faults of a damaged message, or of one from another release, without throwing an exception.
+    // Detects the usual faults without throwing an exception. In this order: too short, a wrong checksum, the format of another release.
     private static string? RefusalOf(ReadOnlySpan<byte> bytes) =>
         bytes.Length < MinLength ? "it is too short"
         // The checksum comes first, because without it not even the format can be trusted.

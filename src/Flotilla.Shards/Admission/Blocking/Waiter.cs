@@ -18,7 +18,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
         Comparer<Waiter>.Create(static (a, b) => (a.Place, a.Ticket).CompareTo((b.Place, b.Ticket)));
 
     public static Comparer<Waiter> ByDeadline { get; } = Comparer<Waiter>.Create(static (a, b) =>
-        a.Deadline == b.Deadline ? a.Ticket.CompareTo(b.Ticket) : a.Deadline < b.Deadline ? -1 : 1);
+        (a.Deadline.Microseconds, a.Ticket).CompareTo((b.Deadline.Microseconds, b.Ticket)));
 
     /// <summary>Identifies the waiter. The upper 32 bits are its <see cref="Process"/>.</summary>
     public long Ticket => ticket;
@@ -64,6 +64,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     /// <summary>The queues that the waiter would take elements from now; null if it must keep waiting.</summary>
     public List<WaiterQueue>? FindTurn()
     {
+        // XREADGROUP reads all its streams at once. A new waiter gets a turn even if they have no new entries.
         if (command.GroupAt > 0)
         {
             return IsNew || Queues.Exists(static queue => queue.Free > 0) ? Queues : null;
@@ -84,7 +85,10 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
         return null;
     }
 
-    /// <summary>Replaces <c>$</c> and <c>+</c> of an <c>XREAD</c> by the last ids. Returns the rewritten batch; empty for a pop.</summary>
+    /// <summary>
+    /// Replaces the relative ids <c>$</c> and <c>+</c> of an <c>XREAD</c> by each stream's present last id, so that entries which arrive
+    /// from now on count as new. Returns the rewritten batch; empty for a command that takes elements.
+    /// </summary>
     public byte[] FixIds()
     {
         if (command.Demand > 0)
@@ -103,6 +107,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     // XREAD lists all keys, and then one stream id for each key.
     private ref ReadOnlyMemory<byte> IdOf(int number) => ref Arguments[command.Keys.Last + 1 + number];
 
+    // The id after which an XREAD wants entries. With '+' any entry will do. With '$' none does, until FixIds has replaced it.
     private StreamId LastReadOf(int number) =>
         StreamId.Parse(IdOf(number).Span) ?? (IdOf(number).Span is [(byte)'+'] ? StreamId.Zero : StreamId.Max);
 }

@@ -23,13 +23,13 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
     public SortedSet<Waiter> Waiters { get; } = new(Waiter.ByPlace);
 
     /// <summary>Whether the key is unchanged since the last refresh.</summary>
-    public bool IsKnown { get; set; }
+    public bool IsUpToDate { get; set; }
 
     /// <summary>The elements that waiters may take in their present turns.</summary>
     public long Promised { get; set; }
 
     /// <summary>The number of elements that are not promised to any waiter.</summary>
-    public long Free => IsKnown ? _elementCount - Promised : 0;
+    public long Free => IsUpToDate ? _elementCount - Promised : 0;
 
     public bool HasOtherType { get; private set; }
 
@@ -70,12 +70,18 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
             arguments[1] = key;
         }
 
-        IsKnown = _read.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
+        IsUpToDate = _read.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
             && result.Code == ResultCode.Ok;
-        _read = IsKnown ? null : _read;
-        return IsKnown;
+        if (IsUpToDate)
+        {
+            _read = null;
+        }
+
+        return IsUpToDate;
     }
 
+    // The body of the private command. Counts the elements that waiters could take: all of the key, or for a consumer group the entries
+    // that were not delivered to the group yet.
     private void Refresh(DataRun call)
     {
         var elements = call.Open(key, type);

@@ -15,24 +15,26 @@ internal sealed class WaiterQueues : IKeyListener
     private const int WorkOfRefresh = 1024;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, List<WaiterQueue>> _byKey = new(SameBytes.Instance);
-    private readonly Queue<WaiterQueue> _unknown = [];
-    private readonly List<WaiterQueue> _postponed = [];
-    private byte[] _key = []; // A lookup buffer that fits the longest key of any queue.
+    private readonly Queue<WaiterQueue> _outdated = [];
+    private readonly List<WaiterQueue> _failedRefreshes = [];
+    private byte[] _lookupBuffer = []; // Fits the longest key of any queue.
 
-    /// <summary><see cref="Refresh"/> has work.</summary>
-    public bool IsDue => _unknown.Count > 0;
+    /// <summary>Whether some queues are outdated, so that <see cref="Refresh"/> has work.</summary>
+    public bool IsDue => _outdated.Count > 0;
 
     public void Join(Waiter waiter)
     {
         for (var number = 0; number < waiter.Command.Keys.Count; number++)
         {
             var key = waiter.KeyOf(number).ToArray();
+
+            // Get or create the key's list. A key has several queues if its waiters expect different types or consumer groups.
             var queues = CollectionsMarshal.GetValueRefOrAddDefault(_byKey, key, out _) ??= [];
             if (queues.Find(one => one.IsFor(waiter)) is not { } queue)
             {
                 queues.Add(queue = new WaiterQueue(key, waiter.Command.Type, waiter.Group));
-                _unknown.Enqueue(queue);
-                _key = _key.Length < key.Length ? new byte[key.Length] : _key;
+                _outdated.Enqueue(queue);
+                _lookupBuffer = _lookupBuffer.Length < key.Length ? new byte[key.Length] : _lookupBuffer;
             }
 
             queue.Waiters.Add(waiter);
@@ -44,6 +46,8 @@ internal sealed class WaiterQueues : IKeyListener
     {
         foreach (var queue in waiter.Queues)
         {
+            // Three steps, each only if the previous one has left something empty: remove the waiter from its queue, the queue from its
+            // key's list, and the key from the dictionary.
             if (queue.Waiters.Remove(waiter) && queue.Waiters.Count == 0 && _byKey[queue.Key].Remove(queue) && _byKey[queue.Key].Count == 0)
             {
                 _byKey.Remove(queue.Key);
@@ -54,41 +58,43 @@ internal sealed class WaiterQueues : IKeyListener
     /// <summary>Marks the queues of a key for a refresh. Called when its record is written or removed.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
-        if (_byKey.Count > 0 && key.TryCopyTo(_key) && _byKey.TryGetValue(_key.AsMemory(0, key.Length), out var queues))
+        // The dictionary needs the key as memory, so it is copied. A key that is too long for the buffer has no queue.
+        if (_byKey.Count > 0 && key.TryCopyTo(_lookupBuffer) && _byKey.TryGetValue(_lookupBuffer.AsMemory(0, key.Length), out var queues))
         {
-            queues.ForEach(Forget);
+            queues.ForEach(MarkOutdated);
         }
     }
 
     /// <summary>Marks a queue as outdated, so that the next <see cref="Refresh"/> reads its key and returns it.</summary>
-    public void Forget(WaiterQueue queue)
+    public void MarkOutdated(WaiterQueue queue)
     {
-        if (queue.IsKnown)
+        if (queue.IsUpToDate)
         {
-            queue.IsKnown = false;
-            _unknown.Enqueue(queue);
+            queue.IsUpToDate = false;
+            _outdated.Enqueue(queue);
         }
     }
 
     /// <summary>Schedules the queues whose refresh failed for another attempt.</summary>
     public void Retry()
     {
-        _postponed.ForEach(_unknown.Enqueue);
-        _postponed.Clear();
+        _failedRefreshes.ForEach(_outdated.Enqueue);
+        _failedRefreshes.Clear();
     }
 
     /// <summary>Reads keys that have changed, within a budget of <see cref="Work"/>, and returns their queues.</summary>
     public List<WaiterQueue> Refresh(StateMachine machine, int budget)
     {
-        var known = new List<WaiterQueue>();
-        for (; budget > 0 && _unknown.TryDequeue(out var queue); budget -= WorkOfRefresh)
+        var refreshed = new List<WaiterQueue>();
+        for (; budget > 0 && _outdated.TryDequeue(out var queue); budget -= WorkOfRefresh)
         {
             if (queue.Waiters.Count > 0)
             {
-                (queue.TryRefresh(machine, ref budget) ? known : _postponed).Add(queue);
+                // A refresh fails if the record is on disk or locked, or its slot is not served. The queue then waits for Retry.
+                (queue.TryRefresh(machine, ref budget) ? refreshed : _failedRefreshes).Add(queue);
             }
         }
 
-        return known;
+        return refreshed;
     }
 }

@@ -11,9 +11,9 @@ namespace Flotilla.Shards.Admission.Blocking;
 /// </content>
 internal sealed partial class Waiters
 {
-    private readonly Dictionary<RequestId, Waiter> _popping = [];
+    private readonly Dictionary<RequestId, Waiter> _popping = []; // The waiters whose pops are being executed, by request.
     private List<Waiter> _turns = []; // the waiters that have a turn, in order, until their pops are released
-    private bool _mayRelease;
+    private bool _mayRelease; // A pop has arrived or a turn has ended since the last ReleasePops.
 
     /// <summary>Takes the pop of a waiter, until <see cref="ReleasePops"/>. False if it has no turn here.</summary>
     public bool TryHoldPop(long ticket, RequestId id, in Command pop, Instant deadline)
@@ -44,6 +44,7 @@ internal sealed partial class Waiters
         _mayRelease = false;
         foreach (var waiter in turns)
         {
+            // A waiter that was dismissed has no turn any more, so its pop need not wait for anyone.
             if (waiter.Pop is { } pop && (waiter.Turn is null || !heldUp.Overlaps(waiter.Queues)))
             {
                 _popping[pop.Id] = waiter;
@@ -72,6 +73,7 @@ internal sealed partial class Waiters
             }
         }
 
+        // Then examine the waiters that have just sent a request, or whose pop has found nothing.
         foreach (var waiter in _arrived.Order(Waiter.ByPlace))
         {
             if (!TryGiveTurn(waiter) && waiter.IsNew)
@@ -90,7 +92,7 @@ internal sealed partial class Waiters
             return false;
         }
 
-        Tell(waiter, WaitStep.Turn);
+        AnswerWithStep(waiter, WaitStep.Turn);
         if (waiter.Command.Demand == 0)
         {
             Dismiss([waiter], TryAgain); // XREAD takes nothing from the others, and may run at any replica.
@@ -135,7 +137,7 @@ internal sealed partial class Waiters
         foreach (var queue in waiter.Turn ?? [])
         {
             queue.Promised -= waiter.Command.Demand;
-            _queues.Forget(queue);
+            _queues.MarkOutdated(queue);
             _mayRelease |= _turns.Count > 0;
         }
 

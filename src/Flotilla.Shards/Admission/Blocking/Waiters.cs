@@ -77,12 +77,13 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         {
             reply(id, new WaitMessage(WaitStep.Turn, waiter.Place).ToResult());
         }
-        else if (waiter is null && Admit(in request, in message, clock.WallMs, out waiter) is { } refusal)
-        {
-            return refusal;
-        }
         else
         {
+            if (waiter is null && Admit(in request, in message, clock.WallMs, out waiter) is { } refusal)
+            {
+                return refusal;
+            }
+
             Answer(waiter!, TryAgain); // Its node has given up on an earlier request.
             waiter!.Request = id;
             waiter.IsNew = message.Step == WaitStep.Enter;
@@ -130,7 +131,9 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     {
         // Waiters that are no longer new have already been answered.
         _ = Newcomers.Take(static waiter => !waiter.IsNew);
-        foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Queues.TrueForAll(static queue => queue.IsKnown)))
+
+        // If the read index has failed, all must ask again. Otherwise a waiter is answered once all its keys have been read.
+        foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Queues.TrueForAll(static queue => queue.IsUpToDate)))
         {
             if (Newcomers.HasFailed)
             {
@@ -138,7 +141,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             }
             else if (waiter.IsNew && !TryGiveTurn(waiter))
             {
-                Tell(waiter, WaitStep.Stay, waiter.FixIds());
+                AnswerWithStep(waiter, WaitStep.Stay, waiter.FixIds());
             }
         }
     }
@@ -157,6 +160,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         }
     }
 
+    // Creates the waiter for a ticket that is unknown here. Returns why the request is refused; null if the waiter was created.
     private ResultCode? Admit(in Command request, in WaitMessage message, long wallMs, out Waiter? waiter)
     {
         waiter = null;
@@ -211,22 +215,23 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     {
         while (_byDeadline.Min is { } waiter && waiter.Deadline <= _now)
         {
+            // A pending request that has timed out gets the answer to keep waiting. In all other cases the waiter is dropped.
             if (waiter is { Request: not null, IsNew: false })
             {
-                Tell(waiter, WaitStep.Stay);
+                AnswerWithStep(waiter, WaitStep.Stay);
             }
             else
             {
-                Dismiss(waiter.Turn is null ? [waiter] : SilentWith(waiter), TryAgain);
+                Dismiss(waiter.Turn is null ? [waiter] : WaitersOfSameProcess(waiter), TryAgain);
             }
         }
     }
 
-    private static Waiter[] SilentWith(Waiter waiter) =>
+    private static Waiter[] WaitersOfSameProcess(Waiter waiter) =>
         [.. waiter.Queues.Distinct().SelectMany(static queue => queue.Waiters)
             .Where(one => one.Process == waiter.Process && one.Pop is null)];
 
-    private void Tell(Waiter waiter, WaitStep step, byte[]? batch = null)
+    private void AnswerWithStep(Waiter waiter, WaitStep step, byte[]? batch = null)
     {
         Answer(waiter, new WaitMessage(step, waiter.Place, batch).ToResult());
         SetDeadline(waiter, _now.PlusMs(SilenceMs));
@@ -250,6 +255,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         _byDeadline.Add(waiter);
     }
 
+    // False once the waiter was dismissed. Lists may still contain it then.
     private bool IsHere(Waiter waiter) => _byTicket.GetValueOrDefault(waiter.Ticket) == waiter;
 
     private void Dismiss(ReadOnlySpan<Waiter> waiters, in CommandResult result)

@@ -23,7 +23,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
 {
     private readonly Queue<HeldWrite> _waiting = new();
     private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);
-    private readonly BytesUnderWay _underWay = new();
+    private readonly BytesUnderWay _bytesInFlight = new();
     private readonly RecordMoves _moves = new(context);
     private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) _stateAtLastCheck;
     private bool _isWoken;
@@ -41,6 +41,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
 
     public bool HasWaiting => _waiting.Count > 0;
 
+    // Whether anything that the waiting writes depend on may have changed since they were last checked.
     private bool MayHaveChanged =>
         _isWoken || _stateAtLastCheck != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
 
@@ -73,7 +74,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
     {
         // A replica that no longer leads forgets all writes that it has proposed.
         var settledUpTo = Leads ? LastApplied : new LogIndex(ulong.MaxValue);
-        _isWoken |= _underWay.ForgetUpTo(settledUpTo);
+        _isWoken |= _bytesInFlight.ForgetUpTo(settledUpTo);
         if (!HasWaiting || !(MayHaveChanged || Now >= path.NextRefusalIn(this)))
         {
             return;
@@ -115,9 +116,9 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
     /// <summary>Notes up to which log entry the admitted writes reach. Call it after writes were proposed.</summary>
     public void Proposed()
     {
-        if (_underWay.HasUnproposed && (!path.Proposals.HasGathered || !Leads))
+        if (_bytesInFlight.HasUnproposed && (!path.Proposals.HasGathered || !Leads))
         {
-            _underWay.NoteProposed(Raft.Log.LastIndex);
+            _bytesInFlight.NoteProposed(Raft.Log.LastIndex);
             _isWoken |= Raft.Log.LastIndex <= LastApplied;
         }
     }
@@ -125,7 +126,10 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
     private void Enqueue(HeldWrite write)
     {
         _waiting.Enqueue(write);
-        _waitingKeys.UnionWith(write.Parsed.Redis is null ? write.Parsed.Keys() : []);
+        if (write.Parsed.Redis is null)
+        {
+            _waitingKeys.UnionWith(write.Parsed.Keys());
+        }
     }
 
     // Decides on a write, and names the quota that is in its way, if any. If the write passes, its bytes count as under way.
@@ -139,24 +143,30 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
 
         var lacksRecord = false;
         var quotas = rules.GrownBy(write, SizeOf).Distinct().ToList();
+
+        // Quotas that can't evict are checked first, so that a write does not wait for an eviction only to be refused afterwards.
         foreach (var quota in quotas.OrderBy(rules.FreesSpace))
         {
             // A batch that completes a job may enqueue further jobs. Like a script that begins by removing, it may exceed the quota.
             bool IsInQuota(ReadOnlyMemory<byte> key) => rules.Table.IndexOf(key.Span) == quota;
             var space = RecordMoves.Removes(write.Atomic, IsInQuota) ? rules.SpaceUntilOverfull(quota) : rules.FreeSpaceOf(quota);
-            if (space > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command) || _moves.IsMove(write.Atomic, IsInQuota))
+            if (space > _bytesInFlight.Of(rules.Counts.All[quota]) || IsRetry(write.Command) || _moves.IsMove(write.Atomic, IsInQuota))
             {
                 continue;
             }
 
             fullQuota = quota;
             lacksRecord |= _moves.AwaitsRecords(write.Atomic);
+
+            // Waiting helps if only the writes in flight are in the way, if a record from the disk may show that the write adds nothing, or
+            // if eviction will make space.
             return space > 0 || lacksRecord || rules.FreesSpace(quota) ? Judgement.Waits : Judgement.IsRefused;
         }
 
-        quotas.ForEach(quota => _underWay.Add(rules.Counts.All[quota], rules.BytesOf(write)));
+        quotas.ForEach(quota => _bytesInFlight.Add(rules.Counts.All[quota], rules.BytesOf(write)));
         return Judgement.Passes;
 
+        // The size of a key's value; null if there is none, or once any record of this write had to be requested from the disk.
         int? SizeOf(ReadOnlyMemory<byte> key)
         {
             lacksRecord |= !Machine.Store.Fetch(key.Span);

@@ -74,7 +74,8 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 
         bool Exists(ReadOnlyMemory<byte> key) => sizeOf(key) is not null;
 
-        // The .NET locks renew their leases by a compare-and-swap.
+        // A compare-and-swap that does not lengthen the value adds nothing. The .NET locks renew their leases that way, which must work in
+        // a full quota.
         bool Grows(Command one) => one.Kind != CommandKind.LearnKeys && ParsedCommand.MayGrow(in one, Exists)
             && !(one.Kind == CommandKind.CompareAndSwap && Table.Find(one.Key.Span) is not null && one.Value.Length <= sizeOf(one.Key));
     }
@@ -117,6 +118,7 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
         return CommandResult.Of(new Reason.OverQuota(text));
     }
 
+    // The size at which writes must stop. That is the limit, except for a cache that is still evicting down to a lowered limit.
     private long CeilingOf(int quota)
     {
         if (!Table.All[quota].Evicts || Counts.UseOf(quota) is not { } use)
@@ -134,7 +136,8 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 
     private bool FreesSpace(Quota? quota) => quota is { Evicts: true } && !IsEvictionStuck && !WithoutVictims.Contains(quota);
 
-    // In a database, a script need not name its keys.
+    // The keys of a writing script that lie in a cache which can evict. In a Redis database a script need not name its keys; the database's
+    // prefix then stands for them.
     private IEnumerable<ReadOnlyMemory<byte>> CachedKeysOf(
         DataCommand script, ReadOnlyMemory<byte>[] arguments, ReadOnlyMemory<byte> database)
     {

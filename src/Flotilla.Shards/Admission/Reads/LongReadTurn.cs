@@ -18,6 +18,9 @@ internal sealed class LongReadTurn
 
     public bool IsTakenByOther(RedisRead read, Instant now) => _holder.Read is not null && _holder.Read != read && now < _holder.Deadline;
 
-    /// <summary>Call it after a read has run while no other had the turn. A long read that still waits takes the turn.</summary>
+    /// <summary>
+    /// Call it after a read has run while no other had the turn. A long read that still waits for the disk takes the turn. After any other
+    /// read the turn is free.
+    /// </summary>
     public void Ran(RedisRead read, Instant deadline, bool waits) => _holder = waits && read.IsLong ? (read, deadline) : default;
 }

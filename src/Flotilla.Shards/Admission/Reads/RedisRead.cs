@@ -24,19 +24,22 @@ public sealed class RedisRead : IDataRecords
     private const int ArgumentBytes = 16;
     private const int CommandWork = 64;
 
-    private static readonly byte[] TooMuch = "its reply, or its records on the disk, would have more than 8 MiB"u8.ToArray();
+    private static readonly byte[] TooLargeMessage = "its reply, or its records on the disk, would have more than 8 MiB"u8.ToArray();
 
     private readonly List<(DataCommand Command, Slot Slot, int First, int Count)> _commands = [];
     private readonly DataRun _call;
-    private List<ReadOnlyMemory<byte>>? _needed; // by the present command, if some records are on disk
+    private List<ReadOnlyMemory<byte>>? _neededKeys; // What the present command has accessed, if some records are on disk.
     private ReadOnlyMemory<byte>[] _arguments = new ReadOnlyMemory<byte>[4];
     private int _argumentCount;
-    private byte[] _key = [];
+    private byte[] _keyBuffer = [];
     private StateMachine? _machine;
     private long _nowMs;
     private bool _hasMetLock;
-    private int _prefetched; // commands
-    private (int Found, long Bytes, long DueMs) _seen; // by the present command
+    private int _prefetchedCommands; // The records of the commands before this index were already requested.
+
+    // The records that the present command has found. DueMs is the latest expiry among those that have expired by the clock, but not yet by
+    // the log time (the latest timestamp in the log); 0 if there is none.
+    private (int Found, long Bytes, long DueMs) _seen;
 
     /// <summary>Creates a read without commands.</summary>
     public RedisRead() => _call = new DataRun(this);
@@ -61,9 +64,11 @@ public sealed class RedisRead : IDataRecords
     public int Answered { get; private set; }
 
     /// <summary>The approximate memory that this instance keeps for reuse.</summary>
-    public int Bytes => _call.Reply.Capacity + _key.Length + (2 * _arguments.Length * ArgumentBytes);
+    public int Bytes => _call.Reply.Capacity + _keyBuffer.Length + (2 * _arguments.Length * ArgumentBytes);
 
-    /// <summary>Whether the next command needs the <see cref="LongReadTurn"/>.</summary>
+    /// <summary>
+    /// Whether the next command keeps many pages in memory. Only one such read at a time may do so (<see cref="LongReadTurn"/>).
+    /// </summary>
     internal bool IsLong { get; private set; }
 
     /// <summary>Whether another read holds the <c>LongReadTurn</c>.</summary>
@@ -105,9 +110,9 @@ public sealed class RedisRead : IDataRecords
         _call.Reply.Clear();
         _argumentCount = 0;
         Answered = 0;
-        _prefetched = 0;
+        _prefetchedCommands = 0;
         _machine = null;
-        _needed = null;
+        _neededKeys = null;
         IsLong = false;
     }
 
@@ -133,7 +138,9 @@ public sealed class RedisRead : IDataRecords
                 return new(ReadState.AwaitsTurn);
             }
 
-            var records = (IsLong && LacksTurn) || machine.HalfWritten == slot ? RangeFetch.WaitsForDisk : Fetch(machine.Store);
+            // Waiting for another long read, or for a batch that is half written in this slot, is treated like waiting for the disk.
+            var mustWait = (IsLong && LacksTurn) || machine.HalfWritten == slot;
+            var records = mustWait ? RangeFetch.WaitsForDisk : FetchNextCommand(machine.Store);
             if (records == RangeFetch.WaitsForDisk)
             {
                 return new(ReadState.AwaitsDisk);
@@ -141,21 +148,26 @@ public sealed class RedisRead : IDataRecords
 
             var fits = records == RangeFetch.Ready;
             _seen = default;
-            _needed = null;
+            _neededKeys = null;
             _call.Reply.IsResp2 = Head.IsResp2;
             var space = Head.ReplyBytes - _call.Reply.KeptBytes;
             var outcome = fits ? _call.Run(command, new(_arguments, first, count), space) : RunOutcome.TooLong;
             budget -= (int)Math.Min(budget, _seen.Bytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * CommandWork));
             if (outcome == RunOutcome.NotFetched)
             {
-                _needed!.AddRange(KeysOf(Answered));
+                // The command has met a record that is on disk. Request all that it needs, and run it again from its start later.
+                _neededKeys!.AddRange(KeysOf(Answered));
                 IsLong = _call.NeedsMuch;
-                _needed = IsLong && LacksTurn ? null : _needed;
-                _ = machine.Store.Fetch(_needed ?? []);
+                if (IsLong && LacksTurn)
+                {
+                    _neededKeys = null; // Nothing is loaded until this read has the turn.
+                }
+
+                _ = machine.Store.Fetch(_neededKeys ?? []);
                 return new(ReadState.AwaitsDisk);
             }
 
-            _needed = null;
+            _neededKeys = null;
             IsLong = false;
             if (_hasMetLock)
             {
@@ -171,7 +183,8 @@ public sealed class RedisRead : IDataRecords
 
             if (outcome == RunOutcome.TooLong)
             {
-                refusal = fits && Head.ReplyBytes < RedisBatch.MaxReplyBytes ? null : new(ResultCode.BadRequest, default, TooMuch);
+                // If the caller has allowed less than the maximum for replies, there is no error: it may retry with a higher limit.
+                refusal = fits && Head.ReplyBytes < RedisBatch.MaxReplyBytes ? null : new(ResultCode.BadRequest, default, TooLargeMessage);
                 break;
             }
 
@@ -228,8 +241,8 @@ public sealed class RedisRead : IDataRecords
     {
         if (!IsInMemory)
         {
-            _needed ??= [];
-            _needed.Add(key);
+            _neededKeys ??= [];
+            _neededKeys.Add(key);
         }
 
         // A record that is not in memory is not requested here. Run does that, unless the read must wait for the LongReadTurn.
@@ -237,16 +250,16 @@ public sealed class RedisRead : IDataRecords
     }
 
     // Brings the records of the next command into memory, if they fit there together.
-    private RangeFetch Fetch(ChecksummedStore store)
+    private RangeFetch FetchNextCommand(ChecksummedStore store)
     {
         if (IsInMemory)
         {
             return RangeFetch.Ready;
         }
 
-        if (_needed is not null)
+        if (_neededKeys is not null)
         {
-            return store.Fetch(_needed) ? RangeFetch.Ready : RangeFetch.WaitsForDisk;
+            return store.Fetch(_neededKeys) ? RangeFetch.Ready : RangeFetch.WaitsForDisk;
         }
 
         var (command, _, first, count) = _commands[Answered];
@@ -260,13 +273,15 @@ public sealed class RedisRead : IDataRecords
                 return bytes > RedisBatch.MaxReplyBytes ? RangeFetch.TooLarge : Request(store, known);
             }
 
+            // The sum only matters for a later key that is missing, so the last record is not looked up.
             bytes += known + 1 < keys.Count && store.TryGet(key, out var record) ? record.Value.Length : 0;
         }
 
         return RangeFetch.Ready;
     }
 
-    // The present command lacks the record after the known ones. Keeps those in memory, and requests the records that are needed next.
+    // The present command has its first `known` records in memory, and lacks the next one. Keeps the known records in memory. Then requests
+    // the command's remaining records, and those of later commands, so that the disk reads overlap.
     private RangeFetch Request(ChecksummedStore store, int known)
     {
         if (known > 0)
@@ -276,9 +291,9 @@ public sealed class RedisRead : IDataRecords
 
         var left = ChecksummedStore.FetchedTogether - 1;
         left -= Prefetch(store, Answered, firstKey: known + 1, left);
-        var next = Math.Max(_prefetched, Answered + 1);
-        _prefetched = Math.Min(Count, Answered + ChecksummedStore.FetchedTogether);
-        for (; next < _prefetched && left > 0; next++)
+        var next = Math.Max(_prefetchedCommands, Answered + 1);
+        _prefetchedCommands = Math.Min(Count, Answered + ChecksummedStore.FetchedTogether);
+        for (; next < _prefetchedCommands && left > 0; next++)
         {
             left -= Prefetch(store, next, firstKey: 0, left);
         }
@@ -306,7 +321,7 @@ public sealed class RedisRead : IDataRecords
         return command.KeysOf(_arguments[first..(first + count)]).Select(key => RedisDatabase.KeyOf(Head.Prefix, key));
     }
 
-    // The returned key is valid until the next call.
+    // Puts the database's prefix before a key. The result is valid until the next call.
     private ReadOnlySpan<byte> KeyOf(ReadOnlySpan<byte> key)
     {
         if (Head.Prefix is not { IsEmpty: false } prefix)
@@ -314,9 +329,13 @@ public sealed class RedisRead : IDataRecords
             return key;
         }
 
-        _key = _key.Length < prefix.Length + key.Length ? new byte[prefix.Length + key.Length] : _key;
-        prefix.CopyTo(_key);
-        key.CopyTo(_key.AsSpan(prefix.Length));
-        return _key.AsSpan(0, prefix.Length + key.Length);
+        if (_keyBuffer.Length < prefix.Length + key.Length)
+        {
+            _keyBuffer = new byte[prefix.Length + key.Length];
+        }
+
+        prefix.CopyTo(_keyBuffer);
+        key.CopyTo(_keyBuffer.AsSpan(prefix.Length));
+        return _keyBuffer.AsSpan(0, prefix.Length + key.Length);
     }
 }

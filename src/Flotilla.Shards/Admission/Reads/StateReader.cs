@@ -49,20 +49,23 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Locked);
         }
 
+        // A large batch may be half written in the key's slot. The read then waits as it does for the disk, so that it sees none or all of
+        // the batch.
         if ((Machine.HalfWritten is { } slot && Slot.Of(read.Key.Span) == slot) || !Machine.Store.Fetch(read.Key.Span))
         {
             return new(ReadState.AwaitsDisk);
         }
 
+        // While a script runs, the time of its slot may be held, which keeps expired records alive. Reads of those records wait.
         if (!stale && Machine.Guards.Holds.Keeps(read.Key.Span))
         {
             return new(ReadState.Locked);
         }
 
         var result = Machine.Get(read.Key, stale, out var expiresAtMs);
-        var isDue = LogTime.IsExpired(expiresAtMs, atMs);
+        var hasExpired = LogTime.IsExpired(expiresAtMs, atMs);
         _budget -= result.Value.Length;
-        if (isDue && !stale)
+        if (hasExpired && !stale)
         {
             return new(ReadState.Late, expiresAtMs);
         }
@@ -72,7 +75,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             Machine.Store.Reads?.Note(read.Key.Span);
         }
 
-        Output.Replies.Add((read.Id, isDue ? CommandResult.Of(ResultCode.NotFound) : result));
+        Output.Replies.Add((read.Id, hasExpired ? CommandResult.Of(ResultCode.NotFound) : result));
         return new(ReadState.Answered);
     }
 
@@ -96,9 +99,9 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
     private ReadOutcome TryScan(in PendingRead read, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs)
     {
         // Reading a page is expensive, so the scan is not repeated each time that an unrelated transaction ends.
-        if (read.Obstacle is { } attempt && Machine.Transactions.PartOf(attempt.Id) is { } same)
+        if (read.Obstacle is { } attempt && Machine.Transactions.PartOf(attempt.Id) is { } stillPrepared)
         {
-            return new(ReadState.Locked, Obstacle: same.Attempt);
+            return new(ReadState.Locked, Obstacle: stillPrepared.Attempt);
         }
 
         if ((Machine.HalfWritten is { } slot && request.MayRead(slot))
@@ -119,23 +122,26 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
                 return new(ReadState.Locked, Obstacle: part.Attempt);
             }
 
-            // Keys that are read together need one point in time, so they can't each precede a different part. In a page this code is a
-            // conflict.
+            // Keys that are read together need one point in time. So if any prepared transaction locks one of them, even a newer one, the
+            // read reports a conflict. In a page, the code VersionMismatch means that.
             var isTorn = request.Keys?.Count > 1 && Machine.ObstacleOf(request, page, LastApplied.Next) is not null;
             page = isTorn ? new ScanPage(ResultCode.VersionMismatch, [], More: false) : page;
         }
 
-        var dueMs = request.Counts && !stale && Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs ? atMs : 0;
+        // The page must wait for the log time if it includes a record that has expired only by the clock. A count does not show its
+        // records, so it waits if any record of the shard may have expired.
+        var latestExpiryMs = request.Counts && !stale && Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs ? atMs : 0;
         foreach (var record in page.Records)
         {
+            // For eviction, only a read of named keys counts as a use of the records. A range scan does not.
             (request.Keys is null ? null : Machine.Store.Reads)?.Note(record.Key.Span);
             _budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
-            dueMs = LogTime.IsExpired(record.ExpiresAtMs, atMs) ? Math.Max(dueMs, record.ExpiresAtMs) : dueMs;
+            latestExpiryMs = LogTime.IsExpired(record.ExpiresAtMs, atMs) ? Math.Max(latestExpiryMs, record.ExpiresAtMs) : latestExpiryMs;
         }
 
-        if (dueMs > 0)
+        if (latestExpiryMs > 0)
         {
-            return new(ReadState.Late, dueMs);
+            return new(ReadState.Late, latestExpiryMs);
         }
 
         var timeMs = Ownership.Time.ToWall(Math.Max(atMs, Machine.LogTimeMs));

@@ -11,6 +11,7 @@ namespace Flotilla.Shards.Admission.Reads;
 /// a flush share one (dissertation, section 6.4). Stale reads only wait for their turn. Every read is answered exactly
 /// once, at its deadline at the latest. All refusals are definite, since a refused read has read nothing. A read that lacks a record waits
 /// for the disk, and others overtake it.
+/// <para>The <em>log time</em> is the latest timestamp in the log. A <em>flush</em> is one pass of the replica over its inputs.</para>
 /// </summary>
 /// <remarks>
 /// <para>No read shows a record that has expired by this replica's <see cref="LogClock"/>, however far the log time lags after an outage,
@@ -31,15 +32,15 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     // not the number of rounds.
     private const int MaxRequested = 16;
 
-    private readonly List<Batch> _requested = []; // in the order of the requests
+    private readonly List<Batch> _awaitingIndex = []; // in the order of the requests
     private readonly Stack<Batch> _pool = new();
-    private readonly Batch _fetchingStale = new();
-    private Batch _fetching = new();
-    private Batch _gathered = new();
-    private Batch _stale = new();
-    private Batch _late = new();
+    private readonly Batch _blockedStale = new(); // Stale reads that wait for the disk.
+    private Batch _blocked = new(); // Linearizable reads that wait for the disk or for a lock.
+    private Batch _gathered = new(); // Linearizable reads for which no read index was requested yet.
+    private Batch _stale = new(); // Stale reads that can be served.
+    private Batch _late = new(); // Reads that wait until the log time reaches _lateUntilMs.
     private long _lateUntilMs;
-    private bool _isDeferred;
+    private bool _hasPostponedWork;
     private bool _hasFetched;
 
     public StateReader Reader { get; } = new(context);
@@ -56,7 +57,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <summary>
     /// Whether the next flush has work even without new input: postponed reads, or a read index that can be requested now.
     /// </summary>
-    public bool More => _isDeferred || (_gathered.Reads.Count > 0 && _requested.Count < MaxRequested);
+    public bool More => _hasPostponedWork || (_gathered.Reads.Count > 0 && _awaitingIndex.Count < MaxRequested);
 
     /// <summary>The earliest log time that a late read waits for; <see cref="long.MaxValue"/> if none does.</summary>
     public long AwaitedTimeMs => _late.Reads.Count > 0 ? _lateUntilMs : long.MaxValue;
@@ -70,7 +71,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     }
 
     /// <summary>Whether linearizable reads wait.</summary>
-    public bool HasLinearizable => _gathered.Reads.Count > 0 || _requested.Count > 0 || _late.Reads.Count > 0 || _fetching.Reads.Count > 0;
+    public bool HasLinearizable =>
+        _gathered.Reads.Count > 0 || _awaitingIndex.Count > 0 || _late.Reads.Count > 0 || _blocked.Reads.Count > 0;
 
     /// <summary>
     /// Returns and removes all linearizable reads, because the log's state is incomplete while an epoch runs. Raft's
@@ -82,15 +84,15 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         _gathered.Clear();
         Divert(_late, into);
         _late.Clear();
-        Divert(_fetching, into);
-        _fetching.Clear();
-        foreach (var batch in _requested)
+        Divert(_blocked, into);
+        _blocked.Clear();
+        foreach (var batch in _awaitingIndex)
         {
             Divert(batch, into);
             Recycle(batch);
         }
 
-        _requested.Clear();
+        _awaitingIndex.Clear();
     }
 
     private void Divert(Batch batch, List<PendingRead> into)
@@ -104,28 +106,28 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// </summary>
     public void Request()
     {
-        if (_gathered.Reads.Count == 0 || _requested.Count >= MaxRequested)
+        if (_gathered.Reads.Count == 0 || _awaitingIndex.Count >= MaxRequested)
         {
             return;
         }
 
         var batch = _gathered;
         _gathered = _pool.TryPop(out var pooled) ? pooled : new Batch();
-        _requested.Add(batch);
+        _awaitingIndex.Add(batch);
         barrier.Request(batch.Ticket);
     }
 
     /// <summary>Refuses the reads for which Raft has just failed to give a read index. Their gateways may retry.</summary>
     public void RefuseFailed()
     {
-        if (_requested.Find(static one => one.Ticket.HasFailed) is { } batch)
+        if (_awaitingIndex.Find(static one => one.Ticket.HasFailed) is { } batch)
         {
             foreach (ref readonly var read in batch.Open)
             {
                 Refuse(in read, ResultCode.NotLeader);
             }
 
-            _requested.Remove(batch);
+            _awaitingIndex.Remove(batch);
             Recycle(batch);
         }
     }
@@ -141,9 +143,9 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <summary>How many reads wait for a reason.</summary>
     public int CountOf(WaitReason reason) => reason switch
     {
-        WaitReason.Read => Count - _fetching.Reads.Count - _fetchingStale.Reads.Count - _late.Reads.Count,
-        WaitReason.Lock => _fetching.Reads.Count(static read => read.FirstBlockedAt is not null),
-        WaitReason.Disk => _fetching.Reads.Count(static read => read.FirstBlockedAt is null) + _fetchingStale.Reads.Count,
+        WaitReason.Read => Count - _blocked.Reads.Count - _blockedStale.Reads.Count - _late.Reads.Count,
+        WaitReason.Lock => _blocked.Reads.Count(static read => read.FirstBlockedAt is not null),
+        WaitReason.Disk => _blocked.Reads.Count(static read => read.FirstBlockedAt is null) + _blockedStale.Reads.Count,
         WaitReason.Expiry => _late.Reads.Count,
         _ => 0,
     };
@@ -151,8 +153,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <summary>Retries the reads that lacked a record. Called when records have been loaded from disk.</summary>
     public void Fetched()
     {
-        _stale.Reads.InsertRange(_stale.Next, _fetchingStale.Reads);
-        _fetchingStale.Clear();
+        _stale.Reads.InsertRange(_stale.Next, _blockedStale.Reads);
+        _blockedStale.Clear();
         _hasFetched = true;
     }
 
@@ -160,14 +162,16 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <param name="nowMs">This replica's estimate of the present log time.</param>
     public void Serve(long nowMs)
     {
+        // Late reads are tried again if the log time has reached their expiry, if the clock was set back before it, or if they must be
+        // refused now.
         if (_late.Reads.Count > 0 && (Machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate() is not null))
         {
-            Repeat(ref _late);
+            ServeAgain(ref _late);
         }
 
-        if (_hasFetched && _fetching.Reads.Count > 0)
+        if (_hasFetched && _blocked.Reads.Count > 0)
         {
-            Repeat(ref _fetching);
+            ServeAgain(ref _blocked);
         }
 
         _hasFetched = false;
@@ -179,26 +183,26 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         }
 
         var kept = 0;
-        for (var i = 0; i < _requested.Count; i++)
+        for (var i = 0; i < _awaitingIndex.Count; i++)
         {
-            var batch = _requested[i];
+            var batch = _awaitingIndex[i];
             if (barrier.IsPassed(batch.Ticket) && Serve(batch, nowMs))
             {
                 Recycle(batch);
             }
             else
             {
-                _requested[kept++] = batch;
+                _awaitingIndex[kept++] = batch;
             }
         }
 
-        _requested.RemoveRange(kept, _requested.Count - kept);
+        _awaitingIndex.RemoveRange(kept, _awaitingIndex.Count - kept);
         if (Count == 0)
         {
             Machine.Store.EmptyRanges.Clear();
         }
 
-        _isDeferred = (!Reader.HasBudget && Count > 0) || _late.Reads.Count > late;
+        _hasPostponedWork = (!Reader.HasBudget && Count > 0) || _late.Reads.Count > late;
     }
 
     /// <summary>Answers reads whose deadline has passed.</summary>
@@ -213,17 +217,19 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         Expire(_stale);
         Expire(_gathered);
         Expire(_late);
-        Expire(_fetching);
-        _hasFetched |= _fetching.Reads.Exists(static read => read.Commands is { IsLong: true, LacksTurn: true });
-        _isDeferred |= _hasFetched;
-        Expire(_fetchingStale);
-        for (var i = _requested.Count - 1; i >= 0; i--)
+        Expire(_blocked);
+
+        // A read of a large collection may wait for another such read to end. No event announces that, so it is retried now.
+        _hasFetched |= _blocked.Reads.Exists(static read => read.Commands is { IsLong: true, LacksTurn: true });
+        _hasPostponedWork |= _hasFetched;
+        Expire(_blockedStale);
+        for (var i = _awaitingIndex.Count - 1; i >= 0; i--)
         {
-            var batch = _requested[i];
+            var batch = _awaitingIndex[i];
             Expire(batch);
             if (batch.Open.IsEmpty)
             {
-                _requested.RemoveAt(i);
+                _awaitingIndex.RemoveAt(i);
                 Recycle(batch);
             }
         }
@@ -231,10 +237,11 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
 
     private ResultCode? RefusalOfLate() => !Leads ? ResultCode.NotLeader : Raft.HasSpaceToCommit ? null : ResultCode.Overloaded;
 
-    private void Repeat(ref Batch batch)
+    // Puts a batch at the front of those that Serve works on, and replaces it by an empty one.
+    private void ServeAgain(ref Batch batch)
     {
         batch.Ticket.Index = LogIndex.Zero; // The read index of these reads is already applied.
-        _requested.Insert(0, batch);
+        _awaitingIndex.Insert(0, batch);
         batch = _pool.TryPop(out var pooled) ? pooled : new Batch();
     }
 
@@ -262,10 +269,10 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
                     Lookups = read.HasMissed ? (Lookups.Hits, Lookups.Misses + 1) : (Lookups.Hits + 1, Lookups.Misses);
                     break;
                 case ReadState.AwaitsDisk:
-                    (stale ? _fetchingStale : _fetching).Reads.Add(read with { HasMissed = true, Empty = empty });
+                    (stale ? _blockedStale : _blocked).Reads.Add(read with { HasMissed = true, Empty = empty });
                     break;
                 case ReadState.Locked:
-                    _fetching.Reads.Add(read with { FirstBlockedAt = read.FirstBlockedAt ?? LastApplied, Obstacle = outcome.Obstacle });
+                    _blocked.Reads.Add(read with { FirstBlockedAt = read.FirstBlockedAt ?? LastApplied, Obstacle = outcome.Obstacle });
                     break;
                 case ReadState.Late when RefusalOfLate() is { } code:
                     Refuse(in read, code);

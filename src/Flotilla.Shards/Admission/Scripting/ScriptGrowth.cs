@@ -21,13 +21,14 @@ namespace Flotilla.Shards.Admission.Scripting;
 internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool allowsOom)
 {
     private readonly long _grownBefore = records.GrownBytes;
-    private bool _hasRemoved = allowsOom;
-    private bool _mayFinish = allowsOom;
-    private ReadOnlyMemory<byte>? _added; // A key to which the script may have added; one with a severe shortage if there is any.
+    private bool _hasRemoved = allowsOom; // A command that may remove data has run. The flag allow-oom counts as one.
+    private bool _mayFinish = allowsOom; // The script has removed before it added anything (rule 2).
+    private ReadOnlyMemory<byte>? _grownKey; // A key to which the script may have added; one with a severe shortage if there is any.
 
     /// <summary>The answer for its batch if the script must be stopped; otherwise null.</summary>
     public CommandResult? Refusal { get; private set; }
 
+    /// <summary>Refuses a command that may add data, unless the script has removed some before (rule 1).</summary>
     public void BeforeCall(in ScriptCall call)
     {
         if (!_hasRemoved && !ChangesInPlace(call.Command) && shortage.GrownBy(call, records.Prefix, countersExist: false) is { } key)
@@ -36,20 +37,22 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
         }
     }
 
+    /// <summary>Notes whether the command may have added or removed data.</summary>
     public void AfterCall(in ScriptCall call)
     {
-        if (shortage.GrownBy(call, records.Prefix, records.Found > 0) is { } key && (_added is null || shortage.IsSevereFor(key)))
+        if (shortage.GrownBy(call, records.Prefix, records.Found > 0) is { } key && (_grownKey is null || shortage.IsSevereFor(key)))
         {
-            _added = key.ToArray();
+            _grownKey = key.ToArray();
         }
 
         _hasRemoved |= call.Command.IsWrite && !ChangesInPlace(call.Command) && NamesKeyWithoutSpace(call);
-        _mayFinish |= _hasRemoved && _added is null;
+        _mayFinish |= _hasRemoved && _grownKey is null;
     }
 
+    /// <summary>Refuses a script that has grown in total, unless it began by removing and the shortage is not severe.</summary>
     public void End()
     {
-        if (_added is { } key && records.GrownBytes > _grownBefore && (!_mayFinish || shortage.IsSevereFor(key)))
+        if (_grownKey is { } key && records.GrownBytes > _grownBefore && (!_mayFinish || shortage.IsSevereFor(key)))
         {
             Refusal ??= shortage.Refuse(key);
         }

@@ -143,6 +143,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
 
         var call = new ScriptCall(found!, command, isResp2);
+
+        // A command that has paused midway comes here again, and is then only continued. The checks run when a command begins.
         if (_pausingCommand is null)
         {
             _exceededLimit = ExceededLimitOf(call.Command, command);
@@ -193,6 +195,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         var hasRun = records.TryRun(call);
         _work += records.LastWork;
         _exceededLimit = hasRun ? records.Exceeded : null;
+
+        // The reply to TIME is filled in here, and is not traced. Other calls are traced if they change records, or if reads are logged.
         if (hasRun && call.Command.Name == "time")
         {
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));

@@ -29,8 +29,8 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     /// <summary>With up to this many keys, a scan without <c>COUNT</c> has one page, and a count leaves out expired keys.</summary>
     private const int FewKeys = 10_000;
 
-    private RecordCursor? _cursor;
-    private byte[] _cursorEnd = [];
+    private RecordCursor? _storeCursor;
+    private byte[] _storeCursorEnd = [];
 
     /// <summary>The work since the caller has last reset it.</summary>
     public long Work { get; set; }
@@ -97,10 +97,10 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
         // the count restarts if an earlier batch of the round is applied during a pause.
         IEnumerable<Pause> CountChanges()
         {
-            ulong? mark = null;
-            while (mark != machine.Guards.MarkOf(records.Slot))
+            ulong? slotMark = null;
+            while (slotMark != machine.Guards.MarkOf(records.Slot))
             {
-                mark = machine.Guards.MarkOf(records.Slot);
+                slotMark = machine.Guards.MarkOf(records.Slot);
                 count = StoredKeys ?? 0;
                 Work += changes.Count * Apply.Work.OfCommand;
                 foreach (var pause in Store.ForEach(
@@ -115,10 +115,10 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     }
 
     /// <summary>Adds the keys of the database to a list. It stops soon after they exceed a number, or so many bytes.</summary>
-    public IEnumerable<Pause> List(List<ReadOnlyMemory<byte>> keys, int most, int mostBytes)
+    public IEnumerable<Pause> List(List<ReadOnlyMemory<byte>> keys, int maxRecords, int maxBytes)
     {
         var bytes = 0L;
-        return WalkAll(Add).TakeWhile(_ => keys.Count <= most && bytes <= mostBytes);
+        return WalkAll(Add).TakeWhile(_ => keys.Count <= maxRecords && bytes <= maxBytes);
 
         void Add(ReadOnlyMemory<byte> key)
         {
@@ -137,33 +137,36 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     }
 
     // Visits a limited number of stored records, and passes the matching keys to an action, in the form that their client uses.
-    private IEnumerable<Pause> Continue(Walk walk, long most, Action<ReadOnlyMemory<byte>> take)
+    private IEnumerable<Pause> Continue(Walk walk, long maxRecords, Action<ReadOnlyMemory<byte>> take)
     {
-        if (_cursor is null || !_cursorEnd.AsSpan().SequenceEqual(walk.End))
+        if (_storeCursor is null || !_storeCursorEnd.AsSpan().SequenceEqual(walk.End))
         {
-            _cursor = Store.OpenKeys(_cursorEnd = walk.End);
+            _storeCursorEnd = walk.End;
+            _storeCursor = Store.OpenKeys(walk.End);
         }
 
-        while (!walk.HasEnded && most > 0 && Exceeded is null)
+        while (!walk.HasEnded && maxRecords > 0 && Exceeded is null)
         {
-            var page = new Page(walk.End, (int)Math.Min(most, KeysPerStep));
-            var unknown = _cursor.VisitKnown(walk.From, ref page);
-            var end = page.Next ?? unknown ?? walk.End;
+            // The page ends where it is full, or else at the first key that must come from the disk, or else at the end of the range.
+            var page = new Page(walk.End, (int)Math.Min(maxRecords, KeysPerStep));
+            var firstKeyOnDisk = _storeCursor.VisitKnown(walk.From, ref page);
+            var end = page.Next ?? firstKeyOnDisk ?? walk.End;
             foreach (var record in WithChanges(page.Records, walk.From, end))
             {
-                Take(walk, record, take);
+                TakeIfMatching(walk, record, take);
             }
 
-            most -= page.Records.Count;
+            maxRecords -= page.Records.Count;
             walk.From = end;
-            if (!walk.HasEnded && most > 0)
+            if (!walk.HasEnded && maxRecords > 0)
             {
-                yield return unknown is null ? Pause.ForOthers : Pause.ForRecords;
+                yield return firstKeyOnDisk is null ? Pause.ForOthers : Pause.ForRecords;
             }
         }
     }
 
-    // The records of a range that exist for the script, in order.
+    // The records of a key range as the script sees them, in order: the stored ones without those that are changed or expired, plus those
+    // that the round has written.
     private IEnumerable<Listed> WithChanges(List<Listed> stored, byte[] from, byte[] end)
     {
         Work += stored.Count * Apply.Work.OfCommand;
@@ -181,7 +184,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
         return stored.Count == unchanged ? stored : stored.OrderBy(static record => record.Key, BytewiseOrder.Instance);
     }
 
-    private void Take(Walk walk, Listed record, Action<ReadOnlyMemory<byte>> take)
+    private void TakeIfMatching(Walk walk, Listed record, Action<ReadOnlyMemory<byte>> take)
     {
         var key = record.Key[records.Prefix.Length..];
         var matches = Glob.Matches(walk.Pattern.Span, key.Span, MaxComparisons - Work, out var comparisons);
@@ -196,7 +199,10 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
             records.NoteExpiry(record.ExpiresAtMs);
             take(key);
             walk.Bytes += walk.IsForReply ? key.Length + ReplyWriter.FrameBytes : 0;
-            Exceeded = walk.Bytes > records.Limits.ReplyBytes ? TooManyKeys : Exceeded;
+            if (walk.Bytes > records.Limits.ReplyBytes)
+            {
+                Exceeded = TooManyKeys;
+            }
         }
     }
 
@@ -232,7 +238,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
         public bool Has(ReadOnlySpan<byte> key) => key.SequenceCompareTo(First) >= 0 && key.SequenceCompareTo(End) < 0;
     }
 
-    private struct Page(byte[] end, int most) : IRecordVisitor
+    private struct Page(byte[] end, int maxRecords) : IRecordVisitor
     {
         public List<Listed> Records { get; } = [];
 
@@ -241,7 +247,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            if (key.SequenceCompareTo(end) >= 0 || Records.Count == most)
+            if (key.SequenceCompareTo(end) >= 0 || Records.Count == maxRecords)
             {
                 Next = key.SequenceCompareTo(end) >= 0 ? end : key.ToArray();
                 return false;

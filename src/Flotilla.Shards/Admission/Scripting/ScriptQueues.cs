@@ -24,7 +24,8 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
 /// <item>If only scripts follow, they continue the round while its batches are in the log (<see cref="OpenRounds"/>).</item>
-/// <item>If a record that a script has read expires before its commit, the script runs again while its slot's time is held.</item>
+/// <item>If a record that a script has read expires before its commit, the script runs again under a <em>hold</em>: a log
+/// entry that stops the time of its slot, so that no record there expires.</item>
 /// <item>A flush gives the queues a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
 /// <item>A library call may take longer. Then all scripts of the node pause for the same time. Otherwise such long turns could add up and
 /// cause an election.</item>
@@ -53,14 +54,14 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     private readonly SpanningWrites _spanning = new();
     private readonly List<SlotQueue> _running = []; // The queues with a running round, oldest first.
     private readonly ListingCursors _cursors = new();
-    private readonly OpenRounds _open = new();
-    private readonly HashSet<Slot> _demanded = [];
-    private SlotQueue? _needsMuch; // The only queue whose round may keep many pages in memory.
+    private readonly OpenRounds _openRounds = new();
+    private readonly HashSet<Slot> _demandedSlots = [];
+    private SlotQueue? _queueWithManyPages; // The only queue whose round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
     private long _lastMicroseconds;
-    private ulong _rounds;
+    private ulong _roundCount;
 
     public WaitReason WaitsFor => WaitReason.Scripts;
 
@@ -73,17 +74,17 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     /// <summary>The memory that the running rounds hold, in bytes.</summary>
     public long RunningBytes => IsRunning ? _running.Sum(static queue => queue.Round!.HeldBytes) : 0;
 
-    public Instant NextRelease => HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
+    public Instant NextRelease => HasScripts && !IsPausedAfterLongTurn && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
 
-    private bool Rests => _restEnd != Instant.Never;
+    private bool IsPausedAfterLongTurn => _restEnd != Instant.Never;
 
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
         var isScript = command is { Step: null, Redis.Head.HasScripts: true } && Raft.Level >= FormatLevel.Collections;
-        if (!isScript && _open.Any)
+        if (!isScript && _openRounds.Any)
         {
-            Array.ForEach(command.Slots(), slot => _open.Take(slot));
+            Array.ForEach(command.Slots(), slot => _openRounds.Take(slot));
         }
 
         if (!isScript && (!HasScripts || !command.Command.NamesKey || path.HasReserved(in command)))
@@ -120,7 +121,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     public void AwaitAgain(Slot slot)
     {
         _queues.GetValueOrDefault(slot)?.Awaited = null;
-        _ = _open.Take(slot);
+        _ = _openRounds.Take(slot);
     }
 
     /// <summary>
@@ -133,13 +134,13 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         var isFree = queue?.Round is null && !path.HasUnproposed(slot);
         if (!isFree && queue is not null)
         {
-            _demanded.Add(slot);
+            _demandedSlots.Add(slot);
         }
 
         return isFree;
     }
 
-    public void EndDemands() => _demanded.Clear();
+    public void EndDemands() => _demandedSlots.Clear();
 
     /// <summary>
     /// Wakes the waiting scripts. Called when records were loaded from disk, or other nodes have sent a subscriber count.
@@ -172,7 +173,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
         _stampMs = Math.Max(Context.LogClock.Stamp(clock), Machine.LogTimeMs);
         var usedMs = 0.0;
-        for (var left = _turns.Count; left > 0 && usedMs < MsPerFlush; left--)
+        for (var toRun = _turns.Count; toRun > 0 && usedMs < MsPerFlush; toRun--)
         {
             var queue = _turns.Dequeue();
             if (MayRun(queue) && !Continue(queue, ref usedMs))
@@ -193,7 +194,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     public void ForgetRefused()
     {
         _spanning.ForgetRefused();
-        for (var left = _turns.Count; left > 0; left--)
+        for (var toRun = _turns.Count; toRun > 0; toRun--)
         {
             var queue = _turns.Dequeue();
             var endsRound = !queue.Scripts.Peek().IsHeld;
@@ -203,7 +204,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
             if (endsRound)
             {
                 EndRound(queue);
-                _ = _open.Take(queue.Slot); // The round may contain the changes of an unfinished script.
+                _ = _openRounds.Take(queue.Slot); // The round may contain the changes of an unfinished script.
             }
 
             Requeue(queue);
@@ -213,10 +214,10 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     /// <summary>Notes for which entry each queue must wait. Call it after writes were proposed.</summary>
     public void Proposed()
     {
-        if (_open.Any && path.HasProposedAll)
+        if (_openRounds.Any && path.HasProposedAll)
         {
-            _open.NoteProposed(Raft.Log.LastIndex);
-            _open.ForgetUpTo(Leads ? LastApplied : Raft.Log.LastIndex);
+            _openRounds.NoteProposed(Raft.Log.LastIndex);
+            _openRounds.ForgetUpTo(Leads ? LastApplied : Raft.Log.LastIndex);
         }
 
         _lockWaitEnd = Instant.Never;
@@ -248,20 +249,24 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         return queue;
     }
 
+    // A queue may run if the replica has working memory, its round can begin or is not waiting, and the rounds together are within their
+    // memory limit. Above that limit only one round runs, so that it ends and frees its memory.
     private bool MayRun(SlotQueue queue) => !claim.Waits
         && (queue.Round is null ? MayBegin(queue) && _running.Count < MaxRounds && !claim.IsOverdue : !queue.IsWaiting)
-        && (RunningBytes <= MaxRunningBytes || queue == (_needsMuch ?? _running[0]));
+        && (RunningBytes <= MaxRunningBytes || queue == (_queueWithManyPages ?? _running[0]));
 
-    private bool MayBegin(SlotQueue queue) => !_demanded.Contains(queue.Slot)
-        && (queue.Awaited <= LastApplied || (queue is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _open.Has(queue.Slot)));
+    // A round begins once all earlier writes to the slot are applied. With enough scripts, the slot's open round is continued before that.
+    private bool MayBegin(SlotQueue queue) => !_demandedSlots.Contains(queue.Slot)
+        && (queue.Awaited <= LastApplied
+            || (queue is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _openRounds.Has(queue.Slot)));
 
-    // False if the round has ended.
+    // Begins or continues the queue's round, until it waits or the flush has no time left. False if the round has ended.
     private bool Continue(SlotQueue queue, ref double usedMs)
     {
         if (queue.Round is null)
         {
-            var open = _open.Take(queue.Slot);
-            if (TryHold(queue))
+            var open = _openRounds.Take(queue.Slot);
+            if (TryProposeHold(queue))
             {
                 return true;
             }
@@ -285,7 +290,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
     private ScriptRound NewRound(Slot slot) => new(Machine, Options, MicrosecondsAt)
     {
-        Name = (Raft.Term, ++_rounds),
+        Name = (Raft.Term, ++_roundCount),
         Cursors = _cursors,
         MayNeedMuch = () => MayNeedMuch(_queues[slot]),
         Request = count => Output.Counts.Add(count),
@@ -294,10 +299,11 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         Shortage = capacity.ShortageForScripts(),
     };
 
-    private bool MayNeedMuch(SlotQueue queue) => (_needsMuch ??= queue) == queue;
+    // The first queue that asks may keep many pages in memory until its round ends. All others get false.
+    private bool MayNeedMuch(SlotQueue queue) => (_queueWithManyPages ??= queue) == queue;
 
     // Proposes a hold if the first script needs one. The round begins when that is applied.
-    private bool TryHold(SlotQueue queue)
+    private bool TryProposeHold(SlotQueue queue)
     {
         var first = queue.Scripts.Peek();
         if (first.Script is not { NeedsHold: true } script)
@@ -320,16 +326,18 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         ? Context.Propose(ShardLogCodec.Encode(_stampMs, new ShardLogEntry.Hold(slot, untilMs)), _stampMs, Now)
         : null;
 
+    // Runs the queue's scripts one after another, and yields their pauses.
     private IEnumerator<Pause> StepsOf(SlotQueue queue, ScriptRound round)
     {
-        // A script that needs a hold begins the next round. So does one that came after this round has counted subscribers.
-        int? left = null;
-        for (; !round.IsOver && left != 0 && queue.Scripts.TryPeek(out var next) && next.Script is not { NeedsHold: true }; left--)
+        // A script that needs a hold begins the next round. So does one that arrived after this round has counted subscribers: from that
+        // moment, `toRun` counts down the scripts that were already queued. Before, it is null, which means no limit.
+        int? toRun = null;
+        for (; !round.IsOver && toRun != 0 && queue.Scripts.TryPeek(out var next) && next.Script is not { NeedsHold: true }; toRun--)
         {
             var isHeld = queue.HeldFor == next && Machine.Guards.Holds.Has(queue.Slot);
             foreach (var pause in round.Run(next.Parsed, isHeld ? Machine.Guards.Holds.TimeOf(queue.Slot) : _stampMs))
             {
-                left ??= pause == Pause.ForSubscribers ? queue.Scripts.Count : null;
+                toRun ??= pause == Pause.ForSubscribers ? queue.Scripts.Count : null;
                 yield return pause;
             }
 
@@ -347,6 +355,8 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
             else
             {
                 var traced = ParsedCommand.Of(round.Result);
+
+                // If the trace has a guard, the guard may fail. So the original request is kept, to run its scripts again.
                 next.Script = traced.Redis!.Head.Guard is null ? null : next.Script ?? new ScriptRequest(next.Command);
                 next.Parsed = traced;
                 queue.Traced.Enqueue(next);
@@ -359,9 +369,9 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
     private void EndRound(SlotQueue queue)
     {
-        if (_needsMuch == queue)
+        if (_queueWithManyPages == queue)
         {
-            _needsMuch = null;
+            _queueWithManyPages = null;
             Fetched();
         }
 
@@ -374,11 +384,13 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         _spanning.TakeAfterRound(queue.Slot).ForEach(queue.Others.Enqueue);
         if (queue is { Round.MayContinue: true, Traced.Count: > 0, Others.Count: 0, HeldFor: null })
         {
-            _open.Add(queue.Slot, queue.Round);
+            _openRounds.Add(queue.Slot, queue.Round);
         }
 
         queue.ForgetRound();
         _running.Remove(queue);
+
+        // Pass on all traces first, and then the writes without scripts.
         while (queue.Traced.TryDequeue(out var next) || queue.Others.TryDequeue(out next))
         {
             path.Pass(this, next);
@@ -406,8 +418,10 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         /// </summary>
         public Queue<HeldWrite> Scripts { get; } = new();
 
+        /// <summary>The batches whose scripts have run in the present round, and were replaced by their traces.</summary>
         public Queue<HeldWrite> Traced { get; } = new();
 
+        /// <summary>The writes without scripts that wait for the end of the round.</summary>
         public Queue<HeldWrite> Others { get; } = new();
 
         /// <summary>The last entry that may write to the slot; null while earlier writes are not proposed yet.</summary>

@@ -37,7 +37,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The most bytes of a guard.</summary>
     private const int GuardBytes = 32;
 
-    private const string NamesTooMuch = "the records of one command exceed the limit of 16 MiB";
+    private const string RecordsTooLarge = "the records of one command exceed the limit of 16 MiB";
 
     /// <summary>The changes of earlier scripts count towards a script's limit, so they may use only 1/n of that limit.</summary>
     private const int SharedPart = 64;
@@ -48,12 +48,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private readonly HashSet<ulong> _marks = [];
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
-    private bool _isAborted; // The log will not make all the changes.
-    private bool _namesTooMuch; // The records of the last command don't fit into memory together.
+    private bool _isAborted; // The log will not make all changes of this round, so no later script may build on them.
+    private bool _areRecordsTooLarge; // The records of the last command don't fit into memory together.
     private ulong _batches;
     private int _loggedBytes;
     private ulong _nextMark; // The mark that the next batch expects.
-    private long _dueMs = long.MaxValue; // the first expiry of a record that earlier batches have read or written
+    private long _earliestExpiryMs = long.MaxValue; // the first expiry of a record that earlier batches have read or written
 
     /// <summary>Identifies the round uniquely within its shard.</summary>
     public (Term Term, ulong Number) Name { get; init; }
@@ -109,7 +109,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         // The store may drop the pages of a changed record once that has expired.
         var expiries = _changes.All.Where(static change => !Data.HiddenRange.Contains(change.Key.Span))
             .Select(static change => change.Record?.ExpiresAtMs ?? 0);
-        _dueMs = expiries.Where(static expiryMs => expiryMs != 0).Append(_dueMs).Min();
+        _earliestExpiryMs = expiries.Where(static expiryMs => expiryMs != 0).Append(_earliestExpiryMs).Min();
         return this;
     }
 
@@ -176,7 +176,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
         var nowMs = Math.Max(machine.Guards.Holds.TimeOf(records.Slot), records.NowMs);
         var isOvertaken = !_marks.Contains(machine.Guards.MarkOf(records.Slot));
-        if (isOvertaken || machine.SlotRefusal(records.Slot, stale: false) is not null || _dueMs <= nowMs)
+        if (isOvertaken || machine.SlotRefusal(records.Slot, stale: false) is not null || _earliestExpiryMs <= nowMs)
         {
             return BusyCause.OutdatedScript;
         }
@@ -186,11 +186,13 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private IEnumerable<Pause> RunCommands(DecodedBatch batch, Workspace records)
     {
-        var logged = batch.Commands.Select(static one => one.Arguments).ToArray();
+        var loggedCommands = batch.Commands.Select(static one => one.Arguments).ToArray();
         var bytes = Result.Value.Length + GuardBytes;
-        for (var i = 0; i < logged.Length && !_isAborted; i++)
+        for (var i = 0; i < loggedCommands.Length && !_isAborted; i++)
         {
-            var call = new ScriptCall(batch.Commands[i].Command, logged[i], batch.Head.IsResp2);
+            var call = new ScriptCall(batch.Commands[i].Command, loggedCommands[i], batch.Head.IsResp2);
+
+            // A pipeline (sub-batch) may end early. Its remaining scripts are left out once the round is over.
             if (call.Command.IsScript && batch.Head.Form == BatchForm.SubBatch && i > 0 && IsOver)
             {
                 _isAborted = true;
@@ -204,24 +206,26 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                 yield return pause;
             }
 
-            if (_namesTooMuch && !call.Command.IsScript && batch.Head.Form != BatchForm.SubBatch)
+            if (_areRecordsTooLarge && !call.Command.IsScript && batch.Head.Form != BatchForm.SubBatch)
             {
-                Refusal = ExceededLimit.Refusal(NamesTooMuch);
+                Refusal = ExceededLimit.Refusal(RecordsTooLarge);
             }
 
             if (Refusal is not null)
             {
+                // A refused batch stays out of the log. If it may have changed anything here, the round's changes are wrong from now on.
                 _isAborted |= i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
                 yield break;
             }
 
             if (call.Command.IsScript && _trace is not null)
             {
-                logged[i] = _trace.ToCommand();
+                loggedCommands[i] = _trace.ToCommand();
                 bytes = others + ScriptTrace.FrameBytes + _trace.Reply.Length + _trace.Calls.Length;
             }
         }
 
+        // A batch with WATCH may fail when it is applied, and one that is too long is refused.
         _isAborted |= batch.Watched.Count > 0 || bytes > MaxLoggedBytes;
         _loggedBytes += bytes;
         if (bytes > MaxLoggedBytes)
@@ -231,7 +235,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         }
 
         var head = batch.Head with { Permissions = default, Guard = HasGuards ? NextGuard(records) : null };
-        Result = Result with { Value = RedisBatchCodec.Encode(head, logged, batch.Watched) };
+        Result = Result with { Value = RedisBatchCodec.Encode(head, loggedCommands, batch.Watched) };
     }
 
     private ScriptGuard NextGuard(Workspace records)
@@ -242,7 +246,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         var guard = new ScriptGuard(_nextMark, next.Value, records.DueMs);
         _nextMark = machine.Guards.MarkAfter(records.Slot, guard.Next);
         _marks.Add(_nextMark);
-        _dueMs = records.DueMs == 0 ? _dueMs : Math.Min(_dueMs, records.DueMs);
+        _earliestExpiryMs = records.DueMs == 0 ? _earliestExpiryMs : Math.Min(_earliestExpiryMs, records.DueMs);
         return guard;
     }
 
@@ -259,7 +263,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                     yield return pause;
                 }
 
-                _isAborted = _namesTooMuch;
+                _isAborted = _areRecordsTooLarge;
             }
 
             _isAborted |= records.Exceeded is not null;
@@ -299,10 +303,14 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             IsResp2 = head.IsResp2,
             Seed = new SplitMix64((ulong)host.NowMicroseconds + ((ulong)records.Slot.Value << 50)).Next(),
         };
+
+        // Continue sets _run to null when the script has ended.
         for (var beforeMs = UsedMs; _run is not null;)
         {
             var state = Continue(run, host, records.NowMs);
             UsedMs = beforeMs + run.UsedMs;
+
+            // A script that does not wait only lets others run. One that waits does so for its command's own reason, or else for records.
             var pauses = state != ScriptState.Waiting ? [Pause.ForOthers] : host.Pause is { } own ? [own] : Fetch(records);
             foreach (var pause in pauses)
             {
@@ -338,11 +346,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         return script;
     }
 
+    // Runs the script for one turn. If it has finished or exceeded a limit, this sets _trace and clears _run.
     private ScriptState Continue(ScriptRun run, ScriptHost host, long nowMs)
     {
-        var state = _namesTooMuch ? ScriptState.Stopped : run.Continue();
+        var state = _areRecordsTooLarge ? ScriptState.Stopped : run.Continue();
         _trace = state == ScriptState.Done ? host.End(run.Reply.Span) : null;
-        if ((_namesTooMuch ? NamesTooMuch : host.Exceeded) is { } limit)
+        if ((_areRecordsTooLarge ? RecordsTooLarge : host.Exceeded) is { } limit)
         {
             run.Stop(limit);
             state = ScriptState.Stopped;
@@ -353,7 +362,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         return state;
     }
 
-    // Pauses at least once, since a command may also wait for a key range.
+    // Waits for the records that the last command lacked. It first measures them, and gives up if they don't fit into memory together. Then
+    // it fetches them. It pauses at least once, since a command may also wait for a key range.
     private IEnumerable<Pause> Fetch(Workspace records)
     {
         var (named, mustPause) = (new NamedRecords(records.Named.Count > 2 ? records.Named : []), true);
@@ -362,9 +372,10 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield return Pause.ForRecords;
         }
 
-        _namesTooMuch = named.Bytes > DataRun.MaxBytes;
+        _areRecordsTooLarge = named.Bytes > DataRun.MaxBytes;
         var needsMuch = records.NeedsMuch || named.Bytes > DataRun.MuchBytes;
-        for (; !_namesTooMuch && ((needsMuch && !MayNeedMuch()) || !machine.Store.Fetch(records.Lacking) || mustPause); mustPause = false)
+        for (; !_areRecordsTooLarge && ((needsMuch && !MayNeedMuch()) || !machine.Store.Fetch(records.Lacking) || mustPause);
+            mustPause = false)
         {
             yield return Pause.ForRecords;
         }

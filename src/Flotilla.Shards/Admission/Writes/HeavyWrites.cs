@@ -88,11 +88,14 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
 
         var work = WorkOf(in command);
-        var mayBeCut = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
+        var mayBeTruncated = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
             && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
-        var watchesMissing = command.Redis is { Watched.Count: > 0 } && MissingOf(command.Redis).Any();
+        var watchesMissing = command.Redis is { Watched.Count: > 0 } && WatchedMissingKeysOf(command.Redis).Any();
         var isHeavy = work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork);
-        if (!mayBeCut && !watchesMissing && !isHeavy && IsKnownToFit(in command) && !EndsEntry(in command) && !FollowsWaiter(in command))
+
+        // A write passes at once if it is light, and none of the rules above applies to it.
+        if (!mayBeTruncated && !watchesMissing && !isHeavy
+            && IsKnownToFit(in command) && !EndsEntry(in command) && !MustQueueBehindOthers(in command))
         {
             _lightWork += work;
             return Verdict.Pass;
@@ -104,7 +107,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             return Verdict.QueueFull;
         }
 
-        var waiter = new Waiter(write) { MayBeCut = mayBeCut, WatchesMissing = watchesMissing };
+        var waiter = new Waiter(write) { MayBeCut = mayBeTruncated, WatchesMissing = watchesMissing };
         _queue.Enqueue(waiter);
         foreach (var slot in waiter.Slots)
         {
@@ -125,6 +128,8 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         while (_roundWork < MaxRoundWork && _queue.TryPeek(out var next) && TryPrepare(next))
         {
             LeaveSlots(_queue.Dequeue());
+
+            // Each write counts as heavy at least, and with the larger of its estimated work and the work of reading its records.
             _roundWork += Math.Max(HeavyWork, Math.Max(WorkOf(next.Parsed), Work.OfRecords(next.NamedBytes, arguments: 6)));
             if (RefusalOf(next) is { } refusal)
             {
@@ -166,14 +171,14 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
     }
 
-    private static IEnumerable<(ReadOnlyMemory<byte> Key, Data.Version Moment)> MissingOf(DecodedBatch batch) =>
+    private static IEnumerable<(ReadOnlyMemory<byte> Key, Data.Version Moment)> WatchedMissingKeysOf(DecodedBatch batch) =>
         batch.Watched.Where(one => MissingKeys.IsMoment(batch.Head, one.Version));
 
     // False if the first write must wait longer: for records from the disk, or for the end of the round.
     private bool TryPrepare(Waiter first)
     {
         // Its records are measured only now, since earlier writes may have made them longer.
-        first.Named ??= ToMeasure(first.Parsed);
+        first.Named ??= RecordsToMeasure(first.Parsed);
         if (first.Named is { } named && !named.TryMeasure(Machine.Store, MaxNamedBytes))
         {
             _awaitsRecords = true;
@@ -181,6 +186,8 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
 
         _roundEnd = null;
+
+        // This write must see all earlier writes applied. So the present round is declared full, and the write begins the next one.
         if ((first.MayBeCut || first.WatchesMissing) && !first.BeginsRound && !IsAllApplied)
         {
             first.BeginsRound = true;
@@ -188,14 +195,15 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             return false;
         }
 
-        _awaitsRecords = first.WatchesMissing && first.NamedBytes <= MaxNamedBytes && !TryJudgeMissing(first);
+        _awaitsRecords = first.WatchesMissing && first.NamedBytes <= MaxNamedBytes && !TryCheckMissingKeys(first);
         return !_awaitsRecords;
     }
 
-    // Even an aborted transaction goes into the log, which may hold an earlier attempt. False if records were requested from disk.
-    private bool TryJudgeMissing(Waiter waiter)
+    // Marks a transaction as aborted if a key that was missing at its WATCH may have been written since. It still goes into the log, which
+    // may hold an earlier attempt. False if records were requested from the disk.
+    private bool TryCheckMissingKeys(Waiter waiter)
     {
-        var missing = MissingOf(waiter.Parsed.Redis!);
+        var missing = WatchedMissingKeysOf(waiter.Parsed.Redis!);
         if (!Machine.Store.Fetch(missing.Select(static one => one.Key)))
         {
             return false;
@@ -229,9 +237,9 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
 
         // A batch that has run only gets its stored result.
-        var isCut = !Machine.TryRecall(waiter.Command, outlived: false, out _)
+        var isTruncated = !Machine.TryRecall(waiter.Command, outlived: false, out _)
             && RedisBatchCost.MayBeCut(waiter.Parsed.Redis!, Machine.Records, unknownBytes: 0);
-        return isCut ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
+        return isTruncated ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
     }
 
     private long WorkOf(in ParsedCommand command)
@@ -244,17 +252,17 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         return command.Kind == CommandKind.Expire && Leads ? Work.OfExpire(Machine.Records, command.Command.Key) : 0;
     }
 
-    private bool FollowsWaiter(in ParsedCommand command) =>
+    private bool MustQueueBehindOthers(in ParsedCommand command) =>
         _queue.Count > 0 && command.Command.NamesKey && (command.Step is not null || Holds(command.Slot));
 
     private bool EndsEntry(in ParsedCommand command) =>
         command.Redis is { } batch && Raft.Level < FormatLevel.EntryLimits && RedisBatchCost.Copies(batch);
 
     private bool IsKnownToFit(in ParsedCommand command) =>
-        ToMeasure(in command) is not { } named || (named.TryMeasure(Machine.Store, MaxNamedBytes) && named.Bytes <= MaxNamedBytes);
+        RecordsToMeasure(in command) is not { } named || (named.TryMeasure(Machine.Store, MaxNamedBytes) && named.Bytes <= MaxNamedBytes);
 
     // Null if the sizes of its records do not matter.
-    private NamedRecords? ToMeasure(in ParsedCommand command)
+    private NamedRecords? RecordsToMeasure(in ParsedCommand command)
     {
         if (!(command.IsBatch || command.Kind == CommandKind.Expire) || !Leads)
         {

@@ -38,18 +38,19 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     private readonly List<Waiter> _queue = [];
     private readonly HashSet<ReadOnlyMemory<byte>> _keysOfWaiters = new(SameBytes.Instance);
 
-    // Steps that have passed, and have no answer yet.
-    private readonly Dictionary<RequestId, Waiter> _prepares = [];
-    private readonly Dictionary<ReadOnlyMemory<byte>, TransactionAttempt> _claims = new(SameBytes.Instance);
-    private readonly HashSet<UInt128> _finishing = [];
-    private readonly Dictionary<RequestId, UInt128[]> _finishes = [];
+    // Steps that have passed this stage, and have no answer yet: the Prepares with the keys that they will lock, and the Finishes with the
+    // attempts whose keys they will free.
+    private readonly Dictionary<RequestId, Waiter> _passedPrepares = [];
+    private readonly Dictionary<ReadOnlyMemory<byte>, TransactionAttempt> _keysBeingLocked = new(SameBytes.Instance);
+    private readonly HashSet<UInt128> _finishingAttempts = [];
+    private readonly Dictionary<RequestId, UInt128[]> _attemptsByFinish = [];
 
     private readonly Reservations _reservations = new();
 
     // Attempts whose Finish has come since the last release. A step of theirs that still waits would lock keys for nobody.
     private readonly HashSet<UInt128> _abandoned = [];
 
-    // The step in _prepares that has waited for capacity; null for none.
+    // The step in _passedPrepares that has waited for capacity; null for none.
     private Waiter? _stepTakingCapacity;
 
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
@@ -63,14 +64,14 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     public Instant HeldUntil { get; set; }
 
     /// <summary>A step that makes a part has passed, and has no answer yet.</summary>
-    public bool IsPreparing => _prepares.Count > 0;
+    public bool IsPreparing => _passedPrepares.Count > 0;
 
     /// <summary>Counts the steps that were refused for a locked key.</summary>
     public long Conflicts { get; private set; }
 
     private TransactionTable Table => Machine.Transactions;
 
-    private bool IsIdle => !Table.HasParts && _prepares.Count == 0 && _queue.Count == 0 && _reservations.Count == 0;
+    private bool IsIdle => !Table.HasParts && _passedPrepares.Count == 0 && _queue.Count == 0 && _reservations.Count == 0;
 
     /// <summary>Refuses new parts in these slots for a while, so that they can be frozen.</summary>
     public void Drain(SlotSet slots, Instant until) => _draining = (_draining.Slots.Union(slots), until);
@@ -84,6 +85,8 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             return Verdict.Pass;
         }
 
+        // A command that finds its keys by a pattern needs its whole slot unlocked. New parts are refused there, so that it does not
+        // starve.
         if (command is { Step: null, Redis.ReadsByPattern: true } && Holds(command.Slot))
         {
             Drain(SlotSet.Of([command.Slot]), Now.PlusMs(RepeatMs));
@@ -94,8 +97,8 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
 
     /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
     public bool Holds(Slot slot) => !IsIdle
-        && Table.Parts.Where(part => !_finishing.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
-            .Concat(_claims.Keys).Concat(_reservations.Keys).Concat(_keysOfWaiters).Any(key => Slot.Of(key.Span) == slot);
+        && Table.Parts.Where(part => !_finishingAttempts.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
+            .Concat(_keysBeingLocked.Keys).Concat(_reservations.Keys).Concat(_keysOfWaiters).Any(key => Slot.Of(key.Span) == slot);
 
     /// <summary>Whether a step has reserved its keys. Others wait for it, so it must not wait for them.</summary>
     public bool HasReserved(TransactionStep? step) => step is { MakesPart: false } && _reservations.HasAttempt(step.Attempt.Id);
@@ -103,8 +106,8 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     /// <summary>Notes that a Finish is being proposed, so the keys of its attempts count as free.</summary>
     public void NoteFinish(RequestId id, Settlement.Finish finish)
     {
-        _finishes[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
-        _finishing.UnionWith(_finishes[id]);
+        _attemptsByFinish[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
+        _finishingAttempts.UnionWith(_attemptsByFinish[id]);
         _isWoken = true;
         foreach (var (attempt, _) in finish.Attempts)
         {
@@ -122,25 +125,37 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     /// <summary>Stops tracking the steps that have been answered. Call it with all answers of a flush.</summary>
     public void NoteAnswers(List<(RequestId Id, CommandResult Result)> replies)
     {
-        for (var i = 0; i < replies.Count && _prepares.Count + _finishes.Count > 0; i++)
+        for (var i = 0; i < replies.Count && _passedPrepares.Count + _attemptsByFinish.Count > 0; i++)
         {
-            if (_prepares.Remove(replies[i].Id, out var prepare))
+            if (_passedPrepares.Remove(replies[i].Id, out var prepare))
             {
-                Array.ForEach(prepare.Locks, key => _claims.Remove(key));
-                _stepTakingCapacity = _stepTakingCapacity == prepare ? null : _stepTakingCapacity;
+                Array.ForEach(prepare.Locks, key => _keysBeingLocked.Remove(key));
+                if (_stepTakingCapacity == prepare)
+                {
+                    _stepTakingCapacity = null;
+                }
+
                 _isWoken = true;
             }
-            else if (_finishes.Remove(replies[i].Id, out var attempts))
+            else if (_attemptsByFinish.Remove(replies[i].Id, out var attempts))
             {
-                _finishing.ExceptWith(attempts);
+                _finishingAttempts.ExceptWith(attempts);
             }
         }
     }
 
     public void Release(ClockReading clock)
     {
-        _draining.Slots = Now < _draining.Until ? _draining.Slots : SlotSet.Empty;
-        HeldUntil = Now < HeldUntil ? HeldUntil : default;
+        if (Now >= _draining.Until)
+        {
+            _draining.Slots = SlotSet.Empty;
+        }
+
+        if (Now >= HeldUntil)
+        {
+            HeldUntil = default;
+        }
+
         if (Now >= _reservations.NextExpiry)
         {
             _reservations.Expire(Now);
@@ -169,6 +184,9 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             }
 
             waiter.HasLackedSpace |= LacksSpace(waiter);
+
+            // A step conflicts if new parts are refused, if it must not wait for an older obstacle (rule 3), or if its attempt already has
+            // a part here.
             var getsConflict = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
                 || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
 
@@ -223,6 +241,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             return Verdict.QueueFull;
         }
 
+        // The queue is ordered by age, oldest first.
         Insert(_queue.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
         _isWoken = true;
         return new Verdict.Wait(waiter);
@@ -267,6 +286,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         waiter.Step is { MakesPart: true } && (HeldUntil != default
             || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
 
+    // Whether a new part must wait for capacity: the table is full, or another step that has waited for capacity is under way (rule 4).
     private bool LacksSpace(Waiter waiter) => waiter.Step is { MakesPart: true }
         && (!Table.HasCapacity(path.Proposals.Limits ?? EntryLimits.Unnamed) || (waiter.HasLackedSpace && _stepTakingCapacity is not null));
 
@@ -285,14 +305,18 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         var obstacle = Obstacle.None;
         foreach (var key in waiter.Locks)
         {
-            var holder = _claims.GetValueOrDefault(key)
-                ?? (Table.HolderOf(key)?.Attempt is { } attempt && !_finishing.Contains(attempt.Id) ? attempt : null);
+            // The key's holder is a Prepare that has passed, or else an applied part whose Finish has not passed yet.
+            var holder = _keysBeingLocked.GetValueOrDefault(key)
+                ?? (Table.HolderOf(key)?.Attempt is { } attempt && !_finishingAttempts.Contains(attempt.Id) ? attempt : null);
             if (_keysOfWaiters.Contains(key) || (waiter.Step is { } step && holder?.Rank.CompareTo(step.Attempt.Rank) <= 0))
             {
                 return Obstacle.Older;
             }
 
-            obstacle = holder is null ? obstacle : Obstacle.Younger;
+            if (holder is not null)
+            {
+                obstacle = Obstacle.Younger;
+            }
         }
 
         return obstacle;
@@ -303,9 +327,12 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     {
         if (waiter.Step is { MakesPart: true, Attempt: var attempt })
         {
-            _prepares[waiter.Id] = waiter;
-            Array.ForEach(waiter.Locks, key => _claims[key] = attempt);
-            _stepTakingCapacity = waiter.HasLackedSpace ? waiter : _stepTakingCapacity;
+            _passedPrepares[waiter.Id] = waiter;
+            Array.ForEach(waiter.Locks, key => _keysBeingLocked[key] = attempt);
+            if (waiter.HasLackedSpace)
+            {
+                _stepTakingCapacity = waiter;
+            }
         }
         else if (waiter.Step is { } decide && _reservations.Remove(decide.Attempt.Id))
         {

@@ -9,7 +9,8 @@ namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
 /// The writes that have passed the <see cref="WritePath"/>. They are gathered, then proposed many to an entry, then wait for
-/// that entry. Every write is answered exactly once, and the answer is definite unless its deadline passed (hazard 7).
+/// that entry. Every write is answered exactly once, even if the leader steps down (hazard 7: waiters that never complete). The answer is
+/// definite unless the write's deadline has passed.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -41,13 +42,13 @@ internal sealed class Proposals(ReplicaOptions options)
     private readonly Queue<ProposedEntry> _held = new(); // applied, with results; by index
     private bool _endsEntry;
     private long _gatheredBytes;
-    private int _open; // waiters in _proposed and _held without an answer
+    private int _unansweredInLog; // waiters in _proposed and _held without an answer
 
     /// <summary>Writes without an answer.</summary>
-    public int Count => _gathered.Count + _open + Postponed.Count;
+    public int Count => _gathered.Count + _unansweredInLog + Postponed.Count;
 
     /// <summary>Writes without an answer that are in the log.</summary>
-    public int ProposedCount => _open;
+    public int ProposedCount => _unansweredInLog;
 
     /// <summary>The writes that their entries have postponed, in their order. The next flush must admit them again.</summary>
     public Queue<PendingWrite> Postponed { get; } = new();
@@ -130,6 +131,7 @@ internal sealed class Proposals(ReplicaOptions options)
             return last; // The disk could not start on this entry yet. Until it can, new writes are gathered into one entry.
         }
 
+        // While applying lags, commands whose work is hard to estimate wait, and all other gathered writes with them (see IsBehind).
         if (raft.Role == Role.Leader && IsBehind
             && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire or CommandKind.Transact))
         {
@@ -142,12 +144,12 @@ internal sealed class Proposals(ReplicaOptions options)
         var waiters = CollectionsMarshal.AsSpan(_gathered);
         while (!commands.IsEmpty && outcome == ProposeOutcome.Accepted)
         {
-            var count = Fitting(commands, waiters);
+            var count = CountFittingInOneEntry(commands, waiters);
             var payload = CommandCodec.Encode(stampMs, commands[..count], LimitsFor(commands[..count]));
             outcome = raft.Propose(EntryKind.Command, payload, now, out var index);
             if (outcome == ProposeOutcome.Accepted)
             {
-                Await(index, raft.Term, waiters[..count], commands[..count], payload);
+                AddProposedEntry(index, raft.Term, waiters[..count], commands[..count], payload);
                 last = index;
                 commands = commands[count..];
                 waiters = waiters[count..];
@@ -188,11 +190,11 @@ internal sealed class Proposals(ReplicaOptions options)
             if (head.Index < index)
             {
                 // The replica passed this index without seeing its entry.
-                End(_proposed.Dequeue(), ResultCode.Indeterminate, output);
+                AnswerAllWith(_proposed.Dequeue(), ResultCode.Indeterminate, output);
             }
             else if (head.Term < term)
             {
-                End(_proposed.Dequeue(), ResultCode.NotLeader, output);
+                AnswerAllWith(_proposed.Dequeue(), ResultCode.NotLeader, output);
             }
             else
             {
@@ -203,7 +205,7 @@ internal sealed class Proposals(ReplicaOptions options)
         if (_proposed.TryPeek(out var overwritten) && overwritten.Index == index)
         {
             // An entry from an older leader took this place (Raft paper, figure 8, in the safe order).
-            End(_proposed.Dequeue(), ResultCode.NotLeader, output);
+            AnswerAllWith(_proposed.Dequeue(), ResultCode.NotLeader, output);
         }
 
         return false;
@@ -216,7 +218,7 @@ internal sealed class Proposals(ReplicaOptions options)
     /// Answers the writes of the entry for which <see cref="Applying"/> returned true as indeterminate, because a recovery follows that
     /// changes the versions in their results (<see cref="Renewal"/>, 7). A client that retries gets the new versions.
     /// </summary>
-    public void Doubt(ReplicaOutput output) => End(_proposed.Dequeue(), ResultCode.Indeterminate, output);
+    public void Doubt(ReplicaOutput output) => AnswerAllWith(_proposed.Dequeue(), ResultCode.Indeterminate, output);
 
     /// <summary>
     /// Keeps the results of the entry for which <see cref="Applying"/> returned true until <see cref="Release"/>, because
@@ -252,7 +254,7 @@ internal sealed class Proposals(ReplicaOptions options)
     {
         while (_held.TryDequeue(out var entry))
         {
-            End(entry, ResultCode.Indeterminate, output);
+            AnswerAllWith(entry, ResultCode.Indeterminate, output);
         }
     }
 
@@ -289,23 +291,23 @@ internal sealed class Proposals(ReplicaOptions options)
         for (var n = entries.Count; n > 0; n--)
         {
             var entry = entries.Dequeue();
-            var open = false;
+            var hasUnanswered = false;
             foreach (ref var waiter in CollectionsMarshal.AsSpan(entry.Waiters))
             {
                 if (!waiter.Answered && waiter.Deadline <= now)
                 {
                     waiter = waiter with { Answered = true };
-                    _open--;
+                    _unansweredInLog--;
                     output.Replies.Add((waiter.Id, CommandResult.Of(ResultCode.Indeterminate)));
                 }
                 else if (!waiter.Answered)
                 {
-                    open = true;
+                    hasUnanswered = true;
                     EarliestDeadline = Instant.Min(EarliestDeadline, waiter.Deadline);
                 }
             }
 
-            if (open)
+            if (hasUnanswered)
             {
                 entries.Enqueue(entry);
             }
@@ -333,8 +335,10 @@ internal sealed class Proposals(ReplicaOptions options)
                 continue;
             }
 
-            _open--;
+            _unansweredInLog--;
             var (id, deadline, _, _, _, script) = waiters[i];
+
+            // Two results are not final: a postponed write is admitted again as it is, and a script whose guard has failed runs again.
             var cause = (results[i].Reason as Reason.Busy)?.Cause;
             if (cause == BusyCause.Postponed)
             {
@@ -355,6 +359,7 @@ internal sealed class Proposals(ReplicaOptions options)
         Recycle(entry);
     }
 
+    // An entry carries limits only if they apply to one of its commands.
     private EntryLimits? LimitsFor(ReadOnlySpan<Command> commands)
     {
         foreach (ref readonly var command in commands)
@@ -368,7 +373,7 @@ internal sealed class Proposals(ReplicaOptions options)
         return null;
     }
 
-    private int Fitting(ReadOnlySpan<Command> commands, ReadOnlySpan<Waiter> waiters)
+    private int CountFittingInOneEntry(ReadOnlySpan<Command> commands, ReadOnlySpan<Waiter> waiters)
     {
         var bytes = (long)CommandCodec.MaxHeaderBytes + waiters[0].Bytes;
         var count = 1;
@@ -389,7 +394,7 @@ internal sealed class Proposals(ReplicaOptions options)
     // Long values have their own entry, so replicas need not copy them out of it (RecordWriter.Detached).
     private static bool IsLong(in Command command) => command.Value.Length >= Data.Record.LongBytes;
 
-    private void Await(LogIndex index, Term term, ReadOnlySpan<Waiter> waiters, ReadOnlySpan<Command> commands, byte[] payload)
+    private void AddProposedEntry(LogIndex index, Term term, ReadOnlySpan<Waiter> waiters, ReadOnlySpan<Command> commands, byte[] payload)
     {
         var entry = _pool.TryPop(out var pooled) ? pooled : new ProposedEntry();
         entry.Index = index;
@@ -403,17 +408,17 @@ internal sealed class Proposals(ReplicaOptions options)
         }
 
         _proposed.Enqueue(entry);
-        _open += waiters.Length;
+        _unansweredInLog += waiters.Length;
     }
 
-    private void End(ProposedEntry entry, ResultCode code, ReplicaOutput output)
+    private void AnswerAllWith(ProposedEntry entry, ResultCode code, ReplicaOutput output)
     {
         foreach (ref readonly var waiter in CollectionsMarshal.AsSpan(entry.Waiters))
         {
             if (!waiter.Answered)
             {
                 output.Replies.Add((waiter.Id, CommandResult.Of(code)));
-                _open--;
+                _unansweredInLog--;
             }
         }
 

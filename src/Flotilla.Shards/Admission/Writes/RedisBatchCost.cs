@@ -46,7 +46,9 @@ internal static class RedisBatchCost
                 }
             }
 
-            work += command.IsOfDatabase ? EntryLimits.Default.RangeRecords * Work.OfCommand
+            // A command on a whole database may visit the maximum number of records. Any other may read and write the longest value.
+            work += command.IsOfDatabase
+                ? EntryLimits.Default.RangeRecords * Work.OfCommand
                 : Work.OfRecords(2 * longest, arguments.Length);
         }
 
@@ -62,6 +64,8 @@ internal static class RedisBatchCost
     /// <param name="unknownBytes">The longest value that a record may get before the batch runs; 0 if none will change.</param>
     public static bool MayBeCut(DecodedBatch batch, IRecordView records, int unknownBytes)
     {
+        // This adds up the most bytes that the commands can write. `sizes` has the longest value that each key may have so far. The last
+        // command is skipped, because the limit is checked before each command, and so can only stop later ones.
         var sizes = new SortedDictionary<ReadOnlyMemory<byte>, long>(BytewiseOrder.Instance);
         var written = 0L;
         foreach (var (command, arguments) in batch.Commands.SkipLast(1)
@@ -95,6 +99,7 @@ internal static class RedisBatchCost
 
         return written > EntryLimits.Unnamed.BatchBytes;
 
+        // A record that is not in memory counts with the longest possible value.
         long SizeOf(ReadOnlyMemory<byte> key) =>
             sizes.TryGetValue(key, out var size) ? size : Math.Max(unknownBytes, BytesOf(key, records) ?? ReplicaOptions.LongestValueBytes);
     }
@@ -161,6 +166,7 @@ internal static class RedisBatchCost
         return highest;
     }
 
+    // Converts an offset in units of so many bits to bytes, up to the length of the longest value. 0 if the text is no number.
     private static long OffsetOf(ReadOnlySpan<byte> text, int unitBits) => IntegerText.TryParse(text, out var offset)
         ? Math.Clamp(offset, 0, 8L * ReplicaOptions.LongestValueBytes / unitBits) * unitBits / 8
         : 0;

@@ -202,6 +202,8 @@ internal sealed class WritePath : ReplicaPart
         while (Proposals.Postponed.TryDequeue(out var write))
         {
             Array.ForEach(write.Parsed.Slots(), Scripts.AwaitAgain);
+
+            // Only a script that must run again returns to the script stage. Other writes have passed the scripts and locks already.
             var runsAgain = write.Script is not null && write.Parsed.Redis!.Head.Guard is null;
             Admit(in write, Array.IndexOf(_stages, runsAgain ? Scripts : Heavy));
         }

@@ -37,12 +37,12 @@ namespace Flotilla.Shards.Drivers.Epochs;
 /// </remarks>
 internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], LogIndex?> propose, Func<ShardMode, LogIndex?> setMode)
 {
-    private const double AgainMs = 200;
-    private const double SealMs = 10;
-    private const double SwitchMs = 5000;
-    private const double AfterReopenMs = 2000;
-    private const double StrangerMs = 1000;
-    private const double StrangerLastsMs = 5000;
+    private const double AgainMs = 200; // The pause before a step is proposed again.
+    private const double SealMs = 10; // How long a merge waits for all voters to apply the Seal.
+    private const double SwitchMs = 5000; // How long a request for another mode stays in force.
+    private const double AfterReopenMs = 2000; // How long a reopened epoch is not sealed again.
+    private const double StrangerMs = 1000; // A voter heard so long under another data directory (a stranger) has lost its data.
+    private const double StrangerLastsMs = 5000; // That conclusion expires if the node is not heard for so long.
 
     /// <summary>When <see cref="Step"/> has work, if nothing is applied, received or requested before.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
@@ -92,9 +92,9 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         var state = machine.Epochs.State;
         var kind = StateMachine.KindOf(mode);
         // Without slots, no epoch can be open.
-        var isThere = kind is null ? !state.IsRunning
+        var isInRequestedMode = kind is null ? !state.IsRunning
             : (state.IsRunning && !state.IsSealed && state.Kind == kind) || machine.Ownership.State != ShardState.Active;
-        if (machine.Ownership.Mode == mode && isThere)
+        if (machine.Ownership.Mode == mode && isInRequestedMode)
         {
             leading.Switch = null;
             return SwitchState.Done;
@@ -169,10 +169,10 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         var hasNotified = NotifyFollowers(leading, state, raft, now);
-        var proposed = hasNotified | (!state.IsRunning
-            ? Between(leading, machine, raft, now)
-            : !state.IsSealed ? Running(leading, state, machine, raft, host, now)
-            : Ending(leading, state, raft, host, clock));
+        var proposed = hasNotified | ( // Not ||: one of the three steps always runs.
+            !state.IsRunning ? StepBetweenEpochs(leading, machine, raft, now)
+            : !state.IsSealed ? StepOpenEpoch(leading, state, machine, raft, host, now)
+            : StepSealedEpoch(leading, state, raft, host, clock));
         raft.HoldsMembers |= IsOpening;
         NextDeadline = Instant.Min(NextDeadline, leading.Switch?.Until ?? Instant.Never);
         return proposed;
@@ -204,12 +204,12 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     }
 
     // No epoch runs, so the log serves. A switch of the mode comes first, then other requests for the log.
-    private bool Between(Leading leading, StateMachine machine, Raft.Raft raft, Instant now)
+    private bool StepBetweenEpochs(Leading leading, StateMachine machine, Raft.Raft raft, Instant now)
     {
         (leading.Work, leading.Round) = (Work.None, null); // The applied state has the names of the lost voters now.
         if (leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode && machine.Ownership.Allows(wish.Mode))
         {
-            return leading.Await(setMode(wish.Mode)) || Again(now);
+            return leading.Await(setMode(wish.Mode)) || RetryLater(now);
         }
 
         if (StateMachine.KindOf(machine.Ownership.Mode) is not { } kind)
@@ -237,16 +237,16 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
 
         _openAgainAt = now.PlusMs(AgainMs);
         var open = new EpochStep.Open(kind, [.. configuration.Voters.Select(static voter => voter.Value)]);
-        return leading.Await(propose(EpochStepCodec.Encode(open, machine.ConfigurationIndex)), isOpen: true) || Again(now);
+        return leading.Await(propose(EpochStepCodec.Encode(open, machine.ConfigurationIndex)), isOpen: true) || RetryLater(now);
     }
 
     // The registers serve until there is a reason to end the epoch.
-    private bool Running(Leading leading, EpochState state, StateMachine machine, Raft.Raft raft, RegisterHost host, Instant now)
+    private bool StepOpenEpoch(Leading leading, EpochState state, StateMachine machine, Raft.Raft raft, RegisterHost host, Instant now)
     {
         var next = leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode ? wish.Mode : (ShardMode?)null;
         IsSealing = next is not null || now < _logUntil
             || host.Registers.WantsRenewal || _renewed == state.Epoch
-            || state.Voters.Any(voter => IsShutOut(raft, voter));
+            || state.Voters.Any(voter => IsNoMember(raft, voter));
         IsBusy |= IsSealing;
         if (!IsSealing)
         {
@@ -264,17 +264,17 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
                 return false;
             }
 
-            if (!AllAnswer(leading, state, raft, host, now) && !(isForced && leading.Silent.Count > 0))
+            if (!PollVoters(leading, state, raft, host, now) && !(isForced && leading.Silent.Count > 0))
             {
                 return false;
             }
         }
 
-        return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Seal(state.Epoch, next)))) || Again(now);
+        return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Seal(state.Epoch, next)))) || RetryLater(now);
     }
 
     // The epoch is sealed. Its overlays are read, and written to the log in parts. The last part ends the epoch.
-    private bool Ending(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, ClockReading clock)
+    private bool StepSealedEpoch(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, ClockReading clock)
     {
         var now = clock.Now;
         if (host.Registers.Terms?.Epoch != state.Epoch || leading.Work is Work.Merged)
@@ -297,17 +297,17 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         var isStuck = reading.Part is null && now.MsSince(reading.ProgressAt) >= options.MergeTimeoutMs;
         if (state.Kind == RegisterKind.Async && (isForced || isStuck || leading.Round is not null))
         {
-            _ = AllAnswer(leading, state, raft, host, now);
+            _ = PollVoters(leading, state, raft, host, now);
         }
 
         if (isStuck && state.Kind == RegisterKind.Async && !isForced)
         {
             StopReading(leading, host, clock);
             _sealAgainAt = now.PlusMs(AfterReopenMs);
-            return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Reopen(state.Epoch)))) || Again(now) || proposed;
+            return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Reopen(state.Epoch)))) || RetryLater(now) || proposed;
         }
 
-        if (reading.Readers is null && now.MsSince(reading.ProgressAt) < SealMs && !AllAnswer(leading, state, raft, host, now))
+        if (reading.Readers is null && now.MsSince(reading.ProgressAt) < SealMs && !PollVoters(leading, state, raft, host, now))
         {
             // A voter that has not applied the Seal would not answer, and the next request to it would come only after a while.
             NextDeadline = Instant.Min(NextDeadline, reading.ProgressAt.PlusMs(SealMs));
@@ -324,7 +324,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
 
         if (state.Kind == RegisterKind.Async && reading.Part is null)
         {
-            var timeout = reading.ProgressAt.PlusMs(options.MergeTimeoutMs);
+            var timeout = reading.ProgressAt.PlusMs(options.MergeTimeoutMs); // Wake up at the timeout, and then at twice the timeout.
             NextDeadline = Instant.Min(
                 NextDeadline,
                 timeout > now ? timeout
@@ -419,7 +419,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, Instant now)
     {
         var all = Enumerable.Range(0, state.Voters.Count)
-            .Where(index => !IsShutOut(raft, state.Voters[index]))
+            .Where(index => !IsNoMember(raft, state.Voters[index]))
             .Select(static index => new Voter((ushort)index));
         if (state.Kind == RegisterKind.Quorum)
         {
@@ -440,12 +440,12 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     /// Whether a voter is no longer a member. Members only change between epochs, except in a recovery: the voter and
     /// its data were lost then.
     /// </summary>
-    private static bool IsShutOut(Raft.Raft raft, string voter) => raft.Configuration.Find(new NodeId(voter)) is null;
+    private static bool IsNoMember(Raft.Raft raft, string voter) => raft.Configuration.Find(new NodeId(voter)) is null;
 
     private static int MajorityOf(EpochState state) => (state.Voters.Count / 2) + 1;
 
     /// <summary>Whether every voter that can still have data has answered a round of heartbeats. Starts and repeats these rounds.</summary>
-    private bool AllAnswer(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, Instant now)
+    private bool PollVoters(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, Instant now)
     {
         var round = leading.Round ??= new Round(raft.BeginRound(now), now, []);
 
@@ -456,7 +456,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         foreach (var voter in state.Voters)
         {
             var node = new NodeId(voter);
-            if (!IsShutOut(raft, voter) && (!raft.HasAnswered(node, round.Number) || full.Contains(node)) && !IsStranger(node, now))
+            if (!IsNoMember(raft, voter) && (!raft.HasAnswered(node, round.Number) || full.Contains(node)) && !IsStranger(node, now))
             {
                 silent.Add(node);
             }
@@ -479,8 +479,8 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         _strangers.Count > 0 && _strangers.TryGetValue(node, out var known)
             && known.Last.MsSince(known.First) >= StrangerMs && now.MsSince(known.Last) < StrangerLastsMs;
 
-    // The step could not be proposed.
-    private bool Again(Instant now)
+    // The step could not be proposed, so it is tried again after a pause. Always false: nothing was proposed.
+    private bool RetryLater(Instant now)
     {
         NextDeadline = now.PlusMs(AgainMs);
         return false;

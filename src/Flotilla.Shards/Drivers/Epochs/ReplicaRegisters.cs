@@ -78,7 +78,7 @@ public sealed class ReplicaRegisters : ReplicaPart
 
     // The voters that the switch waits for; otherwise those whose writes the previous switch may have lost.
     private IReadOnlyList<NodeId> Missing =>
-        Driver.Missing.Count > 0 || Machine.Epochs.State is { IsSealed: true } or { Lost.Count: 0 }
+        Driver.Missing.Count > 0 || Machine.Epochs.State.IsSealed || Machine.Epochs.State.Lost.Count == 0
             ? Driver.Missing
             : [.. Machine.Epochs.State.Lost.Select(static voter => new NodeId(voter))];
 

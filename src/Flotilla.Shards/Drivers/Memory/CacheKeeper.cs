@@ -45,6 +45,7 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
     /// <summary>Renews the claim for working memory. Commands treat the end of a wait for memory like a response from the disk.</summary>
     public void BeginFlush(bool awaitsCheckpoint)
     {
+        // A snapshot has replaced the state machine, and with it the paused entry.
         if (_guard?.Machine != Machine)
         {
             _guard = null;
@@ -89,6 +90,7 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
         }
         else if (cache.Records.KeepsAny)
         {
+            // A replica that waits for memory gives up the records that its commands have pinned in the cache.
             cache.Records.KeepNone();
             EvictsMore = !cache.Evict();
         }

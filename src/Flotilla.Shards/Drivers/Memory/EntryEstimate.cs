@@ -36,7 +36,10 @@ internal sealed class EntryEstimate
         }
     }
 
-    /// <summary>The estimate, once <see cref="TryMeasure"/> has returned true.</summary>
+    /// <summary>
+    /// The estimate, once <see cref="TryMeasure"/> has returned true. A command that copies counts with the largest record for each of its
+    /// sources, up to twice the limit for the writes of a batch.
+    /// </summary>
     public long Bytes => _bytes + _copies.Sum(sources => Math.Min(sources * _largestBytes, 2L * EntryLimits.Unnamed.BatchBytes));
 
     /// <summary>Continues to measure. False if it has requested a record from the disk.</summary>
@@ -55,6 +58,7 @@ internal sealed class EntryEstimate
                 return false;
             }
 
+            // However large a collection is, each mention of its key counts with no more than the limit for the writes of a batch.
             var size = key.Length + (store.TryGet(key.Span, out var record) ? SizeOf(record.Value) : 0);
             _bytes += RecordMemory.Of(Math.Min(size, mentions * (long)EntryLimits.Unnamed.BatchBytes), 1);
             _largestBytes = Math.Max(_largestBytes, size);
@@ -64,6 +68,7 @@ internal sealed class EntryEstimate
         return true;
     }
 
+    // The value of a large collection is only the root of a tree of pages, so the size of its elements counts instead.
     private static long SizeOf(ReadOnlyMemory<byte> value) =>
         Root.Read(value) is { Height: > 0 } root ? root.Bytes + (root.Count * BytesBesideElement) : value.Length;
 
@@ -81,6 +86,7 @@ internal sealed class EntryEstimate
                 _copies.Add(Math.Max(1, redis.KeysOf(arguments).Count() - 1));
             }
 
+            // Commands such as SETRANGE fill a value up to their offset, and so make a long value from short arguments.
             var padding = RedisBatchCost.OffsetOf(redis, arguments);
             _bytes += padding;
             _largestBytes = Math.Max(_largestBytes, padding);

@@ -52,9 +52,14 @@ public static class MissedMoves
         ArgumentNullException.ThrowIfNull(ownership);
         ArgumentNullException.ThrowIfNull(view);
         ArgumentNullException.ThrowIfNull(moves);
-        return moves.Any(static move => move.FrozenMs >= TimeoutMs) && view.Overruled(ownership.Slots).IsEmpty
-            ? moves.Where(move => move is { FrozenMs: >= TimeoutMs, TargetSays: TargetState.Over } && isCurrent(move.Target))
-                .Select(static move => new ShardLogEntry.Unfreeze(move.Id.Begin))
-            : [];
+        // If another shard owns some of this shard's slots under a higher epoch, those must be given up first (case 1).
+        if (!moves.Any(static move => move.FrozenMs >= TimeoutMs) || !view.Overruled(ownership.Slots).IsEmpty)
+        {
+            return [];
+        }
+
+        return moves
+            .Where(move => move is { FrozenMs: >= TimeoutMs, TargetSays: TargetState.Over } && isCurrent(move.Target))
+            .Select(static move => new ShardLogEntry.Unfreeze(move.Id.Begin));
     }
 }

@@ -26,11 +26,11 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     private readonly Queue<SlotPass> _passes = [];
     private readonly EncodedWriter _chunk = new(64 << 10);
     private RecordChanges? _earlyRound;
-    private bool _roundFilledChunk;
-    private long _scanDebtBytes;
+    private bool _roundFilledChunk; // The early round alone has filled the previous chunk.
+    private long _scanDebtBytes; // How many bytes the scan must still read to keep up with the early rounds (see ScanLags).
     private bool _isCatchingUp;
     private KeyImage? _sentIdempotencyKeys;
-    private UInt128 _sessionsDigest;
+    private UInt128 _sessionsDigest; // A digest is a checksum by which source and target compare their data.
 
     /// <summary>The records being moved. They must be notified of every change from now on.</summary>
     public MovingRecords Records { get; } = new(store, slots, shiftMs);
@@ -102,6 +102,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     /// <summary>After <see cref="Compare"/>: sends the slots whole whose staged data differs.</summary>
     public void SendDiffering(IReadOnlyList<UInt128> staged, KeyImage keys)
     {
+        // A staged digest of 0 means that the target has nothing of the slot, so that the slot needs no reset.
         var differ = SlotSet.Where(s => Records.Indexes.IndexOf(s) is >= 0 and var index && staged[index] != Records.FirstDigest(index));
         var toReset = SlotSet.Where(s => differ.Contains(s) && staged[Records.Indexes.IndexOf(s)] != 0);
         _passes.Enqueue(new Resets(toReset));
@@ -146,7 +147,8 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     {
         var before = _chunk.Length;
 
-        // After a large value the passes get a chunk of their own. Otherwise steady writes of such values would starve them.
+        // The early round goes first, with half of the chunk. If it has filled the whole previous chunk with a large value, it is skipped
+        // once. Otherwise steady writes of such values would starve the passes.
         var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, visits);
         _roundFilledChunk = _chunk.Length >= chunkBytes;
         _scanDebtBytes = Math.Min(MaxScanDebtBytes, _scanDebtBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));
@@ -155,6 +157,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
             AdvancePasses(chunkBytes, ref visits);
         }
 
+        // Work is left, but none of it can go on now. Zero visits make the caller stop.
         if (!CanAdvance(runsPasses) && (_passes.Count > 0 || HasEarlyRound))
         {
             visits = 0;

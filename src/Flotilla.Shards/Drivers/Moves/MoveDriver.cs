@@ -40,7 +40,7 @@ public sealed class MoveDriver
     private readonly HashSet<GroupId> _retiredGroups = [];
     private readonly TargetMoves _target;
     private readonly List<MoveMessage.Answer> _answers = [];
-    private (ShardLogEntry.Purge Step, Instant At)? _purge;
+    private (ShardLogEntry.Purge Step, Instant At)? _proposedPurge;
     private bool _hasNews;
 
     /// <summary>Creates the driver for one term of the leader.</summary>
@@ -157,7 +157,7 @@ public sealed class MoveDriver
         machine.Store.Moving.Clear();
         machine.Store.Moving.AddRange(_moves.Values.Select(static move => move.Records).OfType<MovingRecords>());
         Purge(machine, now, allowance, output);
-        NextDeadline = Instant.Min(next, _purge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
+        NextDeadline = Instant.Min(next, _proposedPurge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
     }
 
     /// <summary>Whether new writes must wait, because a move can't keep up with the shard's writes.</summary>
@@ -243,23 +243,27 @@ public sealed class MoveDriver
         // The data of a retired shard is deleted as a whole.
         if (machine.Ownership.ToPurge.IsEmpty || machine.Ownership.State == ShardState.Retired)
         {
-            _purge = null;
+            _proposedPurge = null;
             return;
         }
 
         var walk = machine.Ownership.Purge;
-        var isUnderWay = _purge is { } last && now.MsSince(last.At) < _options.RetryMs
-            && last.Step.Walk == (walk.Walking is null ? walk.Walk + 1 : walk.Walk)
-            && last.Step.From.Span.SequenceEqual(walk.Walking is null ? [] : walk.At);
+        var beginsNewWalk = walk.Walking is null;
+
+        // A purge walks through the shard's keys, one step per log entry. If the applied state still calls for the step that was proposed
+        // last, that step is under way, and is repeated only after a pause.
+        var isUnderWay = _proposedPurge is { } last && now.MsSince(last.At) < _options.RetryMs
+            && last.Step.Walk == (beginsNewWalk ? walk.Walk + 1 : walk.Walk)
+            && last.Step.From.Span.SequenceEqual(beginsNewWalk ? [] : walk.At);
         if (isUnderWay)
         {
             return;
         }
 
-        _purge = null; // Without an allowance, nothing is due.
+        _proposedPurge = null; // Without an allowance, nothing is due.
         if (allowance > 0 && !PurgeWaitsForMoves(machine) && walk.Next(machine.Store, _options.PurgeVisits, out var removes) is { } step)
         {
-            _purge = (step, now);
+            _proposedPurge = (step, now);
             output.Steps.Add(step);
             output.Spent += (removes * PurgedRecordBytes) + ((long)_options.PurgeVisits * PurgeVisitBytes);
         }

@@ -34,17 +34,18 @@ public static class MovePlan
             return steps; // Without an active shard nothing moves.
         }
 
-        var open = 0;
+        var movesUnderWay = 0;
         foreach (var move in ownership.Outgoing)
         {
             var isUnderWay = move.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen;
-            open += isUnderWay ? 1 : 0;
+            movesUnderWay += isUnderWay ? 1 : 0;
             if (move.Phase == OutgoingPhase.Copying && !IsWanted(move, ring, limits))
             {
                 steps.Add(new ShardLogEntry.Cancel(move.Begin));
             }
         }
 
+        // Group the slots by the shard that should own them. Slots that are already moving, or that another shard owns by now, stay out.
         var byTarget = new SortedDictionary<ShardId, List<Slot>>();
         foreach (var slot in ownership.Slots.Slots.Except(ownership.Leaving).Except(limits.Overruled).Slots())
         {
@@ -66,16 +67,16 @@ public static class MovePlan
             var hasCancelledMove = ownership.Outgoing.Any(m => m.TargetShard == target && m.Phase == OutgoingPhase.Cancelled);
             var movesToTarget = ownership.Outgoing.Count(
                 m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
-            if (open >= limits.Moves || movesToTarget >= limits.MovesPerTarget || hasCancelledMove)
+            if (movesUnderWay >= limits.Moves || movesToTarget >= limits.MovesPerTarget || hasCancelledMove)
             {
                 continue;
             }
 
             if (groupOf(target) is { } targetGroup && targetGroup != group
-                && Fitting(slots, limits.FreeSpace(target), limits) is { IsEmpty: false } fitting)
+                && SlotsThatFit(slots, limits.FreeSpace(target), limits) is { IsEmpty: false } fitting)
             {
                 steps.Add(new ShardLogEntry.Begin(group, target, targetGroup, ownership.Slots.Only(fitting)));
-                open++;
+                movesUnderWay++;
             }
         }
 
@@ -83,13 +84,14 @@ public static class MovePlan
     }
 
     // The first slots that fit together. A slot that is too large by itself stays, and does not block the others.
-    private static SlotSet Fitting(List<Slot> slots, long space, MoveLimits limits)
+    private static SlotSet SlotsThatFit(List<Slot> slots, long space, MoveLimits limits)
     {
         var possible = slots.FindAll(slot => limits.BytesOf(slot) <= space);
         var fitting = new List<Slot>();
         var taken = 0L;
         foreach (var slot in possible)
         {
+            // Slots beyond the usual number may use only a fraction of the target's free space.
             var maxBytes = fitting.Count < limits.SlotsPerMove ? space : space * limits.ShareForMore;
             if (taken + limits.BytesOf(slot) <= maxBytes)
             {

@@ -13,9 +13,9 @@ namespace Flotilla.Shards.Drivers.Moves;
 internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent content, Instant start)
 {
     private Instant _beganAt = start;
-    private byte[]? _from;
-    private ShardLogEntry.Bookmark? _ofRound;
-    private (ShardLogEntry.Bookmark Bookmark, uint Chunks)? _sent;
+    private byte[]? _scanKey; // How far the scan had come at the last early round; null before the first.
+    private ShardLogEntry.Bookmark? _bookmarkOfRound; // Set until all chunks of the round are sent.
+    private (ShardLogEntry.Bookmark Bookmark, uint Chunks)? _awaitingTarget; // Valid once the target has so many chunks.
 
     /// <summary>Begins an early round, if one is due.</summary>
     /// <param name="applied">The last entry whose writes are all noted.</param>
@@ -29,31 +29,32 @@ internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent
         }
 
         _beganAt = now;
-        _from = content.Records.Unsent ?? _from;
+        _scanKey = content.Records.Unsent ?? _scanKey;
         content.BeginEarlyRound();
         NoteBegun(applied);
     }
 
     /// <summary>Notes that a round covers the changes up to an entry. A scan too short for an early round needs no bookmarks.</summary>
-    public void NoteBegun(LogIndex applied) => _ofRound = _from is null ? null : new ShardLogEntry.Bookmark(move, applied, _from);
+    public void NoteBegun(LogIndex applied) =>
+        _bookmarkOfRound = _scanKey is null ? null : new ShardLogEntry.Bookmark(move, applied, _scanKey);
 
     /// <summary>The bookmark of a round that the target has completely staged; null if there is none.</summary>
     /// <param name="sent">How many chunks were sent.</param>
     /// <param name="staged">How many of them the target has staged.</param>
     public ShardLogEntry.Bookmark? TakeBookmark(uint sent, uint staged)
     {
-        if (_sent is null && _ofRound is not null && !content.SendsRound)
+        if (_awaitingTarget is null && _bookmarkOfRound is not null && !content.SendsRound)
         {
-            _sent = (_ofRound, sent);
-            _ofRound = null;
+            _awaitingTarget = (_bookmarkOfRound, sent);
+            _bookmarkOfRound = null;
         }
 
-        if (_sent is not { } round || staged < round.Chunks)
+        if (_awaitingTarget is not { } round || staged < round.Chunks)
         {
             return null;
         }
 
-        _sent = null;
+        _awaitingTarget = null;
         return round.Bookmark;
     }
 }

@@ -167,13 +167,13 @@ public sealed class ReplicaMoves : ReplicaPart
     // Whether a step can't be proposed now. Such a step is dropped, and requested again later.
     private bool MustWait(ShardLogEntry step, bool checkpointsLag) => step switch
     {
-        // It would have no effect.
+        // During a register epoch, any other step would have no effect.
         not ShardLogEntry.SetAccess when Machine.Epochs.State.IsRunning => true,
 
         // A Freeze would invalidate a backup snapshot.
         ShardLogEntry.Freeze when Now < _locks.HeldUntil => true,
 
-        // The move would keep the leader's data, and delete those of the other side.
+        // While the replicas have diverged, a move would keep the leader's data, and delete the data of the other replicas.
         ShardLogEntry.Begin or ShardLogEntry.Freeze => Raft.ReplicasDiffer,
 
         // The log can't contain the chunk yet. All shards soon have the same level.
@@ -212,8 +212,8 @@ public sealed class ReplicaMoves : ReplicaPart
         }
     }
 
-    // No move was under way when the epoch began. So only these messages about new moves need an entry; the applied
-    // state answers all others.
+    // Whether a message can only be answered after a log entry. No move was under way when the epoch began, so that is only so for new
+    // moves. The floor is the source's log index up to which all its moves to this shard are known to be over.
     private bool NeedsLogEntry(MoveMessage message) =>
         message.Id.Begin > Ownership.FloorOf(message.Id.Source) && message switch
         {

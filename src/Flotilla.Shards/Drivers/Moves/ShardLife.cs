@@ -77,11 +77,11 @@ public static class ShardLife
     {
         ArgumentNullException.ThrowIfNull(configuration);
         ArgumentNullException.ThrowIfNull(view);
-        var most = view.Shards.Where(static d => d.Slots.Count > 0)
+        var mostVotersOfAnyShard = view.Shards.Where(static d => d.Slots.Count > 0)
             .Select(d => d.Voters.Count(voter => isBound?.Invoke(new NodeId(voter.Node)) != true))
             .DefaultIfEmpty(replication)
             .Max();
-        return !configuration.IsJoint && configuration.Voters.Count >= Math.Min(replication, most);
+        return !configuration.IsJoint && configuration.Voters.Count >= Math.Min(replication, mostVotersOfAnyShard);
     }
 
     /// <summary>
@@ -106,10 +106,10 @@ public static class ShardLife
     public static ShardMode? ModeToTake(OwnershipView view)
     {
         ShardMode[] modes = [.. view.Shards.Where(static d => d.State == ShardState.Active).Select(static d => d.Mode).Distinct()];
-        return modes is [not ShardMode.Raft and var mode] ? mode : null;
+        return modes.Length == 1 && modes[0] != ShardMode.Raft ? modes[0] : null;
     }
 
-    /// <summary>Whether all active shards were asked to leave at once, so that this one must stay.</summary>
+    /// <summary>Whether all active shards were asked to leave at once, and this one is the lowest of them. It must then stay.</summary>
     private static bool IsLastResort(ShardKey self, OwnershipView view) =>
         view.Ring.Shards.Count == 0
             && view.Shards.Where(static d => d.State is ShardState.Leaving or ShardState.Active)

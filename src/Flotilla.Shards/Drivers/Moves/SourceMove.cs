@@ -33,7 +33,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private MoveAttempt _attempt = new(term, 1);
     private SourceState _state = new Offering();
     private SourceSlots _slots = new Served(default, start);
-    private bool _isStale;
+    private bool _isSuperseded;
     private long? _offeredAtMs; // The log time before the first offer of this attempt.
     private ShardClock? _targetClock; // From the answer to that offer.
 
@@ -45,7 +45,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     // What was last received, sent and proposed, in any state. Requests are repeated only after a pause.
     private MoveMessage.Answer? _answer;
     private Instant _pausedUntil;
-    private Instant _lastSaid;
+    private Instant _lastRequestAt; // Default means that the next request may be sent at once.
     private double _retryMs = options.RetryMs;
     private (ShardLogEntry Step, Instant At)? _proposed;
 
@@ -59,7 +59,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     /// Whether writes must wait, because clients write faster than the target takes their changes. They never wait for a silent target.
     /// </summary>
     public bool HoldsWrites =>
-        !_isStale && _state is Comparing or Copying or CatchingUp
+        !_isSuperseded && _state is Comparing or Copying or CatchingUp
         && Copy is { SendsChanges: true, Content.Records: var records }
         && Math.Max(records.ChangedBytes, records.AddedBytes) >= MaxBacklogBytes;
 
@@ -74,7 +74,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         _answer = answer;
         _pausedUntil = answer.RequestsPause ? now.PlusMs(options.SlowRetryMs) : default; // The answer that ends the pause may be lost.
         _retryMs = options.RetryMs;
-        _isStale |= answer.Attempt > _attempt;
+        _isSuperseded |= answer.Attempt > _attempt;
         if (answer.Attempt != _attempt || answer.State is not (TargetState.Staging or TargetState.Prepared))
         {
             return;
@@ -86,13 +86,15 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             _targetClock = answer.Clock;
         }
 
+        // Drop the chunks that the answer acknowledges. That counts as progress, and after the last chunk the request for a decision is
+        // repeated at once.
         while (Copy is { } copy && copy.Unacknowledged.TryPeek(out var first) && first.Number < answer.Chunks)
         {
             copy.Unacknowledged.Dequeue();
             copy.IsTargetSilent = false;
             copy.LastResent = now;
             _slots = _slots is Frozen frozen && frozen.By == _attempt ? frozen with { AcknowledgedAt = now } : _slots;
-            _lastSaid = copy.Unacknowledged.Count == 0 && _state is Deciding ? default : _lastSaid;
+            _lastRequestAt = copy.Unacknowledged.Count == 0 && _state is Deciding ? default : _lastRequestAt;
         }
     }
 
@@ -101,7 +103,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     /// </summary>
     public Instant Step(OutgoingMove move, StateMachine machine, Instant now, ref long allowance, MoveOutput output)
     {
-        if (_isStale)
+        if (_isSuperseded)
         {
             return Instant.Never; // A later leader of this shard drives the move. This one will learn it from its own log.
         }
@@ -117,11 +119,14 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
 
         var isThrottled = !MayRunPasses(move, allowance, now);
+
+        // A decided move only has to be closed. An undecided one may end early: a frozen move by the target's decision, and any other by a
+        // cancellation. Otherwise the move advances.
         if (move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled)
         {
             End(move, machine, now, output);
         }
-        else if (!(move.Phase == OutgoingPhase.Frozen ? EndsFrozen(move, now, output) : Cancels(isThrottled, now, output)))
+        else if (!(move.Phase == OutgoingPhase.Frozen ? TryEndFrozen(move, now, output) : TryCancel(isThrottled, now, output)))
         {
             // Continue as long as no step has to wait.
             var visits = options.VisitsPerStep;
@@ -140,7 +145,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             }
         }
 
-        return NextDeadline(isThrottled && !MayNotWait(move), now);
+        return NextDeadline(isThrottled && !IsUrgent(move), now);
     }
 
     /// <summary>The progress of the move, in numbers.</summary>
@@ -174,7 +179,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return now;
         }
 
-        var due = Instant.Min(_lastSaid.PlusMs(_retryMs), _proposed?.At.PlusMs(options.RetryMs) ?? Instant.Never);
+        var due = Instant.Min(_lastRequestAt.PlusMs(_retryMs), _proposed?.At.PlusMs(options.RetryMs) ?? Instant.Never);
+
+        // Also wake up to resend unacknowledged chunks, or else to begin the next round of catching up.
         due = copy is { Unacknowledged.Count: > 0 } ? Instant.Min(due, copy.LastResent.PlusMs(_retryMs))
             : _state is CatchingUp round ? Instant.Min(due, round.RoundAt.PlusMs(options.RoundMs))
             : due;
@@ -185,12 +192,12 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private void EndAttempt(SourceState next)
     {
         _state = next;
-        _lastSaid = default;
+        _lastRequestAt = default;
         _offeredAtMs = null;
     }
 
     // Cancels a move whose slots are not frozen, if the target refuses it or it makes no progress. True if it is cancelled.
-    private bool Cancels(bool isThrottled, Instant now, MoveOutput output)
+    private bool TryCancel(bool isThrottled, Instant now, MoveOutput output)
     {
         var cancels = _answer?.State is TargetState.Aborted or TargetState.Over || IsStuck(isThrottled, now);
         if (cancels)
@@ -217,7 +224,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     }
 
     // Follows the target's decision on frozen slots, or asks it to give up. True if nothing is left to send.
-    private bool EndsFrozen(OutgoingMove move, Instant now, MoveOutput output)
+    private bool TryEndFrozen(OutgoingMove move, Instant now, MoveOutput output)
     {
         if (_slots is not Frozen frozen)
         {
@@ -294,7 +301,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 break;
             case Finishing({ Content.IsDone: true } copy):
                 // Don't wait for acknowledgements of the last chunks. They arrive before this request, which has no effect otherwise.
-                _lastSaid = default;
+                _lastRequestAt = default;
                 RequestDecision(new Deciding(copy), move, machine, now, output);
                 break;
             case Deciding deciding when isFrozen:
@@ -338,9 +345,10 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     private void CatchUp(CatchingUp round, StateMachine machine, Instant now)
     {
+        // If the last round was small, the slots can be frozen. The size that counts as small doubles every eight rounds.
         if (round.BytesBefore is { } before && _bytesSent - before <= (long)options.SmallRestBytes << Math.Min(_rounds / 8, 20))
         {
-            (_state, _lastSaid) = (new Preparing(round.Copy), default);
+            (_state, _lastRequestAt) = (new Preparing(round.Copy), default);
         }
         else if (round.BytesBefore is null || now.MsSince(round.RoundAt) >= options.RoundMs)
         {
@@ -416,11 +424,11 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
     }
 
-    private bool MayRunPasses(OutgoingMove move, long allowance, Instant now) => (allowance > 0 && now >= _pausedUntil) || MayNotWait(move);
+    private bool MayRunPasses(OutgoingMove move, long allowance, Instant now) => (allowance > 0 && now >= _pausedUntil) || IsUrgent(move);
 
     // Three cases may exceed the allowance. Frozen slots are unavailable. Changes must be sent faster than clients write, or the rounds
     // would never get small. And a scan must be faster than clients add records ahead of it, or change those behind it.
-    private bool MayNotWait(OutgoingMove move) =>
+    private bool IsUrgent(OutgoingMove move) =>
         move.Phase == OutgoingPhase.Frozen || _state is CatchingUp
         || (_state is Copying({ Content: var content }) && (content.ScanLags || content.Records.AddedBytes >= options.UrgentBacklogBytes));
 
@@ -440,6 +448,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return;
         }
 
+        // The message Over says that all moves to this target which began up to a log index (the floor) are over. So the floor stays below
+        // every move that is still open, and the message waits until it covers this move.
         var floor = machine.LastApplied;
         foreach (var other in machine.Ownership.Outgoing)
         {
@@ -458,13 +468,13 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     // True if the message was sent, and false if the last one is too recent.
     private bool TrySend(OutgoingMove move, Func<MoveMessage> message, Instant now, MoveOutput output)
     {
-        if (_lastSaid != default && now.MsSince(_lastSaid) < _retryMs)
+        if (_lastRequestAt != default && now.MsSince(_lastRequestAt) < _retryMs)
         {
             return false;
         }
 
-        _retryMs = _lastSaid == default ? options.RetryMs : Math.Min(_retryMs * 2, options.SlowRetryMs);
-        _lastSaid = now;
+        _retryMs = _lastRequestAt == default ? options.RetryMs : Math.Min(_retryMs * 2, options.SlowRetryMs);
+        _lastRequestAt = now;
         output.Messages.Add((move.TargetShard, move.Target, message())); // Created only now, since some messages take a while.
         return true;
     }

@@ -59,9 +59,12 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             }
 
             source.Shard = message.From;
-            source.Owes |= !LeadsToEntry(message, source, machine.Ownership, now, output);
+
+            // A message that leads to a log entry is answered when that entry changes the state. Any other is answered now.
+            source.NeedsAnswer |= !LeadsToEntry(message, source, machine.Ownership, now, output);
         }
 
+        // Now answer each source whose state has changed, or that is owed an answer.
         var exceedsRateLimit = allowance - output.Spent < -ToleratedDebtBytes && machine.Level >= FormatLevel.TargetThrottle;
         Awaited = null;
         StagesForOtherNodes = false;
@@ -70,20 +73,24 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             var (state, attempt, chunks) = StateOf(id, machine.Ownership);
             if (state == TargetState.Accepted && !MayReport(source, machine.LastApplied))
             {
-                source.Owes = true;
+                source.NeedsAnswer = true;
                 continue;
             }
 
             var isThrottled = source.IsOnOtherNode && state == TargetState.Staging;
             StagesForOtherNodes |= isThrottled;
-            source.Owes |= source.IsPaused != (isThrottled && exceedsRateLimit);
+            source.NeedsAnswer |= source.IsPaused != (isThrottled && exceedsRateLimit);
             source.IsPaused = isThrottled && exceedsRateLimit;
-            if (state != source.Reported.State || attempt != source.Reported.Attempt || chunks != source.Reported.Chunks || source.Owes)
+            if (state != source.Reported.State || attempt != source.Reported.Attempt || chunks != source.Reported.Chunks
+                || source.NeedsAnswer)
             {
                 state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
                 source.Reported = (state, attempt, chunks);
-                source.Owes = false;
+                source.NeedsAnswer = false;
                 source.Refusal = null;
+
+                // Before the first chunk, the answer has a checksum of each staged slot, so that the source can skip what has arrived
+                // earlier.
                 IReadOnlyList<UInt128>? digests = chunks == 0
                     && machine.Ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided
                     ? [.. move.Digests]
@@ -124,10 +131,12 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     private bool LeadsToEntry(MoveMessage message, MoveSource source, Ownership ownership, Instant now, MoveOutput output)
     {
         ownership.IncomingById.TryGetValue(message.Id, out var move);
-        var isFresh = message.Id.Begin > ownership.FloorOf(message.Id.Source);
+
+        // The floor is the source's log index up to which all its moves to this shard are over.
+        var mayBeOpen = message.Id.Begin > ownership.FloorOf(message.Id.Source);
         switch (message)
         {
-            case MoveMessage.Offer m when move is null && isFresh:
+            case MoveMessage.Offer m when move is null && mayBeOpen:
                 Postponed = ownership.ToPurge.Overlaps(m.Slots.Slots) ? m.Slots.Slots : Postponed;
                 source.Refusal = m.Slots.Slots.IsSubsetOf(DesiredSlots)
                     ? HasMemory && MayReceive(m, ownership) ? null : TargetState.Busy
@@ -148,9 +157,9 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
                 when move is { Phase: IncomingPhase.Prepared } && m.Attempt == move.Attempt
                     && (m.Chunks == move.Chunks || (m.Attempt == source.StagedOf && m.Chunks == source.NextChunk)):
                 return Propose(AcceptOf(m), (2, m.Attempt), source, now, output);
-            case MoveMessage.GiveUp m when move is { IsUndecided: true } || (move is null && isFresh):
+            case MoveMessage.GiveUp m when move is { IsUndecided: true } || (move is null && mayBeOpen):
                 return Propose(new ShardLogEntry.Abort(m.Id), (3, default), source, now, output);
-            case MoveMessage.Over m when isFresh:
+            case MoveMessage.Over m when mayBeOpen:
                 return Propose(new ShardLogEntry.Settle(m.Id.Source, m.Floor), (4, default), source, now, output);
             default:
                 return false;
@@ -186,6 +195,8 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         return true;
     }
 
+    // Proposes a step, unless the same one was proposed a moment ago. `what` identifies the step: its Kind is only a distinct number for
+    // each type of step. Always returns true, for LeadsToEntry.
     private bool Propose(ShardLogEntry step, (int Kind, MoveAttempt Attempt) what, MoveSource source, Instant now, MoveOutput output)
     {
         if (source.Proposed is not { } last || last.What != what || now.MsSince(last.At) >= options.RetryMs)
@@ -239,7 +250,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     {
         public ShardId Shard { get; set; }
 
-        public bool Owes { get; set; }
+        public bool NeedsAnswer { get; set; }
 
         public bool IsOnOtherNode { get; set; }
 

@@ -132,6 +132,7 @@ public sealed class Fleet
             _drained.UnionWith(shard.Drained);
         }
 
+        // A node that an operator has removed from a shard, and that has no replicas left, also counts as drained.
         _drained.UnionWith(
             from shard in shards
             from removed in shard.Removed

@@ -57,6 +57,8 @@ public static class PlacementRule
     {
         ArgumentNullException.ThrowIfNull(shard);
         ArgumentNullException.ThrowIfNull(fleet);
+
+        // First, add a member if the shard has too few. A learner that is gone does not count, if it may be replaced automatically.
         var lostLearners = shard.Learners.Count(learner => shard.Gone.Contains(learner) && fleet.Find(learner)?.Zone is not null);
         if (shard.Voters.Count + shard.Learners.Count - (fleet.AutoBalances ? lostLearners : 0) < fleet.Replicas)
         {
@@ -68,14 +70,17 @@ public static class PlacementRule
             return null;
         }
 
-        var spreads = !fleet.Zones.HasUndersized;
+        var spreadsOverZones = !fleet.Zones.HasUndersized;
+
+        // Otherwise try each candidate node against each voter. Take the most urgent reason, and then the swap with the best costs (see
+        // Swap). The two hashes at the end only break ties.
         var steps =
             from to in Candidates(shard, fleet)
             from old in shard.Voters
             let swap = SwapOf(shard, old, to, fleet)
             let reason = ReasonFor(shard, swap, fleet)
             where reason is not null
-            orderby reason, to.IsUnstable, spreads ? swap.Excess : 0, swap.Crowding, swap.Imbalance, swap.Pairs,
+            orderby reason, to.IsUnstable, spreadsOverZones ? swap.Excess : 0, swap.Crowding, swap.Imbalance, swap.Pairs,
                 Shuffle(shard.Shard, to.Id), Shuffle(shard.Shard, old)
             select new PlacementStep(shard.Shard, reason.Value, old, to.Id);
         return steps.FirstOrDefault();
@@ -86,11 +91,11 @@ public static class PlacementRule
     {
         ArgumentNullException.ThrowIfNull(shard);
         ArgumentNullException.ThrowIfNull(fleet);
-        var spreads = !fleet.Zones.HasUndersized;
+        var spreadsOverZones = !fleet.Zones.HasUndersized;
         var ranked =
             from node in Candidates(shard, fleet)
             let neighbours = InZone(shard, node.Zone, fleet)
-            orderby node.IsUnstable, spreads ? neighbours : 0, node.IsCrowded, fleet.CountOf(node.Id), neighbours,
+            orderby node.IsUnstable, spreadsOverZones ? neighbours : 0, node.IsCrowded, fleet.CountOf(node.Id), neighbours,
                 Shuffle(shard.Shard, node.Id)
             select node.Id;
         return ranked.FirstOrDefault();
@@ -193,6 +198,8 @@ public static class PlacementRule
     private static Swap SwapOf(ShardMembership shard, NodeId old, FleetNode to, Fleet fleet)
     {
         var from = fleet.Find(old);
+
+        // Neighbours are the other members in the same zone: of the old voter before the swap, and of the new one after it.
         var neighboursBefore = Math.Max(0, InZone(shard, from?.Zone, fleet) - 1);
         var neighboursAfter = InZone(shard, to.Zone, fleet) - (to.Zone is not null && to.Zone == from?.Zone ? 1 : 0);
         var allowed = Math.Max(1, ZoneLayout.ToleratedLoss(shard.Voters.Count));

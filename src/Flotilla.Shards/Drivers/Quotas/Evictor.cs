@@ -23,9 +23,13 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
     private const int MaxVictims = 1024;
     private const int MaxKeyBytes = 256 << 10;
-    private const int PagesPerFlush = 4;
 
-    /// <summary>After this many rounds without a victim, eviction pauses: all records of the cache are locked, frozen or markers.</summary>
+    /// <summary>How many groups of keys a cache examines in one call of <see cref="Drive"/>, so that other work is not delayed.</summary>
+    private const int PicksPerFlush = 4;
+
+    /// <summary>
+    /// Eviction pauses after this many walks through a cache without a victim: all its records are locked, frozen or markers.
+    /// </summary>
     private const int RoundsUntilPause = 3;
     private const double PauseMs = 100;
 
@@ -47,7 +51,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         NextDeadline = Instant.Never;
         if (_proposedAt <= LastApplied)
         {
-            _proposed.ForEach(Forget);
+            _proposed.ForEach(SubtractFromChosenBytes);
             _proposed.Clear();
         }
 
@@ -60,7 +64,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
             }
         }
 
-        CheckPagesOfMarkers();
+        CheckWebPagesOfMarkers();
         return _chosen.Count > 0 && _proposed.Count == 0 && Propose(clock);
     }
 
@@ -76,19 +80,19 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
         var cache = _caches.GetValueOrDefault(quota) ?? (_caches[quota] = new Cache(new VictimWalk(Machine, reads, quota)));
         cache.Evicts |= use * 100 > limit * BeginPercent;
-        for (var pages = 0; cache.Evicts && _chosen.Count < MaxVictims && Excess() > 0; pages++)
+        for (var picks = 0; cache.Evicts && _chosen.Count < MaxVictims && Excess() > 0; picks++)
         {
-            if (Now < cache.PausedUntil || pages == PagesPerFlush)
+            if (Now < cache.PausedUntil || picks == PicksPerFlush)
             {
-                NextDeadline = Instant.Min(NextDeadline, pages == PagesPerFlush ? Now : cache.PausedUntil);
+                NextDeadline = Instant.Min(NextDeadline, picks == PicksPerFlush ? Now : cache.PausedUntil);
                 return;
             }
 
             foreach (var record in cache.Walk.Pick(Excess(), isUrgent: path.Quotas.HasWaiting || use >= limit))
             {
-                var victim = new Victim(cache, record) { Page = CacheMarks.PageOf(record.Key) };
+                var victim = new Victim(cache, record) { UncheckedWebPage = CacheMarks.PageOf(record.Key) };
                 _chosen.Add(victim);
-                if (victim.Page is null)
+                if (victim.IsReady)
                 {
                     cache.ChosenBytes += record.Bytes;
                     SetIdlePauses(quota, 0);
@@ -107,6 +111,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
             }
         }
 
+        // The bytes for which victims must still be chosen.
         long Excess() => use - cache.ChosenBytes - (limit * EndPercent / 100);
     }
 
@@ -129,19 +134,19 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
     // Drops the chosen markers whose page still exists, and confirms those whose page is gone. If a page is written again before the
     // eviction is applied, its marker gets a new version too, and is then not evicted.
-    private void CheckPagesOfMarkers() => _chosen.RemoveAll(victim =>
+    private void CheckWebPagesOfMarkers() => _chosen.RemoveAll(victim =>
     {
-        if (victim.Page is not { } page || !Machine.Store.Fetch(page))
+        if (victim.UncheckedWebPage is not { } webPageKey || !Machine.Store.Fetch(webPageKey))
         {
             return false;
         }
 
-        if (Machine.Store.TryGet(page, out _))
+        if (Machine.Store.TryGet(webPageKey, out _))
         {
             return true;
         }
 
-        victim.Page = null;
+        victim.UncheckedWebPage = null;
         victim.Cache.ChosenBytes += victim.Record.Bytes;
         victim.Cache.Walk.IdleRounds = 0;
         return false;
@@ -149,8 +154,10 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
     private bool Propose(ClockReading clock)
     {
+        // An eviction is a write, so it would invalidate a Lua script that is running in the victim's slot. Demand returns whether the slot
+        // is free, and otherwise holds back its next scripts. AwaitAgain then makes them wait for this entry.
         var keyBytes = 0;
-        var ready = _chosen.Where(victim => victim.Page is null && path.Scripts.Demand(victim.Slot))
+        var ready = _chosen.Where(victim => victim.IsReady && path.Scripts.Demand(victim.Slot))
             .TakeWhile(victim => (keyBytes += victim.Record.Key.Length) <= MaxKeyBytes).ToList();
         var step = new ShardLogEntry.Evict(ready.ConvertAll(static one => ((ReadOnlyMemory<byte>)one.Record.Key, one.Record.Version)));
         var stampMs = Context.LogClock.Stamp(clock);
@@ -167,7 +174,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         return true;
     }
 
-    private static void Forget(Victim victim) => victim.Cache.ChosenBytes -= victim.Record.Bytes;
+    private static void SubtractFromChosenBytes(Victim victim) => victim.Cache.ChosenBytes -= victim.Record.Bytes;
 
     private sealed class Cache(VictimWalk walk)
     {
@@ -194,6 +201,9 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         public Slot Slot { get; } = Slot.Of(record.Key);
 
         /// <summary>For a marker: the key of the cached page that must be gone first, until that is confirmed. Otherwise null.</summary>
-        public byte[]? Page { get; set; }
+        public byte[]? UncheckedWebPage { get; set; }
+
+        /// <summary>Whether the record can be evicted: it is no marker, or its web page is known to be gone.</summary>
+        public bool IsReady => UncheckedWebPage is null;
     }
 }

@@ -114,6 +114,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         [
             .. counts.Table.All.Select((quota, i) => new QuotaUse(quota, counts.UseOf(i), counts.ShareOf(i), _rules.LimitOf(i))
             {
+                // A count is under way while it has a Hand, the key at which its scan continues. Quotas nested in this one count too.
                 IsCounting = counts.All.Any(other => other.Hand is not null && other.Prefix.AsSpan().StartsWith(counts.All[i].Prefix)),
                 HasNoVictims = _rules.WithoutVictims.Contains(quota),
                 Refused = counts.All[i].Refused,
@@ -140,9 +141,11 @@ public sealed class ReplicaQuotas : ReplicaPart
         var table = Ownership.Quotas;
         store.Reads = table.HasCaches ? store.Reads ?? new RecentReads(store.Quotas) : null;
         var leadsCaches = LeadsCaches;
-        KeepReads(leadsCaches);
+        TrackReadTimes(leadsCaches);
 
         var mayEvict = leadsCaches && IsConfirmed && table.Version >= _confirmed!.Value.Version;
+
+        // A leader that may not evict for too long counts as stuck, so that writes to full caches are refused instead of waiting.
         _stuckAt = leadsCaches && !mayEvict ? Instant.Min(_stuckAt, Now.PlusMs(StuckAfterMs)) : Instant.Never;
         _rules.IsEvictionStuck = Now >= _stuckAt;
         if (!mayEvict || !Raft.AcceptsProposals || Raft.ReplicasDiffer)
@@ -161,7 +164,8 @@ public sealed class ReplicaQuotas : ReplicaPart
         return _evicting.Value.Evictor.Drive(clock);
     }
 
-    private void KeepReads(bool leadsCaches)
+    // Only a leader that evicts needs to know when each record was last read. It sizes that table by the records of its caches.
+    private void TrackReadTimes(bool leadsCaches)
     {
         if (!leadsCaches)
         {

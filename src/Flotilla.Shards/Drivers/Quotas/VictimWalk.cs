@@ -62,17 +62,17 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
         foreach (var (record, time) in records)
         {
             // A marker record of an output cache stays as long as the web page that it points to, so the marker's own age says nothing.
-            var isMark = CacheMarks.PageOf(record.Key) is not null;
+            var isMarker = CacheMarks.PageOf(record.Key) is not null;
             if (time <= oldUpTo && bytes > 0)
             {
                 victims.Add(record);
-                if (!isMark)
+                if (!isMarker)
                 {
                     bytes -= record.Bytes;
                     IdleRounds = 0;
                 }
             }
-            else if (!isMark)
+            else if (!isMarker)
             {
                 Sample(time);
             }
@@ -106,9 +106,13 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
         {
             _sample.Add(time);
         }
-        else if (_random.Next() % (ulong)_spared is < SampleSize and var place)
+        else
         {
-            _sample[(int)place] = time;
+            var place = _random.Next() % (ulong)_spared;
+            if (place < SampleSize)
+            {
+                _sample[(int)place] = time;
+            }
         }
     }
 
@@ -125,6 +129,7 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
             WaitsForDisk = false;
         }
 
+        // The walk has reached the end of the cache's keys, so the round ends.
         if (_nextKey is null || !_nextKey.AsSpan().StartsWith(_prefix))
         {
             _oldUpTo = _sample.Count > 0 ? OldestQuartileOf(_sample) : null;

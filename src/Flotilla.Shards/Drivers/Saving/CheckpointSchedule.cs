@@ -45,6 +45,7 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
             return false;
         }
 
+        // Once the log or the deleted records are worth a checkpoint, a timer starts. Only much more log makes it due at once.
         var deletedBytes = _recordBytesAtCheckpoint - recordBytes;
         var worthwhileBytes = (options.SnapshotLogBytes / SmallPart) + (headBytes / 4);
         if (Math.Max(_logBytes, deletedBytes) >= worthwhileBytes)

@@ -99,13 +99,13 @@ public sealed class ReplicaSaves : ReplicaPart
     public bool LetGo(LogIndex through, LogIndex older, ClockReading clock)
     {
         Raft.LetGo(older, clock.Now);
-        var held = Raft.SavedIndex;
-        if (held < through && held < Machine.LastApplied)
+        var savedIndex = Raft.SavedIndex;
+        if (savedIndex < through && savedIndex < Machine.LastApplied)
         {
             RequestSnapshot();
         }
 
-        return through <= LogIndex.Max(held, Machine.LastApplied);
+        return through <= LogIndex.Max(savedIndex, Machine.LastApplied);
     }
 
     /// <summary><see cref="ReplicaOutput.Image"/> is in a durable file. Null if the write failed; a later snapshot replaces it.</summary>
@@ -229,6 +229,7 @@ public sealed class ReplicaSaves : ReplicaPart
 
     private void BeginInstall()
     {
+        // NextAt is set only if the checkpoint of the received state has failed. It is then repeated.
         if (_installing is { } failed && Now >= _checkpoints.NextAt)
         {
             WriteHead(failed);

@@ -212,7 +212,8 @@ internal sealed class RegisterHost
         UpdateOverfullMask();
         var terms = machine.TermsFor(_self);
 
-        // Members only change between epochs, so the current configuration was in force at the Open.
+        // Members only change between epochs, so the current configuration was in force at the Open. It must name this data directory. And
+        // if this replica was once removed from the shard and has returned, the epoch must be later than that removal (its tombstone).
         var isVoterOfEpoch = raft.ConfigurationAt(machine.LastApplied).Find(_self) is { } member
             && (member.Incarnation.IsNone || member.Incarnation == _incarnation)
             && (machine.Epochs.State.Epoch.Value > raft.Tombstone.Index.Value

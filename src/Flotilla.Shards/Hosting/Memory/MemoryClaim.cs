@@ -67,6 +67,8 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
     /// <param name="isRunning">An entry or a script has begun, and not ended.</param>
     public void EndFlush(CachedStore cache, long runningBytes, bool isRunning)
     {
+        // Kept records are those that commands pin in the cache beyond its limit. Written changes count only while the replica has a claim,
+        // or if the flush has written unusually much.
         var keptBytes = cache.Records.KeepsAny ? Math.Max(0, cache.CachedBytes - cache.MaxBytes) : 0;
         var writtenBytes = cache.UnwrittenBytes - _unwrittenBytesBeforeFlush;
         var countsWritten = _grant is not null || writtenBytes > MaxOrdinaryFlushBytes;
@@ -78,6 +80,8 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
         }
 
         Hold(bytes + keptBytes);
+
+        // A turn ends when nothing runs, and either no records are kept or the time is up. A shared claim ends when little is held.
         _mayRelease = _grant == MemoryGrant.Turn
             ? !isRunning && (IsOverdue || !cache.Records.KeepsAny)
             : runningBytes + keptBytes <= NegligibleBytes;

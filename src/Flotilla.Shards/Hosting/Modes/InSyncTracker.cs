@@ -36,10 +36,12 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     /// </summary>
     private const double CaughtUpMs = 100;
 
-    private readonly Dictionary<NodeId, Watch> _watches = [];
+    private readonly Dictionary<NodeId, MemberProgress> _progressByMember = [];
     private readonly List<NodeId> _members = [];
     private Term _term;
     private Instant _proposeAt = new(long.MinValue);
+
+    // Two samples of the commit index, at least CaughtUpMs apart. Before is the older one, and At is when Newer was taken.
     private (LogIndex Before, LogIndex Newer, Instant At) _committed;
     private Instant _checkedAt = new(long.MinValue / 2);
     private Instant _inDoubtSince = new(long.MinValue / 2);
@@ -71,8 +73,8 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     /// <summary>Whether it is still unknown if all members answer. Only for a leader.</summary>
     public bool IsInDoubt(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
     {
-        var begins = BeginsDoubt(raft, now);
-        if (!begins && now >= DoubtEndsAt)
+        var beginsDoubt = BeginsDoubt(raft, now);
+        if (!beginsDoubt && now >= DoubtEndsAt)
         {
             return false;
         }
@@ -90,7 +92,7 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
                 return false;
             }
 
-            isAnyUnheard |= begins || raft.LastHeardOf(member) <= _inDoubtSince;
+            isAnyUnheard |= beginsDoubt || raft.LastHeardOf(member) <= _inDoubtSince;
         }
 
         return isAnyUnheard;
@@ -139,7 +141,7 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
         {
             (_term, _proposeAt) = (raft.Term, now);
             _committed = (raft.CommitIndex, raft.CommitIndex, now);
-            _watches.Clear();
+            _progressByMember.Clear();
         }
 
         _checkedAt = now;
@@ -148,7 +150,7 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
         NodeId silent = default;
         foreach (var member in members)
         {
-            if (member != self && Follow(raft, member, now) && silent.IsNone)
+            if (member != self && TrackSilence(raft, member, now) && silent.IsNone)
             {
                 silent = member;
             }
@@ -189,25 +191,26 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
         return null;
     }
 
-    /// <summary>True once a member has been silent for so long that it must be removed from the set.</summary>
-    private bool Follow(Raft.Raft raft, NodeId member, Instant now)
+    /// <summary>Updates what is known of a member. True once it has been silent for so long that it must be removed from the set.</summary>
+    private bool TrackSilence(Raft.Raft raft, NodeId member, Instant now)
     {
         var durable = raft.DurableOn(member);
-        var watch = _watches.TryGetValue(member, out var before) ? before : new Watch(durable, now, null);
-        if (durable > watch.Durable || durable >= raft.Log.LastIndex)
+        var progress = _progressByMember.TryGetValue(member, out var before) ? before : new MemberProgress(durable, now, null);
+        if (durable > progress.Durable || durable >= raft.Log.LastIndex)
         {
-            watch = watch with { Durable = durable, Moved = now };
+            progress = progress with { Durable = durable, ProgressAt = now };
         }
 
-        var answers = IsHeard(raft, member, now) && now.MsSince(watch.Moved) < options.Raft.DiskStallMs;
-        watch = watch with { SilentSince = answers ? null : watch.SilentSince ?? (now < DoubtEndsAt ? null : now) };
-        _watches[member] = watch;
-        return options.HealAfterMs > 0 && watch.SilentSince is { } since && now.MsSince(since) >= options.HealAfterMs;
+        // A member whose disk is stalled counts as silent too. A silence does not begin while the leader is in doubt.
+        var answers = IsHeard(raft, member, now) && now.MsSince(progress.ProgressAt) < options.Raft.DiskStallMs;
+        progress = progress with { SilentSince = answers ? null : progress.SilentSince ?? (now < DoubtEndsAt ? null : now) };
+        _progressByMember[member] = progress;
+        return options.HealAfterMs > 0 && progress.SilentSince is { } since && now.MsSince(since) >= options.HealAfterMs;
     }
 
     // Whether the member was silent at the last check. A pause of this process since then does not mean that it is back.
     private bool WasSilent(Raft.Raft raft, NodeId member) =>
-        raft.Term == _term && _watches.TryGetValue(member, out var watch) && watch.SilentSince is not null;
+        raft.Term == _term && _progressByMember.TryGetValue(member, out var progress) && progress.SilentSince is not null;
 
     // After a pause of this process, answers that arrived meanwhile are not read yet.
     private bool BeginsDoubt(Raft.Raft raft, Instant now) => raft.Term != _term || now.MsSince(_checkedAt) > 0.75 * options.SyncSilenceMs;
@@ -222,5 +225,5 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
         }
     }
 
-    private readonly record struct Watch(LogIndex Durable, Instant Moved, Instant? SilentSince);
+    private readonly record struct MemberProgress(LogIndex Durable, Instant ProgressAt, Instant? SilentSince);
 }

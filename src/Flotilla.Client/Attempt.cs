@@ -70,9 +70,14 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
         }
 
         _ = IgnoreAsync(sending);
-        var message = reached == Stage.Sent ? $"interrupted while waiting for {pool.Endpoint}"
-            : request.IsRetry ? "interrupted while checking the outcome of an earlier attempt"
-            : throw new OperationCanceledException(cancel);
+        if (reached != Stage.Sent && !request.IsRetry)
+        {
+            throw new OperationCanceledException(cancel); // Nothing was ever sent, so the request has no effect.
+        }
+
+        var message = reached == Stage.Sent
+            ? $"interrupted while waiting for {pool.Endpoint}"
+            : "interrupted while checking the outcome of an earlier attempt";
         return (new Reply(Said.Nothing, new CallError("interrupted", message, 0)), default);
     }
 
@@ -212,7 +217,12 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
 
     private Reply Failed(Http1Exception failure, bool wasConnected)
     {
-        var pause = TimeSpan.FromMilliseconds(failure.TimedOut ? 2000 : failure.Reached == Reached.NotSent ? 500 : 250);
+        var pause = TimeSpan.FromMilliseconds(failure switch
+        {
+            { TimedOut: true } => 2000,
+            { Reached: Reached.NotSent } => 500,
+            _ => 250,
+        });
         if (wasConnected)
         {
             pool.Suspect(pause);
@@ -222,11 +232,14 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
             pool.SuspectUnreached(pause);
         }
 
-        var code = failure.IsWrongPort ? FinalRefusals.WrongPort
-            : failure.TimedOut ? "timeout"
-            : failure.InnerException is HandshakeException ? FinalRefusals.TlsFailed
-            : failure.Reached == Reached.NotSent ? "unreachable"
-            : "broken_connection";
+        var code = failure switch
+        {
+            { IsWrongPort: true } => FinalRefusals.WrongPort,
+            { TimedOut: true } => "timeout",
+            { InnerException: HandshakeException } => FinalRefusals.TlsFailed,
+            { Reached: Reached.NotSent } => "unreachable",
+            _ => "broken_connection",
+        };
         var said = failure.Reached == Reached.Unclear ? Said.Nothing : Said.NotNow;
         var error = new CallError(code, failure.Message, 0)
         {

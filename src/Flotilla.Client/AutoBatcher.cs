@@ -4,7 +4,8 @@ namespace Flotilla.Client;
 
 /// <summary>
 /// Combines concurrent calls (<see cref="FlotillaClientOptions.AutoBatch"/>). A call is sent immediately if no other call for its shard is
-/// in flight. Later calls are queued, and sent as one batch when the response arrives or the batch is full. Thread-safe.
+/// in flight. Later calls are queued, and sent as one batch when the response arrives or the batch is full. A turn is the time for which
+/// one request of a queue is in flight (<see cref="WaitingCalls"/>). Thread-safe.
 /// </summary>
 internal sealed class AutoBatcher : IDisposable
 {

@@ -7,9 +7,9 @@ namespace Flotilla.Client;
 /// One call of <see cref="FlotillaClient.BatchAsync"/>: sends the commands, and retries those without a final result until the timeout.
 /// </summary>
 /// <remarks>
-/// <para>A request has one idempotency key, from which each of its writes gets a name. If the whole answer is lost,
-/// <see cref="RequestSender"/> retries the request. If the answer says that single writes are in doubt, this class retries them
-/// at the same places of the batch.</para>
+/// <para>A request has one idempotency key, and each of its writes is identified by that key and its position. If the whole answer is
+/// lost, <see cref="RequestSender"/> retries the request. If the answer says that single writes are in doubt (their outcome is unknown),
+/// this class retries them under the same key, at the same positions.</para>
 /// <para>A command that was refused for now had no effect. It is sent again under a new key.</para>
 /// <para>Commands of one key keep their order. A write is not retried after a later write of the same key has taken effect,
 /// except for increments, whose order does not matter. A get behind a retried write is read again.</para>
@@ -47,9 +47,14 @@ internal sealed class BatchCall(
     {
         cancel.ThrowIfCancellationRequested();
         var all = Enumerable.Range(0, commands.Count).ToArray();
-        var requests = all.Length < 2 ? [all] : OnEnded is null ? await ByLeaderAsync(all) : await ByShardAsync(all);
+        IEnumerable<int[]> requests = [all];
+        if (all.Length > 1)
+        {
+            requests = OnEnded is null ? await ByLeaderAsync(all) : await ByShardAsync(all);
+        }
+
         await Task.WhenAll(requests.Select(indexes => SendAsync(indexes, options.DirectRouting)));
-        if (OnEnded is null && Array.Exists(all, GoesSingly))
+        if (OnEnded is null && Array.Exists(all, MustBeSentAlone))
         {
             await SendSinglyAsync(all);
         }
@@ -85,7 +90,12 @@ internal sealed class BatchCall(
             if (!ofShard.TryGetValue(shard, out var indexes))
             {
                 var leader = routing.LeaderOf(slot)?.ToString() ?? "";
-                indexes = ofLeader.TryGetValue(leader, out var others) ? others : ofLeader[leader] = [];
+                if (!ofLeader.TryGetValue(leader, out indexes))
+                {
+                    indexes = [];
+                    ofLeader.Add(leader, indexes);
+                }
+
                 ofShard.Add(shard, indexes);
             }
 
@@ -95,6 +105,7 @@ internal sealed class BatchCall(
         return ofLeader.Values.Select(static indexes => indexes.ToArray());
     }
 
+    // Each round sends the commands under a new idempotency key. The next round has those that were refused for now.
     private async Task SendAsync(int[] indexes, bool direct)
     {
         for (var round = 0; indexes.Length > 0; round++)
@@ -111,12 +122,19 @@ internal sealed class BatchCall(
                 IsRepeatable = Array.TrueForAll(indexes, index => commands[index].Op == BatchOp.Get),
             });
             var isAnswered = await RequestAsync(request, indexes, indexes);
-            for (var again = 0; isAnswered && request.IdempotencyKey is not null
-                && Unended(indexes, CallOutcome.Unknown) is { Length: > 0 } inDoubt; again++)
+
+            // Within the round, repeat the writes that are in doubt. The key stays the same, so that none takes effect twice.
+            for (var again = 0; isAnswered && request.IdempotencyKey is not null; again++)
             {
+                var inDoubt = SelectForRetry(indexes, CallOutcome.Unknown);
+                if (inDoubt.Length == 0)
+                {
+                    break;
+                }
+
                 if (!await PauseAsync(again, ShortestAttempt))
                 {
-                    End(inDoubt, isAnswered);
+                    ReportResults(inDoubt, isAnswered);
                     return;
                 }
 
@@ -134,7 +152,7 @@ internal sealed class BatchCall(
                 sender.Nodes.Refresh();
             }
 
-            indexes = Unended(indexes, CallOutcome.Unavailable);
+            indexes = SelectForRetry(indexes, CallOutcome.Unavailable);
             var least = request.IsRepeatable ? ShortestAttempt : RequestRetryPolicy.LeastForAnswer(options);
             if (OnEnded is not null || (indexes.Length > 0 && !await PauseAsync(round, least)))
             {
@@ -146,19 +164,22 @@ internal sealed class BatchCall(
     /// <summary>
     /// Selects the commands with this outcome that may be sent again, and the gets behind them, which must be read again.
     /// </summary>
-    private int[] Unended(int[] indexes, CallOutcome outcome)
+    private int[] SelectForRetry(int[] indexes, CallOutcome outcome)
     {
-        if (OnEnded is not null || !Array.Exists(indexes, IsUnended))
+        if (OnEnded is not null || !Array.Exists(indexes, HasOutcome))
         {
-            return Array.FindAll(indexes, IsUnended);
+            return Array.FindAll(indexes, HasOutcome);
         }
 
+        // Go backwards, and remember for each key the later writes that may have taken effect: the overtakers. The entry is Increment
+        // only if all of them are increments.
         var again = new HashSet<int>();
         var overtakers = new Dictionary<string, BatchOp>(StringComparer.Ordinal);
         foreach (var index in indexes.Reverse())
         {
-            var (op, key) = (commands[index].Op, KeyOf(index));
-            if (IsUnended(index))
+            var op = commands[index].Op;
+            var key = KeyOf(index);
+            if (HasOutcome(index))
             {
                 if (!overtakers.TryGetValue(key, out var overtaker) || (op == BatchOp.Increment && overtaker == op))
                 {
@@ -171,6 +192,7 @@ internal sealed class BatchCall(
             }
         }
 
+        // Go forwards, and add the gets that follow a retried write of their key.
         var written = new HashSet<string>(StringComparer.Ordinal);
         foreach (var index in indexes)
         {
@@ -186,7 +208,7 @@ internal sealed class BatchCall(
 
         return Array.FindAll(indexes, again.Contains);
 
-        bool IsUnended(int index) => outcome == CallOutcome.Unknown ? IsInDoubt(index) : _results[index].Outcome == outcome;
+        bool HasOutcome(int index) => outcome == CallOutcome.Unknown ? IsInDoubt(index) : _results[index].Outcome == outcome;
     }
 
     /// <summary>
@@ -223,9 +245,9 @@ internal sealed class BatchCall(
 
         foreach (var index in wanted)
         {
-            // An earlier answer says more than a timeout.
-            var reason = error is { Status: 0, Code: not "interrupted" } && (request.IsRetry || outcome == CallOutcome.Unavailable)
-                && _results[index].Error is { Status: > 0 } earlier ? earlier : error;
+            // If this request got no answer (status 0), an error from an earlier answer tells the caller more, so it is kept.
+            var mayKeepError = error is { Status: 0, Code: not "interrupted" } && (request.IsRetry || outcome == CallOutcome.Unavailable);
+            var reason = mayKeepError && _results[index].Error is { Status: > 0 } earlier ? earlier : error;
             var result = error is null ? _results[index] : new BatchResult(outcome, default, null, reason);
 
             // If a retry is refused, the attempt before may still have been executed. A read has no effect, so it is never in doubt.
@@ -238,26 +260,28 @@ internal sealed class BatchCall(
         }
 
         var isAnswered = error is null;
-        End(isAnswered && request.IdempotencyKey is not null ? Array.FindAll(wanted, index => !IsInDoubt(index)) : wanted, isAnswered);
+        var ended = isAnswered && request.IdempotencyKey is not null ? Array.FindAll(wanted, index => !IsInDoubt(index)) : wanted;
+        ReportResults(ended, isAnswered);
         return isAnswered;
     }
 
-    private void End(int[] indexes, bool isAnswered)
+    // Passes results to OnEnded, if it is set.
+    private void ReportResults(int[] indexes, bool isAnswered)
     {
         foreach (var index in OnEnded is null ? [] : indexes)
         {
-            // There was no answer, so the timeout has passed.
+            // A command that was refused for now is retried alone. Without an answer the timeout has passed, so its result is final.
             var isRefusedForNow = isAnswered && _results[index].Outcome == CallOutcome.Unavailable;
-            OnEnded!(index, isRefusedForNow || GoesSingly(index) ? null : _results[index]);
+            OnEnded!(index, isRefusedForNow || MustBeSentAlone(index) ? null : _results[index]);
         }
     }
 
     private async Task SendSinglyAsync(int[] all)
     {
-        // Includes all gets of the same keys: one behind a put was answered without the put.
-        var keys = all.Where(GoesSingly).Select(KeyOf).ToHashSet(StringComparer.Ordinal);
+        // Includes all gets of the same keys, because a get that follows such a put was answered as if the put did not exist.
+        var keys = all.Where(MustBeSentAlone).Select(KeyOf).ToHashSet(StringComparer.Ordinal);
         var ofKeys = all.Where(index => keys.Contains(KeyOf(index))
-            && (commands[index].Op == BatchOp.Get || GoesSingly(index))).GroupBy(KeyOf, StringComparer.Ordinal);
+            && (commands[index].Op == BatchOp.Get || MustBeSentAlone(index))).GroupBy(KeyOf, StringComparer.Ordinal);
         await Parallel.ForEachAsync(ofKeys, new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce }, async (indexes, _) =>
         {
             foreach (var index in indexes)
@@ -277,7 +301,7 @@ internal sealed class BatchCall(
 
     private bool IsInDoubt(int index) => _results[index] is { Outcome: CallOutcome.Unknown, Error: not { IsForgotten: true } };
 
-    private bool GoesSingly(int index) => _results[index] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch
+    private bool MustBeSentAlone(int index) => _results[index] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch
     {
         "unknown_route" => commands[index].Op != BatchOp.Check,
         "unsupported_in_mode" => options.ExactlyOnce

@@ -29,7 +29,7 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
     // The groups that have waiters. The one that was served last is at the end.
     private readonly List<Usage> _queued = [];
     private int _free = most;
-    private int _wide;
+    private int _heldByWideGroups;
 
     /// <summary>Returns a permit, or null if the request would have to wait.</summary>
     public Permit? TryAcquire(RequestGroup group)
@@ -82,12 +82,12 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
         return true;
     }
 
-    private bool IsBelowThreshold(RequestGroup group, int inUse) => inUse < _free && (!group.IsWide || _wide < 3L * _free);
+    private bool IsBelowThreshold(RequestGroup group, int inUse) => inUse < _free && (!group.IsWide || _heldByWideGroups < 3L * _free);
 
     private void Count(Usage usage, int taken)
     {
         usage.InUse += taken;
-        _wide += usage.Group.IsWide ? taken : 0;
+        _heldByWideGroups += usage.Group.IsWide ? taken : 0;
         _free -= taken;
     }
 

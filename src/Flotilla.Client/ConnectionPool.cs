@@ -21,7 +21,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     private readonly Lock _gate = new();
     private readonly IdleConnections<Http1Connection> _idle = new(options.MaxIdleConnections);
     private readonly EndpointHealth _health = new();
-    private GuardedTimer? _closer;
+    private GuardedTimer? _closer; // Closes the connections that have been idle for too long. It runs only while some are idle.
     private bool _disposed;
     private bool _isRetired;
     private bool _wasReached;
@@ -65,10 +65,10 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     }
 
     /// <summary>Prefers other endpoints for this time, although this one answers.</summary>
-    public void Avoid(TimeSpan time) => _health.Avoid(In(time));
+    public void Avoid(TimeSpan time) => _health.Avoid(MsAfter(time));
 
     /// <summary>Prefers other endpoints until this one answers a probe, which begins after this time at the earliest.</summary>
-    public void Suspect(TimeSpan time) => _health.Failed(In(time));
+    public void Suspect(TimeSpan time) => _health.Failed(MsAfter(time));
 
     /// <summary>
     /// Calls <see cref="Suspect"/> after a failed connect, with a longer time for a learned address that has never been reachable.
@@ -98,12 +98,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
 
             if (idle is null)
             {
-                // A stopped process still accepts connections. If there is another endpoint to go to, a second is enough to find out.
-                // TLS begins with an answer anyway.
-                return options.Endpoints.Count > 1 && options.Credentials is null && !IsSuspect
-                    ? ProvenAsync(ConnectAsync(connectTimeout), connectTimeout)
-                    : _isLearned || Volatile.Read(ref _speaksHttp) ? ConnectAsync(connectTimeout)
-                    : ConnectFirstAsync(connectTimeout, answerTimeout);
+                return OpenAsync(connectTimeout, answerTimeout);
             }
 
             if (idle.IsFresh() && ReferenceEquals(idle.Certificates, options.Credentials?.Recent))
@@ -118,9 +113,10 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     /// <summary>Takes a connection back, and closes it if it can't be used again.</summary>
     public void Return(Http1Connection connection)
     {
+        // If a request went unanswered, the idle connections that have been silent since then are probably dead too.
         if (connection.UnansweredSince is { } requested)
         {
-            Close(requested);
+            CloseIdle(requested);
         }
 
         if (connection.IsReusable)
@@ -129,7 +125,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
             {
                 if (!_disposed && !_isRetired && _idle.TryAdd(connection, connection.AnsweredAt))
                 {
-                    _closer ??= new GuardedTimer(() => Close(NowMs - IdleConnections<Http1Connection>.LongestMs), options.TimeProvider);
+                    _closer ??= new GuardedTimer(() => CloseIdle(NowMs - IdleConnections<Http1Connection>.LongestMs), options.TimeProvider);
                     if (_idle.Count == 1)
                     {
                         _closer.Change(CloseEveryMs, CloseEveryMs);
@@ -153,7 +149,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
             _closer = null;
         }
 
-        Close(long.MaxValue);
+        CloseIdle(long.MaxValue);
     }
 
     /// <inheritdoc/>
@@ -163,10 +159,24 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         Retire();
     }
 
-    private long In(TimeSpan time) => NowMs + (long)time.TotalMilliseconds;
+    /// <summary>Opens a new connection, with a probe first if it is in doubt whether the endpoint answers HTTP.</summary>
+    private ValueTask<Http1Connection> OpenAsync(TimeSpan connectTimeout, TimeSpan answerTimeout)
+    {
+        // A paused process still accepts connections. If there is another endpoint to go to, a short probe is enough to find that out.
+        // TLS needs no probe, because its handshake is an answer already.
+        if (options.Endpoints.Count > 1 && options.Credentials is null && !IsSuspect)
+        {
+            return ProvenAsync(ConnectAsync(connectTimeout), connectTimeout);
+        }
+
+        var isKnownAsHttp = _isLearned || Volatile.Read(ref _speaksHttp);
+        return isKnownAsHttp ? ConnectAsync(connectTimeout) : ConnectFirstAsync(connectTimeout, answerTimeout);
+    }
+
+    private long MsAfter(TimeSpan time) => NowMs + (long)time.TotalMilliseconds;
 
     /// <summary>Closes the idle connections that have not answered since this time.</summary>
-    private void Close(long silentSince)
+    private void CloseIdle(long silentSince)
     {
         IReadOnlyList<Http1Connection> silent;
         lock (_gate)

@@ -74,10 +74,13 @@ internal static partial class ConnectionString
         }
 
         givenToken ??= token is null ? null : () => token;
-        return givenToken is not null ? options with { Credentials = Credentials.FromFiles(ca, certificate).WithToken(givenToken) }
-            : hasTls || (ca ?? certificate ?? tokenFile) is not null
-                ? options with { Credentials = Credentials.FromFiles(ca, certificate, tokenFile) }
-            : options;
+        if (givenToken is not null)
+        {
+            return options with { Credentials = Credentials.FromFiles(ca, certificate).WithToken(givenToken) };
+        }
+
+        var needsCredentials = hasTls || ca is not null || certificate is not null || tokenFile is not null;
+        return needsCredentials ? options with { Credentials = Credentials.FromFiles(ca, certificate, tokenFile) } : options;
     }
 
     // These are the options of StackExchange.Redis and of SQL databases.
@@ -95,15 +98,21 @@ internal static partial class ConnectionString
     private static HostPort Address(string text)
     {
         var (scheme, rest) = text.Split("://", 2) is [var before, var after] ? (before, after.TrimEnd('/')) : ("http", text);
-        var advice = text.AsSpan().ContainsAny("; \t\n") ? Commas
-            : text[0] is '"' or '\'' ? "leave out the quotes"
-            : scheme.ToLowerInvariant() is not ("http" or "https") ? $"this client speaks HTTP, not {scheme}: {HttpPort}"
-            : rest.Contains('@', StringComparison.Ordinal) ? $"an address can't contain a user or a password; {Authentication}"
-            : rest.AsSpan().ContainsAny("/?=") ? $"an address ends with its port; {Commas}"
-            : null;
-        return advice is not null ? throw Wrong(advice)
-            : HostPort.TryParse(rest, out var address, out var problem) ? address
-            : throw Wrong(problem);
+        var advice = text switch
+        {
+            _ when text.AsSpan().ContainsAny("; \t\n") => Commas,
+            ['"' or '\'', ..] => "leave out the quotes",
+            _ when scheme.ToLowerInvariant() is not ("http" or "https") => $"this client speaks HTTP, not {scheme}: {HttpPort}",
+            _ when rest.Contains('@', StringComparison.Ordinal) => $"an address can't contain a user or a password; {Authentication}",
+            _ when rest.AsSpan().ContainsAny("/?=") => $"an address ends with its port; {Commas}",
+            _ => null,
+        };
+        if (advice is not null)
+        {
+            throw Wrong(advice);
+        }
+
+        return HostPort.TryParse(rest, out var address, out var problem) ? address : throw Wrong(problem);
     }
 
     private static TimeSpan Time(string name, string value)

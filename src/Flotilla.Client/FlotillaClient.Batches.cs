@@ -78,6 +78,7 @@ public sealed partial class FlotillaClient
             {
                 var results = await BatchAsync([.. deletes.Select(static key => BatchCommand.Delete(key))], cancel: cancel);
                 deleted += results.Count(static result => result.Outcome == CallOutcome.Ok);
+                // CallOutcome is ordered from success to the worst failure.
                 if (results.MaxBy(static result => result.Outcome) is { Outcome: > CallOutcome.NotFound } worst)
                 {
                     return Failed(worst.Outcome, worst.Error!);
@@ -87,7 +88,7 @@ public sealed partial class FlotillaClient
 
         return new DeletePrefixResult(CallOutcome.Ok, deleted, null);
 
-        // The other outcomes promise that nothing was written.
+        // Once records are deleted, the outcome must be Unknown, because all other failures promise that nothing was written.
         DeletePrefixResult Failed(CallOutcome outcome, CallError error) => deleted == 0 ? new(outcome, 0, error)
             : new(CallOutcome.Unknown, deleted, error with { Message = $"{deleted} records were deleted, then: {error.Message}" });
     }

@@ -75,7 +75,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
             using var call = Begin("GET_MANY");
             var results = await Client.BatchAsync([.. batch.Select(static key => BatchCommand.Get(key.Memory))], cancel: cancel);
             var worst = results.MaxBy(static result => result.Outcome);
-            IsOk(call, worst.Outcome, worst.Error, cancel);
+            _ = IsOk(call, worst.Outcome, worst.Error, cancel); // Throws if any read has failed.
             records.AddRange(batch.Zip(results, static (key, got) => got.Outcome == CallOutcome.Ok
                 ? RecordOf(key, got.Value, got.Type, got.Version, got.ExpiresAt)
                 : null));

@@ -71,7 +71,8 @@ public static class FlotillaDatabaseExtensions
         {
             var record = await database.GetAsync(key, cancel).ConfigureAwait(false);
             var changed = change(record is null ? default : record.PlainValue().As(type));
-            var (value, version) = (FlotillaBytes.Json(changed, type), record?.Version ?? default);
+            var value = FlotillaBytes.Json(changed, type);
+            var version = record?.Version ?? default;
 
             // A fake may have only the overload without keepExpiry.
             var write = keepExpiry
@@ -84,7 +85,8 @@ public static class FlotillaDatabaseExtensions
 
             // Without a pause, all writers of a busy record would collide again, and each attempt is a synced write.
             var time = (database as FlotillaDatabase)?.Client.Options.TimeProvider ?? TimeProvider.System;
-            await Task.Delay(TimeSpan.FromMilliseconds(time.Jitter() * (1 << Math.Min(conflicts, 7))), time, cancel).ConfigureAwait(false);
+            var longestPauseMs = 1 << Math.Min(conflicts, 7); // Doubles from 1 ms up to 128 ms.
+            await Task.Delay(TimeSpan.FromMilliseconds(time.Jitter() * longestPauseMs), time, cancel).ConfigureAwait(false);
         }
     }
 }

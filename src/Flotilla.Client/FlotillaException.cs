@@ -10,8 +10,9 @@ public sealed class FlotillaException : Exception
     public FlotillaException(CallOutcome outcome, string code, string message)
         : base(message)
     {
-        // Orleans takes Data along to the caller of a grain, but no fields.
-        (Data[nameof(Outcome)], Data[nameof(Code)]) = ((int)outcome, code);
+        // The values are kept in Data, because Orleans copies Data to the caller of a grain, but no fields.
+        Data[nameof(Outcome)] = (int)outcome;
+        Data[nameof(Code)] = code;
     }
 
     /// <summary>

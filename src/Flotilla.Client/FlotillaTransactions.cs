@@ -1,8 +1,10 @@
-// Optimistic concurrency control (Kung and Robinson, TODS 1981), with an atomic batch as its validation and write phase.
+// Optimistic concurrency control (Kung and Robinson, TODS 1981), with an atomic batch as its validation and write phase. A run is one call
+// of the application's function. Its reads hold if the records that it has read still have the same versions.
 // 1. A run's writes go into one batch with a check for each key read. So the run takes effect at the moment of that batch.
 // 2. The caller gets a result or an exception of the function only if its reads held at one moment during the call.
 // 3. The function runs again only if it is certain that the last run wrote nothing.
-// 4. The function's own checks are in the same batch. One that fails ends the call only if the reads held: it may come from them.
+// 4. The function's own checks are in the same batch. A failed check ends the call only if the reads held, because the function may have
+//    derived the check from an outdated read.
 using Flotilla.Contracts;
 
 namespace Flotilla.Client;
@@ -77,14 +79,16 @@ public static class FlotillaTransactions
         IFlotillaDatabase database, Func<FlotillaTransaction, Task<T>> function, Commit? commit, FlotillaClientOptions options,
         MeasuredTransaction measured, CancellationToken cancel)
     {
-        var (time, ahead) = (options.TimeProvider, ReadAhead.None);
+        var time = options.TimeProvider;
+        var ahead = ReadAhead.None;
         long? firstConflict = null;
         for (var runs = 1; ; runs++)
         {
             cancel.ThrowIfCancellationRequested();
             var transaction = new FlotillaTransaction(database, ahead, cancel);
             var run = RunAsync(function, transaction);
-            var commits = await ReturnsAsync(run) && (commit is not null || transaction.Writes.Count + transaction.Required.Count > 0);
+            var hasReturned = await ReturnsAsync(run);
+            var commits = hasReturned && (commit is not null || transaction.Writes.Count + transaction.Required.Count > 0);
             cancel.ThrowIfCancellationRequested();
             var sent = time.GetTimestamp();
             var isFinal = commits
@@ -92,11 +96,12 @@ public static class FlotillaTransactions
                 : await ReadsHoldAsync(database, transaction, cancel);
             if (isFinal)
             {
-                return await run;
+                return await run; // The function's result, or its exception.
             }
 
             measured.Conflict();
-            if (time.GetElapsedTime(firstConflict ??= time.GetTimestamp()) >= options.Timeout)
+            firstConflict ??= time.GetTimestamp();
+            if (time.GetElapsedTime(firstConflict.Value) >= options.Timeout)
             {
                 throw new FlotillaException(
                     CallOutcome.Unavailable,
@@ -154,7 +159,12 @@ public static class FlotillaTransactions
         {
             var batch = new AtomicBatch([.. transaction.Checks, .. transaction.Required, .. transaction.Writes]);
             var result = await commit(batch, cancel).ConfigureAwait(false);
-            return result.FailedCheck is { } failed && transaction.Required.Contains(failed) ? throw Mismatch(failed) : result.Committed;
+            if (result.FailedCheck is { } failed && transaction.Required.Contains(failed))
+            {
+                throw Mismatch(failed); // The last catch below decides whether the caller gets this.
+            }
+
+            return result.Committed;
         }
         catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown && transaction.Writes.Count == 0)
         {

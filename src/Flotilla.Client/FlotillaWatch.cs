@@ -121,6 +121,7 @@ public sealed class FlotillaWatch : IDisposable
         while (true)
         {
             var (reader, error) = await ConnectAsync(_endpoint, cancel);
+            // While this node reports shards without a leader, other endpoints are probed in the background, one at a time.
             var (other, search) = (_endpoint, default(Task<bool>));
             using (reader)
             {
@@ -148,12 +149,13 @@ public sealed class FlotillaWatch : IDisposable
 
                     if (search is { IsCompleted: true } && await search)
                     {
-                        _endpoint = other - 1;
+                        _endpoint = other - 1; // The probed endpoint serves. The increment after this loop selects it.
                         break;
                     }
 
                     if (search is not { IsCompleted: false } && retryPolicy.TriesAnother(_time.GetElapsedTime(began)))
                     {
+                        // Go on to the next endpoint, and skip the one that is in use.
                         other += (other + 1 - _endpoint) % _options.Endpoints.Count == 0 ? 2 : 1;
                         search = ServesAsync(other, cancel);
                     }
@@ -197,6 +199,7 @@ public sealed class FlotillaWatch : IDisposable
         }
     }
 
+    // Percent-encodes every byte: each pair of hex digits becomes the three characters %XX.
     private static string Escaped(ReadOnlySpan<byte> bytes)
     {
         var hex = Convert.ToHexString(bytes);
@@ -234,7 +237,7 @@ public sealed class FlotillaWatch : IDisposable
 
     private async Task<(StreamReader? Reader, CallError? Error)> OpenAsync(HostPort endpoint, CancellationToken cancel)
     {
-        // As a write, the beginning of a watch needs the leaders.
+        // The start of a watch waits for the shards' leaders, as a write does, so it has the same timeout.
         using var timeout = new TimeLimit(_options.WriteAttemptTimeout, _time, cancel);
         try
         {

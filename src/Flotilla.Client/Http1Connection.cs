@@ -77,8 +77,8 @@ internal sealed class Http1Connection : IDisposable
     private readonly Lock _timerGate = new();
 
     /// <summary>
-    /// The deadline of the request under way, or one of the two constants above. The thread that replaces the deadline decides
-    /// whether the request ends or is aborted.
+    /// The deadline of the request under way, or <see cref="Idle"/> or <see cref="TimedOut"/>. The answer and the timer race to replace
+    /// the deadline, and the winner decides whether the request completes or is aborted.
     /// </summary>
     private long _deadline = Idle;
     private long _timerDue = Idle;
@@ -86,8 +86,11 @@ internal sealed class Http1Connection : IDisposable
 
     private Http1Connection(Socket socket, SslStream? tls, HostPort endpoint, TimeProvider time)
     {
-        (_socket, _tls, _time) = (socket, tls, time);
-        (Endpoint, AnsweredAt) = (endpoint, time.MonotonicMs());
+        _socket = socket;
+        _tls = tls;
+        _time = time;
+        Endpoint = endpoint;
+        AnsweredAt = time.MonotonicMs();
         _timer = new GuardedTimer(AbortIfLate, time);
     }
 
@@ -166,9 +169,11 @@ internal sealed class Http1Connection : IDisposable
             }
             else
             {
-                for (var rest = Request.WrittenMemory; !rest.IsEmpty;)
+                var rest = Request.WrittenMemory;
+                while (!rest.IsEmpty)
                 {
-                    rest = rest[await _socket.SendAsync(rest, SocketFlags.None, CancellationToken.None)..];
+                    var sentBytes = await _socket.SendAsync(rest, SocketFlags.None, CancellationToken.None);
+                    rest = rest[sentBytes..];
                 }
             }
 
@@ -178,7 +183,8 @@ internal sealed class Http1Connection : IDisposable
             {
             }
 
-            IsReusable = Interlocked.Exchange(ref _deadline, Idle) >= 0 && _parser.KeepAlive;
+            var isInTime = Interlocked.Exchange(ref _deadline, Idle) >= 0; // Otherwise the timer has closed the socket.
+            IsReusable = isInTime && _parser.KeepAlive;
             AnsweredAt = _time.MonotonicMs();
             return new Http1Response(_parser.Status, _parser.Body, _parser.ETag, _parser.RetryAfter)
             {

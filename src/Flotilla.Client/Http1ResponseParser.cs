@@ -159,6 +159,7 @@ internal sealed class Http1ResponseParser
         return true;
     }
 
+    // This and the Read methods of the other stages return true if they have made progress, and false if they need more bytes.
     private bool ReadHead()
     {
         var pending = _buffer.AsSpan(_next, _end - _next);
@@ -175,6 +176,8 @@ internal sealed class Http1ResponseParser
 
         _next += length + 4;
         ReadOnlySpan<byte> head = pending[..(length + 2)];
+
+        // The status line is "HTTP/1.x NNN", with an optional reason after another space. So the status code is at bytes 9 to 11.
         var line = NextLine(ref head);
         var http11 = line.StartsWith("HTTP/1.1 "u8);
         if ((!http11 && !line.StartsWith("HTTP/1.0 "u8)) || line.Length < 12

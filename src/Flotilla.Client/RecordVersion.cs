@@ -50,10 +50,12 @@ public readonly record struct RecordVersion : IComparable<RecordVersion>
         var count = 0;
         foreach (var part in text.AsSpan().Split('.'))
         {
-            if (count == 4 || !ulong.TryParse(text.AsSpan()[part], NumberStyles.None, CultureInfo.InvariantCulture, out numbers[count++]))
+            if (count == 4 || !ulong.TryParse(text.AsSpan()[part], NumberStyles.None, CultureInfo.InvariantCulture, out numbers[count]))
             {
                 return false;
             }
+
+            count++;
         }
 
         version = count == 4 ? new RecordVersion((numbers[0], numbers[1], numbers[2], numbers[3])) : None;

@@ -27,7 +27,9 @@ internal sealed record Reply(Said Said, CallError Error)
     /// <summary>The shard's log time at which the idempotency key had ended, in milliseconds; 0 for other errors.</summary>
     public long LogTimeMs { get; init; }
 
-    /// <summary>The current stretch of the shard's log, for new idempotency keys, if the key's stretch is over.</summary>
+    /// <summary>
+    /// If the idempotency key was for an earlier period of the slot's shard and mode: the current period (<see cref="SlotStretches"/>).
+    /// </summary>
     public string? Stretch { get; init; }
 
     /// <summary>How long to wait before the next attempt; null for the usual pause.</summary>

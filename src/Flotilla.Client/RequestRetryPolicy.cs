@@ -20,20 +20,22 @@ namespace Flotilla.Client;
 /// </remarks>
 internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, FlotillaClientOptions options, Func<double> jitter)
 {
-    // Two nodes with stale routes may name each other as leader (hazard 54). So only a few hints are followed at once, and later
-    // ones after a pause.
+    // Two nodes with stale routes may name each other as leader, which would make the client loop between them (hazard 54). So only a few
+    // leader hints are followed at once, and later ones after a pause.
     private const int HintsFollowedAtOnce = 3;
+
+    // How often a refused idempotency key is replaced at once.
     private const int KeysLearnedAtOnce = 3;
 
     private KvRequest _request = keys.WithNew(request);
     private CallError _last = new("timeout", "the call timed out before anything could be sent", 0);
     private bool _requestsKeys = true;
-    private bool _anybody;
-    private int _hints;
-    private int _learned;
-    private int _unusable;
+    private bool _wasAnyoneListening;
+    private int _hintsFollowed;
+    private int _keysReplaced;
+    private int _unusable; // Attempts at endpoints with a wrong port or a rejected certificate.
     private CallError? _unusableError;
-    private HashSet<HostPort>? _closed;
+    private HashSet<HostPort>? _closed; // The endpoints at which nothing listens.
     private TimeSpan _attemptBegan;
     private TimeSpan _attemptTook;
 
@@ -102,6 +104,7 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
     /// <summary>Takes the result of a failed attempt. False if the request has ended.</summary>
     public bool Answered(Reply reply, HostPort by, TimeSpan elapsed)
     {
+        // A request for a key writes nothing, so it counts as a read. A write is Own if it has an idempotency key, and else Plain.
         var naming = Prepares || !_request.IsWrite ? Naming.Read : _request.IdempotencyKey is null ? Naming.Plain : Naming.Own;
         var verdict = Verdicts.Of(naming, reply.Said, _request.IsRetry);
         if (Prepares && verdict == Verdict.Answer)
@@ -113,7 +116,7 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
         Attempts++;
         (Hint, Pause) = (null, TimeSpan.Zero);
         _attemptTook = elapsed - _attemptBegan;
-        _anybody |= !reply.NobodyThere;
+        _wasAnyoneListening |= !reply.NobodyThere;
         if (verdict == Verdict.Again && FinalRefusals.IsDenial(reply.Error.Status, reply.Error.Code))
         {
             // The write is in doubt, and this caller may no longer ask for its outcome.
@@ -121,6 +124,8 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
             return GiveUp();
         }
 
+        // A case that returns has decided what happens next. One that breaks leads to the usual retry below. GiveUp and Ends set the
+        // result and return false.
         switch (verdict)
         {
             case Verdict.Again when _request.IsAdministrative && reply.Said == Said.Nothing:
@@ -136,7 +141,7 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
                 return Ends(reply.Outcome, reply.Error, reply.Version);
             case Verdict.Lost:
                 return GiveUp();
-            case Verdict.Anew when reply.LogTimeMs > 0 && ++_learned > KeysLearnedAtOnce:
+            case Verdict.Anew when reply.LogTimeMs > 0 && ++_keysReplaced > KeysLearnedAtOnce:
                 return Ends(CallOutcome.Failed, reply.Error);
             case Verdict.Anew when reply.LogTimeMs > 0:
                 // Certainly no attempt was executed: starts anew, with an end time by the shard's clock.
@@ -144,10 +149,11 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
                 _last = reply.Error;
                 return true;
             case Verdict.Anew:
+                // The key was for an earlier shard or mode, and no attempt was executed, so the write starts again with a new key.
                 Doubt = null;
                 keys.Learn(_request, reply.Stretch);
                 _request = keys.WithNew(_request with { IdempotencyKey = null, IsRetry = false });
-                if (++_learned <= KeysLearnedAtOnce)
+                if (++_keysReplaced <= KeysLearnedAtOnce)
                 {
                     (Hint, _last) = (by, reply.Error);
                     return true;
@@ -169,7 +175,7 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
                 return GiveUp();
             case Verdict.Again when reply.Leader is { } leader && leader != by:
                 (Hint, _last) = (leader, reply.Error);
-                Pause = ++_hints > HintsFollowedAtOnce ? Backoff(_hints, jitter()) : TimeSpan.Zero;
+                Pause = ++_hintsFollowed > HintsFollowedAtOnce ? Backoff(_hintsFollowed, jitter()) : TimeSpan.Zero;
                 return true;
             default:
                 break;
@@ -185,7 +191,7 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
 
         // Another endpoint may work, so it is tried at once. The client pauses after it has tried all of them.
         Pause = reply.RetryAfter ?? (Attempts < options.Endpoints.Count ? TimeSpan.Zero : Backoff(Attempts - 1, jitter()));
-        var isClusterDown = !_anybody && Attempts >= options.Endpoints.Count && elapsed > options.RefusedPatience;
+        var isClusterDown = !_wasAnyoneListening && Attempts >= options.Endpoints.Count && elapsed > options.RefusedPatience;
         return (Pause <= options.Timeout - elapsed && !isClusterDown) || GiveUp();
     }
 

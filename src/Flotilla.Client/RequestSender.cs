@@ -7,7 +7,7 @@ namespace Flotilla.Client;
 
 /// <summary>
 /// Sends one request until it ends. <see cref="NodeDirectory"/> chooses the endpoints, and <see cref="RequestRetryPolicy"/> decides about
-/// retries (hazard 34). Thread-safe.
+/// retries, so that a write whose outcome is unknown never takes effect twice (hazard 34). Thread-safe.
 /// </summary>
 internal sealed class RequestSender : IDisposable
 {
@@ -67,6 +67,8 @@ internal sealed class RequestSender : IDisposable
         }
 
         started = started == 0 ? _time.GetTimestamp() : started;
+
+        // A request has a slot if it is about one key. With direct routing, `routed` is that slot, whose leader gets the request.
         int? slot = request.Path is null || !request.Key.IsEmpty ? KeySlot.Of(request.Key.Span) : null;
         var routed = _options.DirectRouting ? slot : null;
         if (routed is not null)
@@ -103,6 +105,8 @@ internal sealed class RequestSender : IDisposable
 
             var (pool, forward) = Choose(retryPolicy, routed, turn);
             var left = _options.Timeout - elapsed;
+
+            // In the modes quorum and async, a write first requests its idempotency key from the shard.
             if (retryPolicy.Prepares)
             {
                 var requesting =
@@ -181,6 +185,8 @@ internal sealed class RequestSender : IDisposable
     private RequestGroup GroupOf(KvRequest request, int? slot)
     {
         var routing = Nodes.Routing;
+
+        // One bit for each shard that the request needs.
         var shards = request.NeedsAllShards ? ulong.MaxValue : slot is null ? 0 : BitOf(slot.Value);
         foreach (var other in request.Slots)
         {

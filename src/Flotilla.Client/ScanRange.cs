@@ -58,6 +58,7 @@ internal sealed class ScanRange
             return null;
         }
 
+        // A cursor is its format, the length of the prefix in two bytes, and the key at which to continue.
         byte[] cursor = [CursorFormat, 0, 0, .. _from.Span];
         BinaryPrimitives.WriteUInt16BigEndian(cursor.AsSpan(1), ushort.CreateSaturating(Prefix.Memory.Length));
         return Base64Url.EncodeToString(cursor);

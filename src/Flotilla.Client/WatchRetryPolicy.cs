@@ -22,7 +22,8 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     /// <param name="isLed">For a heartbeat, whether all shards have a leader; null for a change.</param>
     public void Heard(TimeSpan now, bool? isLed)
     {
-        (_isServed, _unusable) = (true, 0);
+        _isServed = true;
+        _unusable = 0;
         _leaderlessAt = isLed switch
         {
             true => null,
@@ -54,7 +55,11 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     {
         if (_isServed)
         {
-            (_isServed, _lostAt, _leaderlessAt, _tried) = (false, now, null, 0);
+            // A working stream has just broken, so the timeout and the count of attempts start again.
+            _isServed = false;
+            _lostAt = now;
+            _leaderlessAt = null;
+            _tried = 0;
             return null;
         }
 

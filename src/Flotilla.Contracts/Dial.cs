@@ -140,6 +140,7 @@ internal static class Dial
         return connected ?? throw attempts.Failure();
     }
 
+    // Keeps the socket that connected first, and closes the other one.
     private static Socket? FirstOf(Socket? first, Socket? second)
     {
         if (first is not null)
@@ -227,13 +228,17 @@ internal static class Dial
                 return new SocketException((int)SocketError.TimedOut, Why(SocketError.TimedOut));
             }
 
-            // An address that this machine can't use says nothing about the process.
+            // Choose the error that says most. A refusal counts only if no address had another error, and an address that this machine
+            // can't use says nothing about the process.
             var others = _failed.Values.Where(static error => error is not (SocketError.ConnectionRefused
                 or SocketError.AddressNotAvailable or SocketError.AddressFamilyNotSupported or SocketError.NetworkUnreachable)).ToList();
-            var code = others.Contains(SocketError.TimedOut) ? SocketError.TimedOut
-                : others is [var first, ..] ? first
-                : _failed.ContainsValue(SocketError.ConnectionRefused) ? SocketError.ConnectionRefused
-                : _failed.Values.First();
+            var code = others switch
+            {
+                _ when others.Contains(SocketError.TimedOut) => SocketError.TimedOut,
+                [var first, ..] => first,
+                _ when _failed.ContainsValue(SocketError.ConnectionRefused) => SocketError.ConnectionRefused,
+                _ => _failed.Values.First(),
+            };
             var what = _failed.Select(one => IPAddress.TryParse(to.Host, out _) ? Why(one.Value) : $"{one.Key}: {Why(one.Value)}");
             return new SocketException((int)code, string.Join(", ", what));
         }

@@ -11,8 +11,8 @@ internal static class KeepAlive
     /// <summary>How long data may stay unacknowledged, for <see cref="SetForData"/>, in milliseconds.</summary>
     public const int UnacknowledgedMs = 30_000;
 
-    private const int Tcp = 6;
-    private const int UserTimeout = 18;
+    private const int Tcp = 6; // IPPROTO_TCP
+    private const int UserTimeout = 18; // TCP_USER_TIMEOUT
     private const int IdleSeconds = 15;
     private const int BetweenSeconds = 5;
     private const int Probes = 3;

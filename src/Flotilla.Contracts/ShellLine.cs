@@ -4,8 +4,8 @@ using System.Text;
 namespace Flotilla.Contracts;
 
 /// <summary>
-/// Command lines that people paste into a shell. What somebody else has chosen, such as the name of a node, never becomes a flag or shell
-/// syntax there.
+/// Builds the command lines that messages suggest, and that people paste into a shell. Arguments that somebody else has chosen, such as the
+/// name of a node, are quoted, so that they never become a flag or shell syntax.
 /// </summary>
 internal static class ShellLine
 {
@@ -55,10 +55,17 @@ internal static class ShellLine
 
     private static string EscapedOnWindows(char c) => char.IsControl(c) || SyntaxInQuotes.Contains(c) ? $"$([char]{(int)c})" : $"{c}";
 
-    private static string UnixWord(string word) =>
-        word.Any(char.IsControl) ? $"$'{string.Concat(word.EnumerateRunes().Select(Escaped))}'"
-        : word.Length == 0 || word[0] == '=' || !word.All(IsPlain) ? $"'{word.Replace("'", "'\\''", StringComparison.Ordinal)}'"
-        : word;
+    private static string UnixWord(string word)
+    {
+        if (word.Any(char.IsControl))
+        {
+            // Only the quotes $'...' allow escape sequences.
+            return $"$'{string.Concat(word.EnumerateRunes().Select(Escaped))}'";
+        }
+
+        var needsQuotes = word.Length == 0 || word[0] == '=' || !word.All(IsPlain);
+        return needsQuotes ? $"'{word.Replace("'", "'\\''", StringComparison.Ordinal)}'" : word;
+    }
 
     // The script builds into src/Flotilla.Cli/bin/Release/net10.0.
     private static bool IsInClone(string built) =>
@@ -67,10 +74,14 @@ internal static class ShellLine
 
     private static bool IsPlain(char c) => char.IsAsciiLetterOrDigit(c) || Plain.Contains(c, StringComparison.Ordinal);
 
-    private static string Escaped(Rune rune) =>
-        Rune.IsControl(rune)
-            ? string.Concat(
-                Encoding.UTF8.GetBytes(rune.ToString()).Select(static one => "\\x" + one.ToString("x2", CultureInfo.InvariantCulture)))
-        : rune.Value is '\'' or '\\' ? $"\\{rune}"
-        : rune.ToString();
+    private static string Escaped(Rune rune)
+    {
+        if (Rune.IsControl(rune))
+        {
+            var bytes = Encoding.UTF8.GetBytes(rune.ToString());
+            return string.Concat(bytes.Select(static one => "\\x" + one.ToString("x2", CultureInfo.InvariantCulture)));
+        }
+
+        return rune.Value is '\'' or '\\' ? $"\\{rune}" : rune.ToString();
+    }
 }

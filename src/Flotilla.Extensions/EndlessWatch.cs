@@ -66,7 +66,8 @@ internal sealed partial class EndlessWatch(
                 {
                     if (!hasBegun)
                     {
-                        (hasBegun, _failure) = (true, null);
+                        hasBegun = true;
+                        _failure = null;
                         missed();
                         _begun.TrySetResult();
                     }

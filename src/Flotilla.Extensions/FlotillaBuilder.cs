@@ -50,9 +50,13 @@ public sealed class FlotillaBuilder
         prefix = prefix.Contains('{', StringComparison.Ordinal)
             ? throw new ArgumentException("A brace in the prefix would replace the hash tags of locks and pages.", nameof(prefix))
             : FlotillaServices.AsFolder(prefix);
-        Unread(nameof(WithPrefix)).Prefix = Prefix is "" || Prefix == prefix
-            ? prefix
-            : throw new InvalidOperationException($"The application has the prefix {Prefix} already.");
+        var registration = RegistrationBeforeSettings(nameof(WithPrefix));
+        if (Prefix is not "" && Prefix != prefix)
+        {
+            throw new InvalidOperationException($"The application has the prefix {Prefix} already.");
+        }
+
+        registration.Prefix = prefix;
         return this;
     }
 
@@ -64,7 +68,7 @@ public sealed class FlotillaBuilder
     public FlotillaBuilder WithToken(Func<string> token)
     {
         ArgumentNullException.ThrowIfNull(token);
-        Unread(nameof(WithToken)).Token = token;
+        RegistrationBeforeSettings(nameof(WithToken)).Token = token;
         return this;
     }
 
@@ -94,7 +98,7 @@ public sealed class FlotillaBuilder
     {
         Services.AddSingleton<IBufferDistributedCache>(provider => NewCache(provider, Prefix + prefix));
         Services.AddSingleton<IDistributedCache>(static provider => provider.GetRequiredService<IBufferDistributedCache>());
-        return Keeps(prefix).NeedsOrder("sliding expiry");
+        return UsesPrefix(prefix).NeedsOrder("sliding expiry");
     }
 
     /// <summary>
@@ -154,7 +158,7 @@ public sealed class FlotillaBuilder
         Services.AddSingleton<IDistributedLockProvider>(Locks);
         Services.AddSingleton<IDistributedSemaphoreProvider>(Locks);
         Services.AddSingleton<IDistributedReaderWriterLockProvider>(Locks);
-        return Keeps(options.Prefix).NeedsOrder("locks");
+        return UsesPrefix(options.Prefix).NeedsOrder("locks");
 
         static FlotillaLocks Locks(IServiceProvider provider) => provider.GetRequiredService<FlotillaLocks>();
     }
@@ -192,7 +196,7 @@ public sealed class FlotillaBuilder
         ArgumentNullException.ThrowIfNull(options);
         WithQueue<T>(name);
         QueueServices.AddWorker<T, THandler>(_registration, name, options);
-        return Keeps($"queue/{{{name}}}/");
+        return UsesPrefix($"queue/{{{name}}}/");
     }
 
     /// <summary>
@@ -204,7 +208,7 @@ public sealed class FlotillaBuilder
         Services.AddDataProtection();
         Services.AddOptions<KeyManagementOptions>().Configure<IFlotillaDatabase>(
             (options, database) => options.XmlRepository = new FlotillaKeyRepository(database, Prefix + prefix));
-        return Keeps(prefix);
+        return UsesPrefix(prefix);
     }
 
     /// <summary>
@@ -216,7 +220,7 @@ public sealed class FlotillaBuilder
         Services.AddOutputCache();
         Services.Replace(ServiceDescriptor.Singleton<IOutputCacheStore>(
             provider => new FlotillaOutputCache(Database(provider), Prefix + prefix, Logger<FlotillaOutputCache>(provider))));
-        return Keeps(prefix).NeedsOrder("the output cache");
+        return UsesPrefix(prefix).NeedsOrder("the output cache");
     }
 
     /// <summary>
@@ -251,14 +255,16 @@ public sealed class FlotillaBuilder
         var setup = new FusionSetup(fusion, isHybrid);
         fusion.WithOptions((provider, options) => _registration.Watches.Enqueue(setup.Apply(provider, options, Prefix + prefix)));
         Services.ConfigureOpenTelemetryMeterProvider(static metrics => metrics.AddMeter(FusionCacheDiagnostics.MeterName));
-        Keeps(prefix).NeedsOrder("the hybrid cache");
+        UsesPrefix(prefix).NeedsOrder("the hybrid cache");
         return setup;
     }
 
-    private Registration Unread(string method) =>
+    // The token and the prefix may not change once WithConfiguration has read settings with them.
+    private Registration RegistrationBeforeSettings(string method) =>
         _registration.HasReadSettings ? throw new InvalidOperationException($"Call {method} before WithConfiguration.") : _registration;
 
-    private FlotillaBuilder Keeps(string prefix)
+    // Records the prefix of a feature, so that the health check tests whether the application may read it.
+    private FlotillaBuilder UsesPrefix(string prefix)
     {
         _registration.Prefixes.Enqueue(prefix);
         return this;

@@ -8,8 +8,9 @@ using Microsoft.Extensions.Options;
 namespace Flotilla.Extensions;
 
 /// <summary>
-/// Settings from the records with a prefix. After any change it reads them all again: they are few, and so the settings of one atomic
-/// batch change together. The last good settings stay while the new ones can't be read, or would make options invalid.
+/// Provides an application's configuration settings from the records under a prefix. After any change it reads all of them again. They are
+/// few, and this way the settings of one atomic batch change together. The last good settings stay in effect while the new ones can't be
+/// read, or would make options invalid.
 /// </summary>
 internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvider, IDisposable
 {
@@ -26,7 +27,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     // One read at a time, or an earlier state could replace a later one. It also guards the fields below.
     private readonly SemaphoreSlim _reading = new(1);
     private StoredSettings _published = StoredSettings.None;
-    private StoredSettings? _rolledBack;
+    private StoredSettings? _rolledBack; // Settings that a listener has refused. They are not published again.
     private SettingsValidator? _validator;
 
     private volatile Connection? _connection;
@@ -118,7 +119,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         _ => failure is OptionsValidationException,
     };
 
-    // The stored settings must not change where they are read from.
+    // Hides this provider's own settings meanwhile, because the stored settings must not change where they are read from.
     private string ConnectionString()
     {
         using var without = new SettingsPreview(this, StoredSettings.None);

@@ -28,22 +28,29 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, Registrati
             .. registration.Problems.Select(static problem => problem()).OfType<string>(),
             .. registration.Settings.Select(static settings => settings.Problem).OfType<string>(),
         ];
-        return (ShardProblem(config) ?? await ReadProblemAsync(cancellationToken)) is { } problem
-            ? HealthCheckResult.Unhealthy(string.Join("; ", [problem, .. warnings]))
-            : warnings.Length > 0 ? HealthCheckResult.Degraded(string.Join("; ", warnings))
+        if ((ShardProblem(config) ?? await ReadProblemAsync(cancellationToken)) is { } problem)
+        {
+            return HealthCheckResult.Unhealthy(string.Join("; ", [problem, .. warnings]));
+        }
+
+        return warnings.Length > 0
+            ? HealthCheckResult.Degraded(string.Join("; ", warnings))
             : HealthCheckResult.Healthy($"{config.Nodes.Count} nodes, {config.Shards.Count} shards");
     }
 
     private string? ShardProblem(ConfigDocument config)
     {
-        var hasLog = config.Shards.Where(static shard => shard.Slots > 0).ToLookup(static shard => shard.Mode is not ("quorum" or "async"));
-        if (hasLog.Contains(false) && !registration.Ordered.IsEmpty)
+        var shards = config.Shards.Where(static shard => shard.Slots > 0).ToList();
+        var unordered = shards.FindAll(static shard => shard.Mode is "quorum" or "async");
+        if (unordered.Count > 0 && !registration.Ordered.IsEmpty)
         {
-            return $"{string.Join(", ", hasLog[false].Select(static shard => $"shard {shard.Id} is in mode {shard.Mode}"))}. "
+            return $"{string.Join(", ", unordered.Select(static shard => $"shard {shard.Id} is in mode {shard.Mode}"))}. "
                 + $"Mode raft, sync or chain is needed for {string.Join(", ", registration.Ordered.Distinct(StringComparer.Ordinal))}";
         }
 
-        var leaderless = hasLog[true].Where(static shard => shard.Leader is null).Select(static shard => $"shard {shard.Id} has no leader");
+        // The modes quorum and async need no leader.
+        var leaderless = shards.Where(static shard => shard.Mode is not ("quorum" or "async") && shard.Leader is null)
+            .Select(static shard => $"shard {shard.Id} has no leader");
         return string.Join(", ", leaderless) is { Length: > 0 } text ? text : null;
     }
 

@@ -90,11 +90,27 @@ public static partial class FlotillaServices
     [LoggerMessage(40, LogLevel.Warning, "The earlier token or certificate stays in use: {Reason}")]
     private static partial void LogOldCredentials(ILogger logger, string reason);
 
-    internal static string ConnectionString(IConfiguration? configuration, string connection) =>
-        connection.Contains(':', StringComparison.Ordinal) ? connection
-        : configuration?.GetConnectionString(connection) is { } text ? text
-        : connection.AsSpan().ContainsAny(",=") ? connection // It lacks its ports, as the parser will say without showing a token.
-        : throw new InvalidOperationException(
+    /// <summary>Resolves <paramref name="connection"/>, which is either a connection string or the name of one.</summary>
+    internal static string ConnectionString(IConfiguration? configuration, string connection)
+    {
+        if (connection.Contains(':', StringComparison.Ordinal))
+        {
+            return connection;
+        }
+
+        if (configuration?.GetConnectionString(connection) is { } text)
+        {
+            return text;
+        }
+
+        // This is a connection string without ports. The parser reports that without showing a token, which the message below would.
+        if (connection.AsSpan().ContainsAny(",="))
+        {
+            return connection;
+        }
+
+        throw new InvalidOperationException(
             $"The configuration has no ConnectionStrings:{connection}. Set it to the addresses of Flotilla, such as 127.0.0.1:8001."
             + (connection is Name ? "" : $" If {connection} is a host, add its port."));
+    }
 }

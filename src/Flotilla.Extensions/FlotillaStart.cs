@@ -29,7 +29,7 @@ internal sealed class FlotillaStart(IServiceProvider services, Registration regi
     /// <inheritdoc/>
     public Task StartAsync(CancellationToken cancellationToken)
     {
-        // A wrong connection string ends the start, and not the first request.
+        // Resolving the database here makes a wrong connection string fail the start, instead of the first request.
         if (services.GetRequiredService<IFlotillaDatabase>() is FlotillaDatabase { Client.Options.Credentials: null or { Token: null } }
             && registration.Token is not null)
         {

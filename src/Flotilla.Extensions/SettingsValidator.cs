@@ -36,18 +36,31 @@ internal sealed class SettingsValidator(IConfigurationProvider provider, IReadOn
     }
 
     /// <summary>
-    /// Whether options that failed before the change fail for a reason of their own, as when they need a request. A validation says the
-    /// same for different wrong values, so an equal message does not excuse it.
+    /// Whether options that already failed before the change still fail for an unrelated reason, as when they need an HTTP request. An
+    /// equal message shows that, except for a failed validation, which has the same message for different wrong values.
     /// </summary>
     private static bool IsUnrelated(Exception failure, Exception earlier, bool hasReadChanges) =>
         !hasReadChanges || (failure is not OptionsValidationException && failure.Message == earlier.Message);
 
     /// <summary>The settings that the failure mentions, by their whole name or else by their member; all suspects if none.</summary>
-    private static List<string> MostLikely(List<string> suspects, HashSet<string> namesRead, Exception failure) =>
-        suspects.FindAll(name => Mentions(failure, $"'{name}'")) is [_, ..] whole ? whole
-        : suspects.FindAll(name => Mentions(failure, ConfigurationPath.GetSectionKey(name))) is [_, ..] members ? members
-        : namesRead.Where(name => MentionsMember(failure, name)).ToList() is [_, ..] missing ? missing
-        : suspects;
+    private static List<string> MostLikely(List<string> suspects, HashSet<string> namesRead, Exception failure)
+    {
+        var byWholeName = suspects.FindAll(name => Mentions(failure, $"'{name}'"));
+        if (byWholeName.Count > 0)
+        {
+            return byWholeName;
+        }
+
+        var byMember = suspects.FindAll(name => Mentions(failure, ConfigurationPath.GetSectionKey(name)));
+        if (byMember.Count > 0)
+        {
+            return byMember;
+        }
+
+        // The failure may be about a required setting that is missing, and so is not among the changed ones.
+        var missing = namesRead.Where(name => MentionsMember(failure, name)).ToList();
+        return missing.Count > 0 ? missing : suspects;
+    }
 
     // This is how the validation of data annotations names a member.
     private static bool MentionsMember(Exception failure, string name) =>

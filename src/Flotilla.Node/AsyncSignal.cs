@@ -31,6 +31,7 @@ internal sealed class AsyncSignal : IValueTaskSource
             return task;
         }
 
+        // A Set came between the two exchanges, so consume it.
         Volatile.Write(ref _state, Idle);
         return default;
     }

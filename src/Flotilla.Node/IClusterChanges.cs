@@ -23,8 +23,8 @@ public interface IClusterChanges
     Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan timeout);
 
     /// <summary>
-    /// Makes a node a voter. It is a learner first. If it and all voters have zones, a node that is added to all shards is only admitted,
-    /// and then gets its share.
+    /// Makes a node a voter. It is a learner first. If the node and all voters have zones, adding it to all shards only admits it to the
+    /// cluster, and automatic placement then gives it its share of the replicas.
     /// </summary>
     /// <param name="node">The node. It must run, and belong to this cluster or wait to be added to one.</param>
     /// <param name="address">Its RPC address; null if the cluster knows it.</param>
@@ -84,8 +84,8 @@ public interface IClusterChanges
     Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan timeout);
 
     /// <summary>
-    /// Begins new versions of records in every shard, and ends all watches, before data of a lost cluster is restored. No version that
-    /// a client holds from that cluster is given again (<see cref="Renewal"/>).
+    /// Makes every shard continue with record versions higher than any before, and ends all watches, before data of a lost cluster is
+    /// restored. So no version that a client still holds from that cluster is issued again (<see cref="Renewal"/>).
     /// </summary>
     /// <param name="above">The highest mode epoch in the data to restore, or 0.</param>
     /// <param name="timeout">How long to wait.</param>

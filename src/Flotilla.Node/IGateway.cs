@@ -25,9 +25,10 @@ namespace Flotilla.Node;
 public interface IGateway
 {
     /// <summary>
-    /// Executes a write, with an idempotency key (<see cref="WriteIdentity.ByKey"/>) or without. Of the key's terms only a shorter lifetime
-    /// counts. With <see cref="WriteIdentity.NameWanted"/> it only issues a key for the write, and the key is the result's value. Any mode
-    /// accepts such a key until the shard changes between log and registers.
+    /// Executes a write, with an idempotency key (<see cref="WriteIdentity.ByKey"/>) or without. Of the settings that come with such a key,
+    /// only a shorter lifetime is honoured. With <see cref="WriteIdentity.NameWanted"/> nothing is written: the call only issues an
+    /// idempotency key for the write, as the result's value. An issued key stays valid until the shard switches between a mode with a log
+    /// (raft, sync, chain) and a mode with registers (quorum, async).
     /// </summary>
     ValueTask<Answer> ExecuteAsync(Command command, CallOptions options);
 
@@ -304,7 +305,7 @@ public sealed record ShardStatus(
     /// <summary>The voter that leads it when leaders are spread over the nodes; none if it has no voters.</summary>
     public NodeId Preferred { get; init; }
 
-    /// <summary>A register epoch runs, so any voter serves.</summary>
+    /// <summary>The shard now replicates without its log (mode quorum or async), so any voter serves.</summary>
     public bool IsOpen { get; init; }
 
     /// <summary>The format level of its log.</summary>
@@ -400,7 +401,7 @@ public sealed record ReplicaStatus(
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 
-    /// <summary>The quotas of which its shard has a share.</summary>
+    /// <summary>The quotas of which a part is allotted to this replica's shard, with their use.</summary>
     public IReadOnlyList<QuotaUse> Quotas { get; init; } = [];
 
     /// <summary>The version of the table of quotas in its log.</summary>
@@ -415,6 +416,6 @@ public sealed record ReplicaStatus(
     /// <summary>The replica's group is idle: heartbeats between nodes replace the group's own.</summary>
     public bool IsQuiet { get; init; }
 
-    /// <summary>The open register epoch as this replica sees it, or null.</summary>
+    /// <summary>The current period of replication without the log (mode quorum or async), as this replica sees it; else null.</summary>
     public EpochStatus? Epoch { get; init; }
 }

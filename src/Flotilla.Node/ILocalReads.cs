@@ -5,18 +5,19 @@ using Flotilla.Topology;
 namespace Flotilla.Node;
 
 /// <summary>
-/// One client's pipelined Redis commands, if all of them only read: one <see cref="RedisRead"/> for each local replica. Instances are
-/// reused, so a read needs no call and allocates nothing. This is only a first try: an unanswered command becomes a normal call. For each
-/// slot the first commands are the ones answered, so they keep their order. Only one task may use an instance.
+/// A fast path for one client's pipelined Redis commands, if all of them only read. The commands are collected in one
+/// <see cref="RedisRead"/> for each local replica. Instances are reused, so a read needs no gateway call and allocates nothing.
+/// <para>A command that gets no reply here must be repeated as a normal call. In each slot, the answered commands come before the
+/// unanswered ones, so the order is kept. Only one task may use an instance.</para>
 /// </summary>
 public interface ILocalReads
 {
     /// <summary>What is left of a request's time, in milliseconds; 1 at least.</summary>
     int LeftMs { get; }
 
-    /// <summary>Where to add a command for a slot.</summary>
+    /// <summary>Returns the batch to which a command for this slot must be added.</summary>
     /// <param name="slot">The slot.</param>
-    /// <param name="number">Names the result for <see cref="TryTakeReply"/>.</param>
+    /// <param name="number">The number of that batch, for <see cref="TryTakeReply"/>.</param>
     RedisRead For(Slot slot, out int number);
 
     /// <summary>Runs the commands. Await it once; the result means nothing.</summary>

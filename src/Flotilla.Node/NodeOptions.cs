@@ -61,9 +61,9 @@ public sealed record NodeOptions : IProcessOptions
 
     /// <summary>
     /// With less free space than this, even an empty node takes no writes.
-    /// The reserve is four segments of the log, because the log takes space by segments. Two are for entries that arrive until
-    /// other nodes lead, one is begun or prepared as the disk becomes full, and one is for what must be written after that. At the
-    /// default size, 128 MiB would have to arrive between two checks to get from above the reserve to below half of it.
+    /// The reserve is four segments of the log, because the log takes space by segments. Two segments are for the entries that arrive
+    /// until other nodes have taken over as leaders. One may be started or preallocated just as the disk becomes full, and one is for what
+    /// must be written after that. At the default size, 128 MiB would have to arrive between two checks of the disk to use up half of it.
     /// </summary>
     public long DiskReserveBytes => 4 * Wal.SegmentBytes;
 
@@ -199,8 +199,8 @@ public sealed record NodeOptions : IProcessOptions
     public WalOptions Wal { get; init; } = new();
 
     /// <summary>
-    /// The memory limit, in bytes, for the overlays of all shards in the modes quorum and async (docs/internals/registers.md). Default 256
-    /// MiB.
+    /// The memory limit, in bytes, for the overlays of all shards: the records that the modes quorum and async have written outside the log
+    /// (docs/internals/registers.md). Default 256 MiB.
     /// </summary>
     public long OverlayBytes { get; init; } = 256L << 20;
 

@@ -7,7 +7,7 @@ internal sealed class ObjectPool<T>(Func<T> create, int capacity)
     where T : class
 {
     private readonly ConcurrentQueue<T> _free = new();
-    private T? _fast;
+    private T? _fast; // One free object outside the queue, which is cheaper to take and to put back.
     private int _count;
 
     /// <summary>Returns a free object, or a new one.</summary>

@@ -40,7 +40,7 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
     private readonly ClockMonitor _clocks;
     private readonly Discovery _discovery;
     private int _ended;
-    private int _knows;
+    private int _hasLoggedCluster;
     private ulong _clusterId;
 
     /// <summary>Builds a router; nothing runs before <see cref="Start"/>.</summary>
@@ -163,7 +163,7 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
     {
         _gossip.Receive(from, message);
         var table = _cluster.Table;
-        if (table.IsComplete && Interlocked.Exchange(ref _knows, 1) == 0)
+        if (table.IsComplete && Interlocked.Exchange(ref _hasLoggedCluster, 1) == 0)
         {
             _log.RouterLearned(_self, from.ClusterId, table.Shards.Count, _cluster.Nodes.Count);
         }
@@ -283,26 +283,26 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
 
     private sealed class Discovery(RouterShell router) : PeriodicTask("the search for the cluster")
     {
-        private string? _said;
+        private string? _loggedReason;
 
         protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
         {
-            // The streams of a router that runs during an upgrade have begun without the id.
+            // A router that was connected during an upgrade got no bootstrap id in its handshakes, so it takes the id from the settings.
             router._transport.Guard.Adopt(AccessRules.Of(router._cluster.Access.State).BootstrapNumber);
             if (router._transport.Links.Any(static link => link.Session is not null))
             {
-                _said = null;
+                _loggedReason = null;
                 return TimeSpan.FromMilliseconds(RetryMs);
             }
 
             using var http = Machine.Current.HttpClient(QueryTimeout, router._options.Credentials);
             var reason = await router.DiscoverClusterAsync(http, stop);
-            if (reason is not null && _said != reason && !stop.IsCancellationRequested)
+            if (reason is not null && _loggedReason != reason && !stop.IsCancellationRequested)
             {
                 router._log.RouterKnowsNothing(reason, string.Join(", ", router._options.Nodes));
             }
 
-            _said = reason;
+            _loggedReason = reason;
             return TimeSpan.FromMilliseconds(RetryMs);
         }
     }

@@ -4,15 +4,19 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node;
 
-/// <summary>A replica's transactions of several shards: see <see cref="TransactionsDocument"/>.</summary>
+/// <summary>The state of a replica's cross-shard transactions (two-phase commit): see <see cref="TransactionsDocument"/>.</summary>
+/// <param name="Committed">The transactions that the shard decided to commit while this process was its leader.</param>
+/// <param name="Conflicts">The attempts that the shard rejected while this process was its leader.</param>
+/// <param name="Open">The number of transactions that hold locks on keys of this shard.</param>
+/// <param name="Oldest">Since when the oldest open transaction has waited, and the shard that decides its outcome; null for none.</param>
 public sealed record TransactionsStatus(long Committed, long Conflicts, int Open, (Instant Since, ShardId WaitsFor)? Oldest)
 {
-    /// <summary>A transaction is stuck after this many milliseconds. An election plus the abort of an overdue part takes less.</summary>
+    /// <summary>A transaction is stuck after this many milliseconds. An election plus the abort of an overdue one takes less.</summary>
     private const int StuckMs = 5_000;
 
     /// <summary>The status as a document, with the age computed now, because an idle replica publishes no new status.</summary>
-    public TransactionsDocument Now => Oldest is var (since, anchor)
-        ? new(Committed, Conflicts, Open, (long)Math.Max(0, NodeClock.Now.MsSince(since)), anchor.Value)
+    public TransactionsDocument Now => Oldest is var (since, waitsFor)
+        ? new(Committed, Conflicts, Open, (long)Math.Max(0, NodeClock.Now.MsSince(since)), waitsFor.Value)
         : new(Committed, Conflicts, Open);
 
     /// <summary>The stuck transactions. Only leaders report them, because a follower may just be behind.</summary>

@@ -43,7 +43,7 @@ internal sealed class Wheel
     {
         var isShared = pause.TotalMilliseconds >= TickMs - EarlyMs;
         var atMs = Machine.Current.NowMs + (long)Math.Ceiling(pause.TotalMilliseconds);
-        atMs = isShared ? TickAfter(atMs - EarlyMs) : atMs + 1;
+        atMs = isShared ? TickAfter(atMs - EarlyMs) : atMs + 1; // NowMs is rounded down, so the 1 keeps a short pause from ending early.
         lock (_gate)
         {
             _alarms[signal] = (atMs, isShared);
@@ -71,6 +71,7 @@ internal sealed class Wheel
             var nextMs = long.MaxValue;
             foreach (var (_, (atMs, _)) in _alarms)
             {
+                // A due alarm is handled below. It still asks for the next tick, in case its task is stuck behind one that blocks.
                 nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
             }
 

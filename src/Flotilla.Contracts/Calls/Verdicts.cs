@@ -118,8 +118,9 @@ public enum Verdict : byte
 /// <item>Once an attempt has ended without a reply, the write is <em>in doubt</em>. The refusal of a later attempt says nothing
 /// about the earlier one. Only two kinds of replies count then: the result, which the shard keeps under the write's name, and the
 /// statement that no attempt was or will be executed.</item>
-/// <item>Retries are safe. The shard executes each name once, and repeats the same result until this process has moved its mark
-/// past it. The process does so only after it has answered the client. The shard refuses later attempts.</item>
+/// <item>Retries are safe. A write's name is its identifier for deduplication (<see cref="Naming"/>). The shard executes each name once,
+/// and repeats the same result until the sender has acknowledged it, which the sender does only after it has answered the client. The shard
+/// refuses attempts that arrive after that.</item>
 /// </list>
 /// </remarks>
 public static class Verdicts

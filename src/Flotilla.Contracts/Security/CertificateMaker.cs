@@ -80,9 +80,13 @@ internal static class CertificateMaker
         request.CertificateExtensions.Add(names.Build());
         var now = DateTimeOffset.UtcNow;
         request.CertificateExtensions.Add(DateOfMaking.Extension(now));
-        var (end, lastEnd) = (now.AddDays(days), new DateTimeOffset(issuer.NotAfter));
+
+        // The certificate's validity must lie within that of its CA.
+        var end = now.AddDays(days);
+        var lastEnd = new DateTimeOffset(issuer.NotAfter);
         end = end < lastEnd ? end : lastEnd;
-        var (begin, firstBegin) = (now - ClockDifference, new DateTimeOffset(issuer.NotBefore));
+        var begin = now - ClockDifference;
+        var firstBegin = new DateTimeOffset(issuer.NotBefore);
         using var elliptic = issuer.GetECDsaPrivateKey();
         using var rsa = issuer.GetRSAPrivateKey();
         var signature = elliptic is not null ? X509SignatureGenerator.CreateForECDsa(elliptic)

@@ -78,12 +78,14 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     /// <summary>Why a certificate is not trusted, to follow "it is refused: ".</summary>
     /// <param name="certificate">The certificate of the other side.</param>
     /// <param name="chain">What was found out about it.</param>
-    public string RefusalOf(X509Certificate2 certificate, X509Chain? chain) =>
-        certificate.NotAfter < DateTime.Now ? $"it expired on {certificate.NotAfter:yyyy-MM-dd HH:mm}"
-        : certificate.NotBefore > DateTime.Now ? $"it is valid from {certificate.NotBefore:yyyy-MM-dd HH:mm} on; check both clocks"
-        : Authorities is null ? "this machine does not know the CA that signed it; specify the cluster's CA file, ca.crt"
-        : "it is not from the CA that is trusted here"
-            + (chain?.ChainStatus is [var status, ..] ? $" ({status.StatusInformation.TrimEnd('.', ' ')})" : "");
+    public string RefusalOf(X509Certificate2 certificate, X509Chain? chain) => certificate switch
+    {
+        _ when certificate.NotAfter < DateTime.Now => $"it expired on {certificate.NotAfter:yyyy-MM-dd HH:mm}",
+        _ when certificate.NotBefore > DateTime.Now => $"it is valid from {certificate.NotBefore:yyyy-MM-dd HH:mm} on; check both clocks",
+        _ when Authorities is null => "this machine does not know the CA that signed it; specify the cluster's CA file, ca.crt",
+        _ => "it is not from the CA that is trusted here"
+            + (chain?.ChainStatus is [var status, ..] ? $" ({status.StatusInformation.TrimEnd('.', ' ')})" : ""),
+    };
 
     /// <summary>Uses the content of the files.</summary>
     /// <exception cref="CredentialsException">A file is not what it should be, or the certificate and the key are no pair.</exception>
@@ -97,9 +99,9 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
 
         var chain = Parse(certificate, Certificates);
         var own = Parse(files.Key ?? certificate, text => ForTls(WithKey(chain[0], text)));
-        chain.RemoveAt(0);
+        chain.RemoveAt(0); // The first certificate of the file is this process's own. The rest are intermediate CAs.
 
-        // Browsers and keychains then offer only certificates of these CAs.
+        // Naming the trusted CAs in the handshake makes browsers and keychains offer only certificates of these CAs.
         var named = trusted is null || OperatingSystem.IsWindows() ? null
             : SslCertificateTrust.CreateForX509Collection(trusted, sendTrustInHandshake: true);
         return new CertificateSet(trusted, SslStreamCertificateContext.Create(own, chain, offline: true, named));

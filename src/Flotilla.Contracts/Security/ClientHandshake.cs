@@ -28,13 +28,18 @@ internal sealed class ClientHandshake(HostPort to, Credentials credentials, para
     };
 
     /// <summary>The error for a handshake that failed.</summary>
-    public HandshakeException Explain(Exception error) => new(
-        _objection is { } why ? $"the certificate of {to} is refused: {why}"
-            : error.GetBaseException().Message.Contains("no application protocol", StringComparison.Ordinal)
-                ? $"{to} serves another protocol: a node has one port for HTTP, and another for gRPC and other nodes (RPC)"
-            : $"{to} does not speak TLS, or ended the handshake: {error.GetBaseException().Message}",
-        isFinal: error is AuthenticationException)
-    { IsCertificateRefused = _objection is not null };
+    public HandshakeException Explain(Exception error)
+    {
+        var cause = error.GetBaseException().Message;
+        var message = _objection switch
+        {
+            { } why => $"the certificate of {to} is refused: {why}",
+            _ when cause.Contains("no application protocol", StringComparison.Ordinal) =>
+                $"{to} serves another protocol: a node has one port for HTTP, and another for gRPC and other nodes (RPC)",
+            _ => $"{to} does not speak TLS, or ended the handshake: {cause}",
+        };
+        return new(message, isFinal: error is AuthenticationException) { IsCertificateRefused = _objection is not null };
+    }
 
     private bool IsTrusted(X509Certificate2? certificate, X509Chain? chain, SslPolicyErrors errors)
     {
@@ -44,7 +49,7 @@ internal sealed class ClientHandshake(HostPort to, Credentials credentials, para
             return false;
         }
 
-        // The addresses of nodes change. It is enough that the cluster's own CA calls it a node.
+        // The addresses of nodes change, so the host name need not match if the cluster's own CA names a node or router.
         var isOfCluster = _set.Authorities is not null && Identity.Of(certificate) is { Kind: IdentityKind.Node or IdentityKind.Router };
         _objection = errors switch
         {

@@ -175,9 +175,10 @@ public sealed class Credentials
     }
 
     /// <summary>
-    /// Returns why the files can't be used, such as a new certificate whose key is not written yet; else null. Whoever deploys them may
-    /// also mix up machines, or bring a new CA's certificates before its <c>ca.crt</c>. Others would refuse this process then, so it keeps
-    /// its earlier certificate, if that is still good. A CA that has gone is never trusted longer.
+    /// Switches to new files. Returns why they can't be used, such as a new certificate whose key is not written yet; else null.
+    /// <para>Whoever deploys the files may also mix up machines, or bring a new CA's certificates before its <c>ca.crt</c>. Others would
+    /// refuse this process then, so it keeps its earlier certificate, if that is still good. The list of trusted CAs is replaced even in
+    /// that case, so that a CA that was removed is not trusted any longer.</para>
     /// </summary>
     private string? Use(CertificateFiles files)
     {
@@ -185,13 +186,15 @@ public sealed class Credentials
         {
             var next = CertificateSet.Of(files);
             string? problem = null;
-            if ((OtherName(_set, next) ?? next.OwnRefusal()) is { } flaw
-                && new CertificateSet(next.Authorities, _set.Own) is var earlier && earlier.OwnRefusal() is null)
+            var flaw = OtherName(_set, next) ?? next.OwnRefusal();
+            var withEarlierCertificate = flaw is null ? null : new CertificateSet(next.Authorities, _set.Own);
+            if (withEarlierCertificate is not null && withEarlierCertificate.OwnRefusal() is null)
             {
-                (next, problem) = (earlier, $"{files.Certificate?.Path} can't be used: {flaw}");
+                next = withEarlierCertificate;
+                problem = $"{files.Certificate?.Path} can't be used: {flaw}";
                 if (files.Authorities == _trusted)
                 {
-                    return problem;
+                    return problem; // The CAs are unchanged too, so there is nothing to replace.
                 }
             }
 

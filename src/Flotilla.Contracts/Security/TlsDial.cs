@@ -40,11 +40,18 @@ internal static class TlsDial
         {
             await tls.DisposeAsync().ConfigureAwait(false);
             cancellation.ThrowIfCancellationRequested();
-            return e is OperationCanceledException or ObjectDisposedException
-                    ? throw new SocketException((int)SocketError.TimedOut, $"no TLS handshake within {timeout.TotalSeconds:0.###} s")
-                : credentials.AlsoPlain && handshake.MayBePlain
-                    ? (await Dial.ConnectAsync(to, timeout, cancellation, time).ConfigureAwait(false), null)
-                : throw handshake.Explain(e);
+            if (e is OperationCanceledException or ObjectDisposedException)
+            {
+                throw new SocketException((int)SocketError.TimedOut, $"no TLS handshake within {timeout.TotalSeconds:0.###} s");
+            }
+
+            if (!credentials.AlsoPlain || !handshake.MayBePlain)
+            {
+                throw handshake.Explain(e);
+            }
+
+            // The other side seems to have no TLS, and this process allows that, so it connects again without TLS.
+            return (await Dial.ConnectAsync(to, timeout, cancellation, time).ConfigureAwait(false), null);
         }
     }
 

@@ -1,6 +1,6 @@
 namespace Flotilla.Contracts.Security;
 
-/// <summary>A token in a file, or from the application. A new one counts after a second at most. Thread-safe.</summary>
+/// <summary>Caches a token from a file or from the application's callback, and reads it again every second. Thread-safe.</summary>
 internal sealed class TokenSource(Func<string> read)
 {
     private const int ReadEveryMs = 1000;
@@ -24,8 +24,9 @@ internal sealed class TokenSource(Func<string> read)
     /// use.</param>
     public string Read(Action<string>? complain)
     {
-        // One caller reads it again. The others wait for that only after an idle time, in which the token may have ended.
-        if (AgeMs >= ReadEveryMs && _reading.TryEnter(AgeMs >= IdleMs ? ReadEveryMs : 0))
+        // One caller reads the token again, while the others use the cached one. After an idle time that token may have expired, so the
+        // others then wait for the new one.
+        if (AgeMs >= ReadEveryMs && _reading.TryEnter(millisecondsTimeout: AgeMs >= IdleMs ? ReadEveryMs : 0))
         {
             try
             {

@@ -87,6 +87,7 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
 
     private async Task ProbeAsync(string key, bool isLogged)
     {
+        // Wait until a probe is answered within the timeout. A slow answer does not end the outage.
         long began;
         do
         {
@@ -105,14 +106,16 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     {
         try
         {
-            // Probes a missing key in the same slot, because a large value might never arrive in time.
+            // Probes a missing key in the same slot, because a large value might never arrive in time. A key with a hash tag keeps its
+            // slot if a character is appended. Any other key becomes the hash tag of the probe's key.
             var whole = prefix + key;
-            await database.GetAsync(whole.Contains('}', StringComparison.Ordinal) ? whole + "?" : $"{prefix}{{{whole}}}", closed);
+            var probeKey = whole.Contains('}', StringComparison.Ordinal) ? whole + "?" : $"{prefix}{{{whole}}}";
+            await database.GetAsync(probeKey, closed);
             return true;
         }
         catch (FlotillaException failure)
         {
-            return failure.Outcome == CallOutcome.Failed;
+            return failure.Outcome == CallOutcome.Failed; // A final refusal is an answer too.
         }
     }
 

@@ -13,6 +13,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     /// <summary>Nodes refuse a time to live of more than a century.</summary>
     private const long LongestLifeMs = 3_153_600_000_000;
 
+    // The keys whose sliding expiration is being extended now. Adding a key claims that work, so that only one caller does it.
     private readonly ConcurrentDictionary<string, bool> _sliding = new(StringComparer.Ordinal);
     private readonly LogThrottle _throttle = new(database.Clock());
 
@@ -118,7 +119,9 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
             return;
         }
 
-        var stored = header.WindowMs > 0 || value.Memory.Span.StartsWith(SlidingHeader.Mark) ? header.Before(value.Memory.Span) : value;
+        // A value that happens to begin like a header also gets one, so that a reader does not mistake it.
+        var needsHeader = header.WindowMs > 0 || value.Memory.Span.StartsWith(SlidingHeader.Mark);
+        var stored = needsHeader ? header.Before(value.Memory.Span) : value;
         await database.PutAsync(KeyOf(key), stored, Life(header.LifeMs), cancel);
     }
 

@@ -6,10 +6,11 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions.Caching;
 
 /// <summary>
-/// Keeps each page in <c>page/{digest of its key}</c>, and an empty record <c>tag/TAG/{digest}</c> for each of its tags. They share a
-/// slot and are written atomically, so an eviction finds every page that was stored before it began. In an outage reads miss and
-/// pages are not stored. An eviction throws then, since its caller must know. A write that was sent and not answered in
-/// time may still take effect, like that of a page whose request ends after the eviction.
+/// The store of ASP.NET Core's output cache, whose entries are rendered pages.
+/// <para>It keeps each page in <c>page/{digest of its key}</c>, and an empty record <c>tag/TAG/{digest}</c> for each of its tags. These
+/// records share a slot and are written atomically, so an eviction by tag finds every page that was stored before it began.</para>
+/// <para>In an outage, reads miss and pages are not stored, but an eviction throws, since its caller must know. A write that timed out may
+/// still take effect after an eviction. The same is true of any page whose request ends after the eviction.</para>
 /// </summary>
 internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string prefix, ILogger logger) : IOutputCacheStore
 {
@@ -32,7 +33,8 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
     /// <inheritdoc/>
     public async ValueTask SetAsync(string key, byte[] value, string[]? tags, TimeSpan validFor, CancellationToken cancellationToken)
     {
-        var (id, life) = (IdOf(key), FlotillaCache.Life(Math.Max(1, validFor.TotalMilliseconds)));
+        var id = IdOf(key);
+        var life = FlotillaCache.Life(Math.Max(1, validFor.TotalMilliseconds));
         var batch = new AtomicBatch().Put(Page(id), value, life);
         foreach (var tag in tags ?? [])
         {
@@ -45,12 +47,15 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
     /// <inheritdoc/>
     public async ValueTask EvictByTagAsync(string tag, CancellationToken cancellationToken)
     {
-        var start = Tag(tag);
+        var tagPrefix = Tag(tag);
         await Parallel.ForEachAsync(
-            database.ScanAsync(start, cancellationToken),
+            database.ScanAsync(tagPrefix, cancellationToken),
             new ParallelOptions { MaxDegreeOfParallelism = EvictedTogether, CancellationToken = cancellationToken },
-            async (mark, cancel) =>
-                await database.CommitAsync(new AtomicBatch().Delete(Page(mark.Key.ToString()[start.Length..])).Delete(mark.Key), cancel));
+            async (tagRecord, cancel) =>
+            {
+                var id = tagRecord.Key.ToString()[tagPrefix.Length..];
+                await database.CommitAsync(new AtomicBatch().Delete(Page(id)).Delete(tagRecord.Key), cancel);
+            });
     }
 
     // The key of a page contains its URL and headers, which may be longer than a key may be.

@@ -12,8 +12,8 @@ namespace Flotilla.Extensions.Locks;
 public sealed partial class FlotillaLocks
     : IDistributedLockProvider, IDistributedSemaphoreProvider, IDistributedReaderWriterLockProvider, IDisposable
 {
+    // The names of the longest records of a lock and of a reader-writer lock. A lock's key prefix must leave space for them.
     private const string LockFence = "fence-of-lock";
-
     private static readonly string Reader = $"reader-{Guid.Empty:N}";
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
 
@@ -182,10 +182,12 @@ public sealed partial class FlotillaLocks
             var taking = take();
             try
             {
-                return (handle = await taking.WaitAsync(cancel)) is not null;
+                handle = await taking.WaitAsync(cancel);
+                return handle is not null;
             }
             catch (OperationCanceledException)
             {
+                // The attempt itself can't be cancelled, so release the lock if it still succeeds.
                 Detached.Start(() => ReleaseAsync(taking));
                 throw;
             }

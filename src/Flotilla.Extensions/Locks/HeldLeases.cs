@@ -1,8 +1,9 @@
 namespace Flotilla.Extensions.Locks;
 
 /// <summary>
-/// The leases that a process holds. Threads of their own renew or end those that are overdue, since the holder's work may block the
-/// thread pool. When the process exits, it gives them up. Thread-safe.
+/// The leases of the distributed locks that this process holds. The thread pool normally renews them, but the holders' work may block the
+/// pool. So dedicated threads renew the leases that are overdue, and tell the holders of those that have run out. When the process exits,
+/// its leases are given up. Thread-safe.
 /// </summary>
 internal sealed class HeldLeases(TimeSpan duration)
 {
@@ -59,9 +60,15 @@ internal sealed class HeldLeases(TimeSpan duration)
     {
         _isExiting = true;
 
-        // A cluster that is down holds up the exit only once.
+        // Stop at the first failure after a second, so that a cluster that is down does not delay the exit once for each lease.
         var began = TimeProvider.System.GetTimestamp();
-        _ = Array.TrueForAll(All, lease => lease.TryEndSoon() || TimeProvider.System.GetElapsedTime(began).TotalSeconds < 1);
+        foreach (var lease in All)
+        {
+            if (!lease.TryEndSoon() && TimeProvider.System.GetElapsedTime(began).TotalSeconds >= 1)
+            {
+                return;
+            }
+        }
     }
 
     // Renewals and the holders' callbacks may block, and must not make this thread late.
@@ -84,9 +91,9 @@ internal sealed class HeldLeases(TimeSpan duration)
             var overdue = Array.FindAll(All, static lease => lease.IsOverdue);
             var ended = Array.FindAll(overdue, static lease => lease.HasRunOut);
             Array.ForEach(ended, Remove);
-            foreach (var share in ended.Chunk((ended.Length / MostThreadsForLosses) + 1))
+            foreach (var chunk in ended.Chunk((ended.Length / MostThreadsForLosses) + 1))
             {
-                _ = OnNewThread(() => Array.ForEach(share, static lease => lease.Lose()));
+                _ = OnNewThread(() => Array.ForEach(chunk, static lease => lease.Lose()));
             }
 
             if (overdue.Length > 0 && renewing.IsCompleted)

@@ -4,13 +4,16 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Locks;
 
-/// <summary>Renews the lease of a <see cref="FlotillaLockHandle"/>, for as long as somebody refers to that handle. Thread-safe.</summary>
+/// <summary>
+/// Renews the lease of a distributed lock, a record with a time to live, until the <see cref="FlotillaLockHandle"/> is disposed of or
+/// garbage collected. It also tells the holder when the lock is lost, and releases the lock. Thread-safe.
+/// </summary>
 internal sealed partial class Lease : IAsyncDisposable
 {
     private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan MaxStepTimeout = TimeSpan.FromSeconds(10);
 
-    /// <summary>Other threads still run while a process exits.</summary>
+    /// <summary>How long a lease lasts once the process exits. It is not zero, because the holder's threads may still run.</summary>
     private static readonly TimeSpan ExitTime = TimeSpan.FromSeconds(1);
 
     private static readonly Counter<long> Losses =
@@ -27,7 +30,10 @@ internal sealed partial class Lease : IAsyncDisposable
 
     public Lease(LockStore store, Seat seat, FlotillaBytes holder, RecordVersion token, long sentAt, WeakReference handle)
     {
-        (_store, _seat, _holder, FencingToken) = (store, seat, holder, token);
+        _store = store;
+        _seat = seat;
+        _holder = holder;
+        FencingToken = token;
         _lost = new CancellationTokenSource(Timeout.InfiniteTimeSpan, store.Time);
         Renewed(sentAt);
         store.Held.Add(this);
@@ -40,12 +46,7 @@ internal sealed partial class Lease : IAsyncDisposable
     {
         get
         {
-            // After a pause of the process, its other threads may run before the timer.
-            if (HasRunOut)
-            {
-                _ = _lost.CancelAsync();
-            }
-
+            CancelIfRunOut();
             return _lost.Token;
         }
     }
@@ -62,11 +63,12 @@ internal sealed partial class Lease : IAsyncDisposable
 
     private TimeSpan Age => _store.Time.GetElapsedTime(Volatile.Read(ref _renewedAt));
 
+    // The holder gives up when a tenth of the lease is left, so that it stops before the cluster expires the lease.
     private TimeSpan Left => (0.9 * _store.Lease) - Age;
 
     public async ValueTask DisposeAsync()
     {
-        _ = Lost; // A lease that ran out during a pause of the process counts as lost, even if its holder has not noticed.
+        CancelIfRunOut(); // A lease that ran out during a pause of the process counts as lost, even if its holder has not noticed.
         if (Interlocked.Exchange(ref _isDisposed, 1) == 1)
         {
             return;
@@ -129,6 +131,15 @@ internal sealed partial class Lease : IAsyncDisposable
         return TryRenew(ExitTime, timeout: null);
     }
 
+    // After a pause of the process, other threads may run before the timer has cancelled the token.
+    private void CancelIfRunOut()
+    {
+        if (HasRunOut)
+        {
+            _ = _lost.CancelAsync();
+        }
+    }
+
     private bool TryRenew(TimeSpan life, TimeSpan? timeout)
     {
         try
@@ -160,7 +171,8 @@ internal sealed partial class Lease : IAsyncDisposable
     private async Task KeepAsync(WeakReference handle)
     {
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(_lost.Token, _released.Token);
-        var (version, reason) = (FencingToken, "the cluster did not answer in time, or this process was paused");
+        var version = FencingToken;
+        var reason = "the cluster did not answer in time, or this process was paused";
         while (!ended.IsCancellationRequested)
         {
             try
@@ -172,10 +184,14 @@ internal sealed partial class Lease : IAsyncDisposable
                     LogForgotten(_store.Logger, _seat.Lease);
                     await AbandonAsync();
                 }
-                else if (!Lost.IsCancellationRequested && (version = await RenewAsync(version, ended.Token)) == RecordVersion.None)
+                else if (!Lost.IsCancellationRequested)
                 {
-                    reason = "its lease has expired or was deleted";
-                    break;
+                    version = await RenewAsync(version, ended.Token);
+                    if (version == RecordVersion.None)
+                    {
+                        reason = "its lease has expired or was deleted";
+                        break;
+                    }
                 }
             }
             catch (ObjectDisposedException)

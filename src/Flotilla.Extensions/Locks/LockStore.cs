@@ -13,8 +13,9 @@ namespace Flotilla.Extensions.Locks;
 internal sealed record Seat(string Lease, string? Fence);
 
 /// <summary>
-/// The records of locks, and single attempts to take them. Those of one name are in a folder, <c>PREFIX{TAG}NAME/</c>: <c>lock</c>,
-/// <c>seat-N</c>, <c>writer</c> or <c>reader-ID</c>, the fences, such as <c>fence-of-lock</c>, and each <see cref="Ticket"/>.
+/// Names the records of distributed locks, and makes single attempts to take a lock. All records of one lock share a key prefix, called its
+/// folder: <c>PREFIX{TAG}NAME/</c>. The rest of a key is called its part. The parts are the leases (<c>lock</c>, a semaphore's
+/// <c>seat-N</c>, <c>writer</c> or <c>reader-ID</c>), their fences, such as <c>fence-of-lock</c>, and each <see cref="Ticket"/>.
 /// </summary>
 internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, TimeSpan Lease, TimeProvider Time, ILogger Logger)
 {
@@ -42,10 +43,11 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
         var open = name.IndexOf('{', StringComparison.Ordinal);
         var close = name.IndexOf('}', open + 1);
         var tag = open >= 0 && close > open + 1 ? name[(open + 1)..close] : name;
-        var usable = tag is "" or ['}', ..] || Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(tag)) != tag ? Digest(tag) : tag;
+        var isValidTag = tag is not ("" or ['}', ..]) && Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(tag)) == tag;
+        var usable = isValidTag ? tag : Digest(tag);
         return Fitting(usable, Uri.EscapeDataString(name)) ?? Fitting(usable, Digest(name)) ?? Folder(Digest(tag), Digest(name));
 
-        // No escaped name has this sign.
+        // No escaped name contains "#", so a digest never collides with a name.
         static string Digest(string text) => $"#{ValueDigest.Of(MemoryMarshal.AsBytes(text.AsSpan()))}";
         string Folder(string tag, string rest) => $"{Prefix}{{{tag}}}{rest}/";
         string? Fitting(string tag, string rest) =>
@@ -129,7 +131,11 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
         {
             try
             {
-                _ = await Database.GetAsync(key) is { } lease && lease.Value == holder && await Database.TryDeleteAsync(key, lease.Version);
+                if (await Database.GetAsync(key) is { } lease && lease.Value == holder)
+                {
+                    _ = await Database.TryDeleteAsync(key, lease.Version);
+                }
+
                 return;
             }
             catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)

@@ -118,12 +118,17 @@ internal sealed class Waiters : IDisposable
     {
         lock (_gate)
         {
-            var queues = _queues.GetValueOrDefault(folder) ?? (_queues[folder] = []);
+            if (!_queues.TryGetValue(folder, out var queues))
+            {
+                queues = [];
+                _queues[folder] = queues;
+            }
 
             // Readers may all succeed, so each has a queue of its own.
             if (claim is null || claim == Claim.Read || queues.Find(other => other.Claim == claim) is not { } queue)
             {
-                queues.Add(queue = new Queue(claim, claim is null ? null : new Ticket(_store, folder, claim)));
+                queue = new Queue(claim, claim is null ? null : new Ticket(_store, folder, claim));
+                queues.Add(queue);
             }
 
             queue.Count++;
@@ -146,7 +151,9 @@ internal sealed class Waiters : IDisposable
                 return;
             }
 
-            if (_queues[folder].Remove(queue) && _queues[folder].Count == 0)
+            var queues = _queues[folder];
+            queues.Remove(queue);
+            if (queues.Count == 0)
             {
                 _queues.Remove(folder);
             }

@@ -48,7 +48,12 @@ internal sealed class HeldJob : IDisposable
             await WriteAsync(job => RenewAsync(job, cancel), cancel);
         }
 
-        ExpireAfter(_job is null ? throw new JobLostException() : TimeUntil(_lease));
+        if (_job is null)
+        {
+            throw new JobLostException();
+        }
+
+        ExpireAfter(TimeUntil(_lease));
         _ = KeepAsync();
     }
 
@@ -71,7 +76,7 @@ internal sealed class HeldJob : IDisposable
         }
     }
 
-    /// <summary>Ends the job with a move, such as that of a failed attempt. False if this process no longer holds the job.</summary>
+    /// <summary>Ends the job by moving it to another state, as after a failure. False if this process no longer holds the job.</summary>
     public async Task<bool> EndAsync(Func<StoredJob, Task<bool>> move, CancellationToken cancel)
     {
         var isMoved = false;
@@ -101,16 +106,23 @@ internal sealed class HeldJob : IDisposable
             await _turn.WaitAsync(cancel);
             try
             {
-                await (_job is { } job ? write(job) : Task.CompletedTask);
+                if (_job is { } job)
+                {
+                    await write(job);
+                }
+
                 return;
             }
             catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
             {
                 IsInDoubt |= failure.Outcome == CallOutcome.Unknown;
-                if (failure.Code is "overloaded"
-                    && _store.Time.GetElapsedTime(firstRefusedAt ??= _store.Time.GetTimestamp()) > longestWaitForSpace)
+                if (failure.Code is "overloaded")
                 {
-                    throw;
+                    firstRefusedAt ??= _store.Time.GetTimestamp();
+                    if (_store.Time.GetElapsedTime(firstRefusedAt.Value) > longestWaitForSpace)
+                    {
+                        throw;
+                    }
                 }
 
                 _log.WriteIsDelayed(failure);

@@ -24,6 +24,8 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
     public async Task<JobResult> RunAsync(StoredJob job, long dueMs, long claimedAt, CancellationToken abort)
     {
         var record = JobRecord.Decode(job.Value.Memory);
+
+        // The key of a running job has the end of its lease, which is one lease after the claim.
         var waited = TimeSpan.FromMilliseconds(job.Key.AtMs - dueMs) - options.Lease;
         using var measured = new MeasuredJob(store.Keys.Name, job.Key, record, waited, store.Time);
         using var held = new HeldJob(store, job, options.Lease, log);

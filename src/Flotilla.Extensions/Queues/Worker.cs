@@ -8,8 +8,10 @@ using Flotilla.Contracts.Queues;
 namespace Flotilla.Extensions.Queues;
 
 /// <summary>
-/// The worker of one queue in this process. One loop claims due jobs while there are free slots, and otherwise sleeps until the watch, the
-/// timer or the end of a job wakes it. Thread-safe.
+/// The worker of one job queue in this process. One loop claims due jobs while fewer jobs run than the concurrency allows (there are free
+/// slots). Otherwise it sleeps until the watch, the timer or the end of a job wakes it. Thread-safe.
+/// <para>A job that is due in the state <c>Running</c> has an expired lease. It is a suspect if it may be what crashes its workers
+/// (<see cref="SuspectTurn"/>).</para>
 /// </summary>
 internal sealed class Worker : IDisposable
 {
@@ -83,7 +85,10 @@ internal sealed class Worker : IDisposable
         {
             try
             {
-                await (await TryStartJobsAsync(stop, abort) ? Task.CompletedTask : SleepAsync(stop));
+                if (!await TryStartJobsAsync(stop, abort))
+                {
+                    await SleepAsync(stop);
+                }
             }
             catch (Exception failure) when (!stop.IsCancellationRequested)
             {
@@ -137,9 +142,14 @@ internal sealed class Worker : IDisposable
 
         var nowMs = (await _store.NowAsync(stop)).EarliestMs;
         var limit = Math.Min(JobsReadPerSlot * Options.Concurrency, MostJobsRead);
-        _due.EndReads(await Task.WhenAll(_due.BeginReads(nowMs).Select(from => _store.ReadAsync(from, limit, stop))), nowMs);
+        var pages = await Task.WhenAll(_due.BeginReads(nowMs).Select(from => _store.ReadAsync(from, limit, stop)));
+        _due.EndReads(pages, nowMs);
         var jobs = _due.Take(freeSlots);
-        await (jobs.Count == 0 ? Task.CompletedTask : StartAsync(jobs, abort));
+        if (jobs.Count > 0)
+        {
+            await StartAsync(jobs, abort);
+        }
+
         _problem = null;
         if (jobs.Count == 0 && _due.NextDueMs is { } dueMs)
         {
@@ -161,6 +171,8 @@ internal sealed class Worker : IDisposable
         }
 
         jobs.RemoveAll(HasNoAttemptLeft);
+
+        // Keep at most one suspect, and only if no other suspect runs in this process.
         var suspect = jobs.Find(IsSuspect) is { } first && _suspects.TryTake() ? first : null;
         jobs.RemoveAll(job => IsSuspect(job) && job != suspect);
         IReadOnlyList<StoredJob> claimed = [];

@@ -6,8 +6,9 @@ using Flotilla.Shards.State.Quotas;
 namespace Flotilla.Node.Access;
 
 /// <summary>
-/// A page of users and permissions, as stored in the log (<see cref="IAccess"/>): JSON in UTF-8. Later releases may add members; a change
-/// made by this release preserves them.
+/// One page of the cluster's users and permissions, as stored in the log (<see cref="IAccess"/>). The data is divided into pages, each a
+/// JSON document in UTF-8, so that a change need not rewrite all of it. Page 0 also has the cluster-wide settings and the record of the
+/// last backup. Later releases may add members; a change made by this release preserves them.
 /// </summary>
 internal sealed record AccessDocument
 {
@@ -23,7 +24,7 @@ internal sealed record AccessDocument
     /// </summary>
     public IReadOnlyDictionary<string, long>? Revoked { get; init; }
 
-    /// <summary>Only in page 0. It is kept here because every process knows this document, and no key or digest includes it.</summary>
+    /// <summary>Only in page 0: the last completed backup. Every process knows this document, and no key or digest includes it.</summary>
     public StoredBackup? LastBackup { get; init; }
 
     /// <summary>Only in page 0. Read it with <see cref="BegunBackups"/>, since earlier releases do not update it.</summary>
@@ -55,6 +56,7 @@ internal sealed record AccessDocument
     };
 
     /// <summary>The backups that have been started on this cluster; null if none was reported.</summary>
+    /// <remarks>A last backup without an id, as earlier releases record it, is reported by its time.</remarks>
     public BegunBackupsDocument? BegunBackups() =>
         LastBackup is { Id: null } anonymous ? new(Begun?.Backups ?? [], anonymous.AtMs) : Begun;
 
@@ -69,8 +71,9 @@ internal sealed record AccessDocument
     public AccessDocument WithComplete(StoredBackup backup, string? replaces, string? folder)
     {
         var present = LastBackup?.Series;
-        var series = present == replaces ? backup.Series ?? present : present ?? backup.Series;
-        return (backup.Id is null ? this : WithBegun(backup.Id, folder)) with { LastBackup = backup with { Series = series } };
+        var series = present is null || present == replaces ? backup.Series ?? present : present;
+        var page = backup.Id is null ? this : WithBegun(backup.Id, folder);
+        return page with { LastBackup = backup with { Series = series } };
     }
 }
 

@@ -103,7 +103,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
 
         if (rules.State.Version == 0)
         {
-            _changed.TryAdd(0, rules[0].Document); // The first user is stored with the first change.
+            _changed.TryAdd(0, rules[0].Document); // The built-in user admin is not in the log until the first change stores it.
         }
 
         var pages = _changed.Select(static page => (Number: page.Key, Content: UserPage.Write(page.Value))).ToArray();
@@ -142,16 +142,19 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     // A change that needs no more space than before always fits. That includes a user's second token, whose space is reserved.
     private bool HasCapacity((int Number, byte[] Content)[] pages)
     {
-        var (before, after) = (0, 0);
+        var before = 0;
+        var after = 0;
         foreach (var (number, content) in pages)
         {
-            var (had, needs) = (rules[number].NeededBytes, UserPage.NeededBytesOf(this[number], content.Length));
+            var had = rules[number].NeededBytes;
+            var needs = UserPage.NeededBytesOf(this[number], content.Length);
             if (needs > had && needs > MaxPageBytes)
             {
                 return false;
             }
 
-            (before, after) = (before + had, after + needs);
+            before += had;
+            after += needs;
         }
 
         if (after <= before)

@@ -17,6 +17,8 @@ public sealed class AccessUser
         RedisDatabase = user.RedisDatabase is { } name ? RedisDatabase.Named(name) : null;
         OnlyBacksUp = Has(PermissionKind.Backup)
             && Permissions.All(static permission => permission.Kind is PermissionKind.Backup or PermissionKind.NoChannels);
+
+        // A user may use all channels (null), unless a permission restricts that.
         Channels = OnlyBacksUp || Has(PermissionKind.Channels) || Has(PermissionKind.NoChannels)
             ? [.. Permissions.Where(static permission => permission.Kind == PermissionKind.Channels)
                 .Select(static permission => permission.PrefixBytes)]
@@ -43,9 +45,9 @@ public sealed class AccessUser
     /// <summary>The prefixes of the user's Redis channels; null if there is no limit.</summary>
     public ImmutableArray<ReadOnlyMemory<byte>>? Channels { get; }
 
-    /// <summary>Whether the user has a cluster-wide permission.</summary>
+    /// <summary>Whether the user has a cluster-wide permission. The permission to operate includes the one to take backups.</summary>
     public bool Has(PermissionKind kind) => Permissions.Any(permission =>
-        permission.Kind == kind || (permission.Kind, kind) is (PermissionKind.Operate, PermissionKind.Backup));
+        permission.Kind == kind || (permission.Kind == PermissionKind.Operate && kind == PermissionKind.Backup));
 
     /// <summary>Whether the user may use all channels that begin with a prefix.</summary>
     public bool MayUseChannels(ReadOnlyMemory<byte> prefix) => Channels?.Any(own => prefix.Span.StartsWith(own.Span)) ?? true;

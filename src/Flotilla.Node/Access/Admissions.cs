@@ -4,7 +4,7 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>Which nodes may get replicas.</summary>
+/// <summary>Reads the settings that are stored with the users: admitted nodes, paused placement, maintenance and quotas.</summary>
 internal static class Admissions
 {
     /// <summary>

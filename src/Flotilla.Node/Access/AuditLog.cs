@@ -30,18 +30,18 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     public const int MostRefusals = 20;
 
     private const int MaxText = 300;
-    private const int MostWaiting = 1000;
+    private const int MaxWaitingLines = 1000;
 
     private readonly Lock _gate = new();
     private readonly Lock _counting = new(); // Never held while the file is used.
-    private readonly Dictionary<string, long> _leftOut = new(StringComparer.Ordinal); // By result.
+    private readonly Dictionary<string, long> _leftOut = new(StringComparer.Ordinal); // The refusals that got no line, counted by result.
     private readonly ConcurrentQueue<byte[]> _waiting = new();
     private readonly ILogFile? _file = path is null ? null : Machine.Current.OpenLog(path, MaxBytes, Kept);
     private ITimer? _endOfSecond;
-    private int _isStoringSoon;
+    private int _isStoreScheduled;
     private string? _problem;
     private long _second;
-    private long _refusals;
+    private long _refusalsThisSecond;
 
     /// <summary>Why the file can't be written, with the remedy; null if it can. Tries again after a failure.</summary>
     public string? Problem
@@ -69,9 +69,9 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         lock (_counting)
         {
             var (second, ms) = Math.DivRem(Machine.Current.NowMs, 1000);
-            _refusals = second == _second ? _refusals + 1 : 1;
+            _refusalsThisSecond = second == _second ? _refusalsThisSecond + 1 : 1;
             _second = second;
-            if (_refusals > MostRefusals)
+            if (_refusalsThisSecond > MostRefusals)
             {
                 if (_leftOut.Count == 0)
                 {
@@ -83,7 +83,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
             }
         }
 
-        Write(who, from, Short(what), key, result, detail is null ? null : Short(detail));
+        Write(who, from, Truncate(what), key, result, detail is null ? null : Truncate(detail));
     }
 
     /// <summary>Writes a line for a request or connection that is refused before its permissions are checked.</summary>
@@ -113,7 +113,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
             json.WriteString("what"u8, what);
             if (key is not null)
             {
-                json.WriteString("key"u8, Short(Encoding.UTF8.GetString(key)));
+                json.WriteString("key"u8, Truncate(Encoding.UTF8.GetString(key)));
             }
 
             json.WriteString("result"u8, result);
@@ -147,7 +147,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         }
     }
 
-    private static string Short(string text) => text.Length <= MaxText ? text : text[..MaxText] + "…";
+    private static string Truncate(string text) => text.Length <= MaxText ? text : text[..MaxText] + "…";
 
     private void WriteLeftOut()
     {
@@ -168,30 +168,30 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         }
     }
 
-    private void Store(byte[] words)
+    private void Store(byte[] jsonLine)
     {
         lock (_gate)
         {
-            if (path is not null && TryAppend([.. words, (byte)'\n']))
+            if (path is not null && TryAppend([.. jsonLine, (byte)'\n']))
             {
                 return;
             }
         }
 
-        Tell(words);
+        WriteToProcessLog(jsonLine);
     }
 
     /// <summary>Queues a line for the thread pool to store, in order, because an event loop must not wait for the disk.</summary>
-    private void StoreLater(byte[] words)
+    private void StoreLater(byte[] jsonLine)
     {
-        if (_waiting.Count >= MostWaiting)
+        if (_waiting.Count >= MaxWaitingLines)
         {
-            Tell(words);
+            WriteToProcessLog(jsonLine);
             return;
         }
 
-        _waiting.Enqueue(words);
-        if (Interlocked.Exchange(ref _isStoringSoon, 1) == 0)
+        _waiting.Enqueue(jsonLine);
+        if (Interlocked.Exchange(ref _isStoreScheduled, 1) == 0)
         {
             _ = Machine.Current.Pool.Run(StoreWaiting);
         }
@@ -201,19 +201,19 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     {
         lock (_gate)
         {
-            _ = Interlocked.Exchange(ref _isStoringSoon, 0);
-            while (_waiting.TryDequeue(out var words))
+            _ = Interlocked.Exchange(ref _isStoreScheduled, 0);
+            while (_waiting.TryDequeue(out var jsonLine))
             {
-                Store(words);
+                Store(jsonLine);
             }
         }
     }
 
-    private void Tell(byte[] words)
+    private void WriteToProcessLog(byte[] jsonLine)
     {
         if (log.IsEnabled(LogLevel.Information))
         {
-            Line(log, Encoding.UTF8.GetString(words));
+            Line(log, Encoding.UTF8.GetString(jsonLine));
         }
     }
 

@@ -61,8 +61,10 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     {
         ArgumentNullException.ThrowIfNull(security);
         var state = access.State;
+
+        // Reuse the last answer if the users are unchanged, the token is the same (or again absent), and the token has not expired.
         if (last is not null && ReferenceEquals(last.Rules.State, state)
-            && last.Token is null == token is null && token.GetValueOrDefault().Span.SequenceEqual(last.Token)
+            && (last.Token is null) == (token is null) && token.GetValueOrDefault().Span.SequenceEqual(last.Token)
             && (last.Ends is not { } end || Now < end))
         {
             return last;
@@ -85,14 +87,10 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
 
     private Caller ByToken(AccessRules rules, ConnectionSecurity security, string text, IPAddress? from)
     {
+        // A token has the form USER.SECRET.
         var owner = text.LastIndexOf('.') is > 0 and var dot ? rules.Find(text[..dot]) : null;
         var known = owner?.Find(text);
-        var problem = !security.IsTls && (from is null || !IPAddress.IsLoopback(from))
-                ? "The token came over a connection without TLS, so others may have read it: revoke it, and send the new one over https."
-            : text.Length == 0 ? "The token is missing: HTTP and gRPC send it as Authorization: Bearer TOKEN."
-            : known is null ? "The token is not valid. It may have expired or been revoked."
-            : !known.IsValidAt(Now) ? $"The token expired on {known.Ends?.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC: get a new one."
-            : null;
+        var problem = ProblemOfToken(text, known, security, from);
         return new Caller(rules, security, text, from)
         {
             Identity = problem is null ? new Identity(IdentityKind.User, owner!.Name) : null,
@@ -100,6 +98,27 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
             Ends = problem is null ? known!.Ends : null,
             Problem = problem,
         };
+    }
+
+    /// <summary>Why a token is not accepted; null if it is. <paramref name="known"/> is the stored token that matches, if any.</summary>
+    private string? ProblemOfToken(string text, StoredToken? known, ConnectionSecurity security, IPAddress? from)
+    {
+        if (!security.IsTls && (from is null || !IPAddress.IsLoopback(from)))
+        {
+            return "The token came over a connection without TLS, so others may have read it: revoke it, and send the new one over https.";
+        }
+
+        if (text.Length == 0)
+        {
+            return "The token is missing: HTTP and gRPC send it as Authorization: Bearer TOKEN.";
+        }
+
+        if (known is null)
+        {
+            return "The token is not valid. It may have expired or been revoked.";
+        }
+
+        return known.IsValidAt(Now) ? null : $"The token expired on {known.Ends?.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC: get a new one.";
     }
 
     /// <summary>Identifies a caller again under the newest rules: a token or certificate may have expired or been revoked since.</summary>
@@ -119,13 +138,16 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     public AuthRefusal? Check(Caller caller, PermissionKind? permission, string what)
     {
         ArgumentNullException.ThrowIfNull(caller);
-        return IsTrustedProcess(caller)
-                || (caller.User is { } user && (permission is null || user.Has(permission.Value)) && IsCurrent(caller))
-            ? null
-            : Refuse(
-                caller, what, null,
-                permission is null ? "has no permissions here" : $"needs the {permission.Value.ToString().ToLowerInvariant()} permission",
-                isAlways: permission == PermissionKind.Admin);
+        var isPermitted = caller.User is { } user && (permission is null || user.Has(permission.Value));
+        if (IsTrustedProcess(caller) || (isPermitted && IsCurrent(caller)))
+        {
+            return null;
+        }
+
+        var reason = permission is null
+            ? "has no permissions here"
+            : $"needs the {permission.Value.ToString().ToLowerInvariant()} permission";
+        return Refuse(caller, what, key: null, reason, isAlways: permission == PermissionKind.Admin);
     }
 
     /// <summary>Whether the caller has permission for a request for records. Never writes to the audit log.</summary>
@@ -144,7 +166,8 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
             return null;
         }
 
-        var (permission, permissions) = (isWrite ? "write" : "read", caller?.User?.Permissions ?? []);
+        var permission = isWrite ? "write" : "read";
+        var permissions = caller?.User?.Permissions ?? [];
         var key = Encoding.UTF8.GetString(prefix[..Math.Min(prefix.Length, ShownKeyBytes)]) + (prefix.Length > ShownKeyBytes ? "…" : "");
         var named = prefix.IsEmpty ? "all keys" : $"\"{JavaScriptEncoder.UnsafeRelaxedJsonEscaping.Encode(key)}\"";
         return Refuse(
@@ -180,9 +203,13 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
             var allowed = user.Permissions.Select(static permission => permission.PrefixBytes)
                 .Where(one => one.Span.StartsWith(prefix.Span) && user.May(isWrite, one.Span)).ToList();
             allowed.Sort(static (a, b) => a.Span.SequenceCompareTo(b.Span));
-            foreach (var one in allowed.Where(one => narrow.Count == 0 || !one.Span.StartsWith(narrow[^1].Span)))
+            foreach (var candidate in allowed)
             {
-                narrow.Add(one);
+                // In sorted order, a prefix that covers the candidate can only be the last one that was added.
+                if (narrow.Count == 0 || !candidate.Span.StartsWith(narrow[^1].Span))
+                {
+                    narrow.Add(candidate);
+                }
             }
         }
 
@@ -222,21 +249,33 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     private bool IsCurrent(Caller caller) =>
         caller.Rules.State.IsKnown && (options.MaxAge is not { } most || access.AgeMs <= most.TotalMilliseconds);
 
-    private AuthRefusal? Refuse(Caller? caller, string what, byte[]? key, string reason, bool isAlways = false)
+    /// <summary>Chooses the kind and the text of a refusal. <paramref name="reason"/> applies only to an authenticated caller.</summary>
+    private AuthRefusal RefusalFor(Caller? caller, string reason)
     {
         var isUnknown = caller is { Rules.State.IsKnown: false } and ({ Token: not null } or { Identity: not null });
-        var refusal = isUnknown || (caller?.User is not null && !IsCurrent(caller))
-                ? new AuthRefusal(
-                    AuthCode.Unknown,
-                    (caller!.IsProcess ? $"This process has not learned yet which certificates are revoked.{Silent}"
-                        : isUnknown ? $"This process has not received the users and permissions yet.{Silent}"
-                        : $"For more than {options.MaxAge?.TotalSeconds:0.###} s no majority has confirmed this process's permissions.")
-                    + " Nothing was done. To investigate, or to recover a lost majority, authenticate with a node's certificate "
-                    + "at that node: --cert DIR/node.crt, from its --certs.")
-            : caller?.Identity is null
-                ? new AuthRefusal(
-                    AuthCode.Unauthenticated, caller?.Problem ?? "Authenticate with a token or a client certificate.")
+        if (isUnknown || (caller?.User is not null && !IsCurrent(caller)))
+        {
+            var cause = caller switch
+            {
+                { IsProcess: true } => $"This process has not learned yet which certificates are revoked.{Silent}",
+                _ when isUnknown => $"This process has not received the users and permissions yet.{Silent}",
+                _ => $"For more than {options.MaxAge?.TotalSeconds:0.###} s no majority has confirmed this process's permissions.",
+            };
+            return new AuthRefusal(
+                AuthCode.Unknown,
+                cause + " Nothing was done. To investigate, or to recover a lost majority, authenticate with a node's certificate "
+                    + "at that node: --cert DIR/node.crt, from its --certs.");
+        }
+
+        return caller?.Identity is null
+            ? new AuthRefusal(AuthCode.Unauthenticated, caller?.Problem ?? "Authenticate with a token or a client certificate.")
             : new AuthRefusal(AuthCode.Forbidden, $"{caller} {reason}.");
+    }
+
+    /// <summary>Audits a refusal, and returns it if it is enforced: in mode on, or with <paramref name="isAlways"/>. Else null.</summary>
+    private AuthRefusal? Refuse(Caller? caller, string what, byte[]? key, string reason, bool isAlways = false)
+    {
+        var refusal = RefusalFor(caller, reason);
         var isRefused = options.Mode == AuthMode.On || isAlways;
         audit.Refuse(caller?.ToString(), caller?.From, what, key, isRefused ? "refused" : "would be refused", refusal.Detail);
         return isRefused ? refusal : null;

@@ -44,11 +44,11 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
 
         public WatchEvent? TryTake()
         {
-            var now = authorizer.Renew(_caller);
+            var renewed = authorizer.Renew(_caller);
             if (authorizer.Mode == AuthMode.On && !_isRefused)
             {
-                _caller = now;
-                _isRefused = authorizer.Check(now, isWrite: false, prefix.Span, "watch") is not null;
+                _caller = renewed;
+                _isRefused = authorizer.Check(renewed, isWrite: false, prefix.Span, "watch") is not null;
             }
 
             return _isRefused ? null : stream.TryTake();

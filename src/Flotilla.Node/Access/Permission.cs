@@ -70,18 +70,21 @@ public sealed class Permission
             "no-channels" => PermissionKind.NoChannels,
             _ => null,
         };
-        problem = kind is null ? $"'{name}' is not a permission. Use read PREFIX, write PREFIX, channels PREFIX, no-channels, backup, "
-            + "operate or admin"
-            : kind is not (PermissionKind.Read or PermissionKind.Write or PermissionKind.Channels) && prefix.Length > 0
-                ? $"{name} is for the whole cluster and takes no prefix"
-            : prefix.Length > MaxPrefix ? $"a prefix has at most {MaxPrefix} characters"
-            : "";
+        var takesPrefix = kind is PermissionKind.Read or PermissionKind.Write or PermissionKind.Channels;
+        problem = kind switch
+        {
+            null => $"'{name}' is not a permission. Use read PREFIX, write PREFIX, channels PREFIX, no-channels, backup, "
+                + "operate or admin",
+            _ when !takesPrefix && prefix.Length > 0 => $"{name} is for the whole cluster and takes no prefix",
+            _ when prefix.Length > MaxPrefix => $"a prefix has at most {MaxPrefix} characters",
+            _ => "",
+        };
         return problem.Length == 0 ? new Permission(kind!.Value, prefix) : null;
     }
 
     /// <summary>Whether this permission allows reading or writing all keys that begin with <paramref name="prefix"/>.</summary>
     public bool Covers(bool isWrite, ReadOnlySpan<byte> prefix) =>
-        Kind is PermissionKind.Read or PermissionKind.Write && (!isWrite || Kind == PermissionKind.Write) && prefix.StartsWith(_prefix);
+        (Kind == PermissionKind.Write || (Kind == PermissionKind.Read && !isWrite)) && prefix.StartsWith(_prefix);
 
     /// <summary>The text.</summary>
     public override string ToString()

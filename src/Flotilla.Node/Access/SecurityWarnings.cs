@@ -8,9 +8,9 @@ namespace Flotilla.Node.Access;
 /// <summary>What an operator should know about the protection of a process.</summary>
 internal static class SecurityWarnings
 {
-    private const string AlternativeNames = "2.5.29.17";
-    private static readonly TimeSpan Ahead = TimeSpan.FromDays(14);
-    private static readonly TimeSpan AuthorityAhead = TimeSpan.FromDays(60);
+    private const string AlternativeNames = "2.5.29.17"; // The OID of the X.509 extension "subject alternative name".
+    private static readonly TimeSpan WarnBeforeExpiry = TimeSpan.FromDays(14);
+    private static readonly TimeSpan WarnBeforeCaExpiry = TimeSpan.FromDays(60);
 
     /// <summary>The current security warnings of a process.</summary>
     /// <param name="who">The process.</param>
@@ -27,7 +27,7 @@ internal static class SecurityWarnings
                     + "start the nodes that are missing, or flotilla recover with a node's certificate");
         }
 
-        if (credentials?.Expires is { } end && end - Machine.Current.GetUtcNow() is var left && left < Ahead)
+        if (credentials?.Expires is { } end && end - Machine.Current.GetUtcNow() is var left && left < WarnBeforeExpiry)
         {
             // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             var warning = Warning(
@@ -39,7 +39,7 @@ internal static class SecurityWarnings
         }
 
         // All processes have the same CA. Identical wording lets the cluster's list of problems show the warning once.
-        if (credentials?.Recent.AuthorityExpires is { } last && last - Machine.Current.GetUtcNow() < AuthorityAhead)
+        if (credentials?.Recent.AuthorityExpires is { } last && last - Machine.Current.GetUtcNow() < WarnBeforeCaExpiry)
         {
             // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             yield return new(

@@ -14,7 +14,7 @@ namespace Flotilla.Node.Access;
 /// <param name="Ends">When the token expires; null for never.</param>
 public sealed record StoredToken(ReadOnlyMemory<byte> Hash, DateTimeOffset? Made, DateTimeOffset? Ends)
 {
-    /// <summary>The longest text that this release writes, as JSON with a comma.</summary>
+    /// <summary>The longest text that this release writes: the hash, two times after a space each, and JSON's quotes and comma.</summary>
     internal const int MaxChars = 44 + (2 * 12) + 3;
 
     /// <summary>Whether the token has not expired at the given time.</summary>
@@ -28,11 +28,22 @@ public sealed record StoredToken(ReadOnlyMemory<byte> Hash, DateTimeOffset? Made
     {
         ArgumentNullException.ThrowIfNull(text);
         var parts = text.Split(' ');
-        return parts.Length is not (1 or 3) || !Base64.IsValid(parts[0]) ? null
-            : parts.Length == 1 ? new StoredToken(Convert.FromBase64String(parts[0]), null, null)
-            : Second(parts[1], out var made) && Second(parts[2], out var end)
-                ? new StoredToken(Convert.FromBase64String(parts[0]), made, end == DateTimeOffset.UnixEpoch ? null : end)
-            : null;
+        if (parts.Length is not (1 or 3) || !Base64.IsValid(parts[0]))
+        {
+            return null;
+        }
+
+        if (parts.Length == 1)
+        {
+            return new StoredToken(Convert.FromBase64String(parts[0]), Made: null, Ends: null);
+        }
+
+        if (!TryParseTime(parts[1], out var made) || !TryParseTime(parts[2], out var end))
+        {
+            return null;
+        }
+
+        return new StoredToken(Convert.FromBase64String(parts[0]), made, end == DateTimeOffset.UnixEpoch ? null : end);
     }
 
     /// <summary>The text.</summary>
@@ -40,7 +51,7 @@ public sealed record StoredToken(ReadOnlyMemory<byte> Hash, DateTimeOffset? Made
         ? $"{Convert.ToBase64String(Hash.Span)} {made.ToUnixTimeSeconds()} {Ends?.ToUnixTimeSeconds() ?? 0}"
         : Convert.ToBase64String(Hash.Span);
 
-    private static bool Second(string text, out DateTimeOffset time)
+    private static bool TryParseTime(string text, out DateTimeOffset time)
     {
         var isTime = long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var seconds)
             && seconds <= DateTimeOffset.MaxValue.ToUnixTimeSeconds();

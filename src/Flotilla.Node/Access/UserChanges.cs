@@ -22,7 +22,11 @@ public sealed record UserChange(ChangeAnswer Answer, AccessUser? User)
     public override string ToString() => $"{User?.Name}: {Answer.Code}";
 }
 
-/// <summary>Changes users and their permissions. Thread-safe.</summary>
+/// <summary>
+/// Changes users and their permissions, and the cluster-wide settings that are stored in the same document (<see cref="IAccess"/>). Each
+/// change is a compare-and-swap on the document's version, and is repeated if another process was faster. Thread-safe.
+/// <para>A change is a function that fills an <see cref="AccessEdit"/>. It returns null to go ahead, or a refusal.</para>
+/// </summary>
 /// <param name="access">Where the document is kept.</param>
 /// <param name="clock">Gives the creation and expiry times of tokens; null for this machine's clock.</param>
 public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
@@ -91,9 +95,12 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             var made = new StoredToken(StoredToken.HashOf(token), edit.HasPages ? now : null, now + life);
             return refusal is null ? user! with { Tokens = [.. valid, made.ToString()] } : user;
         }, mustExist: true);
-        return refusal is not null ? change with { Answer = refusal, User = null }
-            : change.User is null || change.Answer.Code != ChangeCode.Done ? change
-            : change with { Token = token };
+        if (refusal is not null)
+        {
+            return change with { Answer = refusal, User = null };
+        }
+
+        return change.User is not null && change.Answer.Code == ChangeCode.Done ? change with { Token = token } : change;
     }
 
     /// <summary>Revokes the tokens of a user.</summary>
@@ -262,6 +269,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         foreach (var user in backup.Users ?? [])
         {
             string[] valid = [.. (user.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) == true)];
+            // Only the newer form of a stored token, with its times, contains spaces.
             if (!edit.HasPages && Array.Exists(valid, static text => text.Contains(' ', StringComparison.Ordinal)))
             {
                 return NeedsUpgrade("tokens that expire");
@@ -323,9 +331,15 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// Whether a document exists only for the record of the last backup, or for a setting. Nobody has made its user <c>admin</c>, so a
     /// restore must not replace a real one with it.
     /// </summary>
-    public static bool HasOnlyLastBackup(AccessPages pages) =>
-        pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is var document
-        && document with
+    public static bool HasOnlyLastBackup(AccessPages pages)
+    {
+        if (pages?.Present.ToArray() is not [var only])
+        {
+            return false;
+        }
+
+        var document = UserPage.Of(only.Content).Document;
+        var withoutSettings = document with
         {
             LastBackup = null,
             Begun = null,
@@ -334,8 +348,9 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             KeyspaceEvents = null,
             Quotas = null,
             BootstrapId = null,
-        } is var users
-        && users != document && UserPage.Write(users).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First));
+        };
+        return withoutSettings != document && UserPage.Write(withoutSettings).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First));
+    }
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");
@@ -399,7 +414,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
             var edit = new AccessEdit(AccessRules.Of(state), access.HasPages);
             var refusal = make(edit);
-            if (refusal is not null || edit.Write(out refusal) is not { } change || refusal is not null)
+            var change = refusal is null ? edit.Write(out refusal) : null;
+            if (refusal is not null || change is null)
             {
                 return refusal ?? Done;
             }

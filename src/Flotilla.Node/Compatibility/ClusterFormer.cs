@@ -13,9 +13,10 @@ using Flotilla.Wire.Rpc;
 namespace Flotilla.Node.Compatibility;
 
 /// <summary>
-/// Forms a cluster of nodes that wait to be added. It tells all of them the same genesis, in which they are the first nodes. They
-/// then continue as if they had been started with it as flags: they ask each other whether they are new, and begin. Repeating this
-/// is harmless, so after a crash the caller simply starts again.
+/// Forms a cluster for the compatibility command <c>master</c>, whose nodes are called workers and wait to be added. It tells all of them
+/// the same genesis: the cluster's initial configuration, in which they are the first nodes. They then continue as if they had been started
+/// with that configuration as flags: they ask each other whether they are new, and bootstrap. Repeating this is harmless, so after a crash
+/// the caller simply starts again.
 /// </summary>
 public static class ClusterFormer
 {
@@ -52,12 +53,13 @@ public static class ClusterFormer
                     + "start one of them with another --node-id and an empty data directory.");
         }
 
+        // Some workers already have a cluster, so the others are told to join it.
         HostPort[] members = [.. found.Where(static worker => !worker.NodeProbe.Waits).Select(static worker => worker.Rpc)];
         if (members.Length > 0)
         {
             if (members.Length < found.Count)
             {
-                await TellAllAsync(await KnownAsync(members, log, stop), found, log, stop);
+                await TellAllAsync(await FetchClusterAsync(members, log, stop), found, log, stop);
             }
 
             await log.WriteLineAsync("The workers have their cluster.");
@@ -65,6 +67,7 @@ public static class ClusterFormer
             return Task.WhenAll(missing.Select(worker => TellLateAsync(worker.Rpc, worker.Http, members, log, stop)));
         }
 
+        // No worker has a cluster, so all of them become the first nodes of a new one.
         ClusterMember[] first =
         [
             .. found
@@ -117,7 +120,7 @@ public static class ClusterFormer
     /// Asks workers for their existing cluster, which may have begun with an older release and other rules. A worker that lost its
     /// disk belongs there too.
     /// </summary>
-    private static async Task<JoinAnswer> KnownAsync(IReadOnlyList<HostPort> members, TextWriter log, CancellationToken stop)
+    private static async Task<JoinAnswer> FetchClusterAsync(IReadOnlyList<HostPort> members, TextWriter log, CancellationToken stop)
     {
         for (var isReported = false; ; isReported = true)
         {
@@ -207,7 +210,7 @@ public static class ClusterFormer
 
             if (probe.Waits)
             {
-                await TellAllAsync(await KnownAsync(members, log, stop), [(probe, rpc)], log, stop);
+                await TellAllAsync(await FetchClusterAsync(members, log, stop), [(probe, rpc)], log, stop);
             }
 
             await log.WriteLineAsync($"Worker {probe.Node} at {rpc} is there.");

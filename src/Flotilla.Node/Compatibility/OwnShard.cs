@@ -11,10 +11,10 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Compatibility;
 
 /// <summary>
-/// Gives a process for one shard its replica, once the process belongs to a cluster. The shard's first node creates the shard.
-/// Another node that was started with <c>--join</c> asks to be added to it. The task depends only on durable state, so it continues
-/// after a crash, until there is a replica here. It then never runs again, because a node whose replica was removed must not return
-/// by itself.
+/// Gets a process that was started with <c>flotilla shard</c> the replica of its only shard, once the process belongs to a cluster. The
+/// shard's first node creates the shard. Another node that was started with <c>--join</c> asks to be added to it. The task depends only on
+/// durable state, so it continues after a crash, until there is a replica here. It then never runs again, because a node whose replica was
+/// removed must not return by itself.
 /// </summary>
 /// <remarks>
 /// How shards that are started separately form one cluster:
@@ -33,7 +33,7 @@ namespace Flotilla.Node.Compatibility;
 /// </remarks>
 /// <param name="single">The shard and number of the process.</param>
 /// <param name="rpc">This node's RPC address.</param>
-/// <param name="requested">The process was started with <c>--join</c>.</param>
+/// <param name="hasJoinFlag">The process was started with <c>--join</c>.</param>
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="gossip">Knows whether this process has heard of all shards.</param>
 /// <param name="host">The replicas here.</param>
@@ -43,7 +43,7 @@ namespace Flotilla.Node.Compatibility;
 internal sealed class OwnShard(
     SingleShard single,
     HostPort rpc,
-    bool requested,
+    bool hasJoinFlag,
     ClusterState cluster,
     Gossip gossip,
     ReplicaHost host,
@@ -55,7 +55,7 @@ internal sealed class OwnShard(
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan JoinTimeout = TimeSpan.FromSeconds(5);
 
-    private string? _said;
+    private string? _loggedReason;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -78,44 +78,44 @@ internal sealed class OwnShard(
         var isKnown = cluster.Table.Of(single.Shard) is not null;
         if (!isKnown && cluster.IsRetired(single.Shard))
         {
-            Say("the shard was removed, and shard numbers can't be reused: start the process with another shard number");
+            LogWaitReason("the shard was removed, and shard numbers can't be reused: start the process with another shard number");
         }
-        else if (isKnown && requested)
+        else if (isKnown && hasJoinFlag)
         {
             var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinTimeout).Until(stop);
             if (answer.Code is not (ChangeCode.Done or ChangeCode.UnderWay))
             {
-                Say(answer.Detail ?? answer.Code.ToString());
+                LogWaitReason(answer.Detail ?? answer.Code.ToString());
             }
         }
         else if (isKnown)
         {
-            Say(single.IsFirst
+            LogWaitReason(single.IsFirst
                 ? "the shard exists already, and this data directory is new, so it can't bootstrap the shard. "
                     + $"Remove the old member and add this node: {ShellLine.Of("flotilla remove-node", single.Name.Value)}, "
                     + $"then curl -d 'nodeid={single.Number}&addr={rpc}' http://HOST:PORT/raft/join at another node of the shard"
                 : $"it is waiting to be added as a member: curl -d 'nodeid={single.Number}&addr={rpc}' http://HOST:PORT/raft/join "
                     + "at another node of the shard");
         }
-        else if (single.IsFirst && (requested || single.Peers.Count > 0))
+        else if (single.IsFirst && (hasJoinFlag || single.Peers.Count > 0))
         {
             var (code, detail) = await here.HandleAsync(single.Shard, new CreateShard(cluster.Self), JoinTimeout);
             if (code != ChangeCode.Done)
             {
-                Say(detail ?? code.ToString());
+                LogWaitReason(detail ?? code.ToString());
             }
         }
         else
         {
-            Say("no node knows the shard: start its first node, or add it with /addshard");
+            LogWaitReason("no node knows the shard: start its first node, or add it with /addshard");
         }
     }
 
-    private void Say(string reason)
+    private void LogWaitReason(string reason)
     {
-        if (!string.Equals(_said, reason, StringComparison.Ordinal))
+        if (!string.Equals(_loggedReason, reason, StringComparison.Ordinal))
         {
-            _said = reason;
+            _loggedReason = reason;
             log.OwnShardWaits(single.Shard, single.Name, reason);
         }
     }

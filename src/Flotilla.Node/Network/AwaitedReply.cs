@@ -22,8 +22,8 @@ internal enum ForwardOutcome : byte
 internal readonly record struct Forwarded(ForwardOutcome Outcome, CallReply Reply);
 
 /// <summary>
-/// The sender's side of a request to another node. Only the thread that removes it from its session completes it, so it is completed
-/// once. The request itself is in the session's queue.
+/// A request to another node that waits for its answer, as the sender sees it. Only the thread that removes this object from its
+/// <see cref="PeerSession"/> completes it, so it is completed once. The bytes of the request are in the session's queue.
 /// </summary>
 internal sealed class AwaitedReply(IRoute? leaderOf, Instant deadline) : Completion<Forwarded>
 {
@@ -36,7 +36,7 @@ internal sealed class AwaitedReply(IRoute? leaderOf, Instant deadline) : Complet
     /// <summary>The request was passed to the stream. Guarded by the session's lock.</summary>
     public bool Sent { get; set; }
 
-    /// <summary>Since when another node is known to lead the shard; default if none is. Only the sweeper uses it.</summary>
+    /// <summary>Since when a node other than the receiver is known to lead; else default. Only the stream monitor uses it.</summary>
     public Instant DeposedAt { get; set; }
 
     /// <summary>Completes the request with the other node's answer.</summary>

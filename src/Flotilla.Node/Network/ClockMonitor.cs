@@ -11,7 +11,10 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(2);
 
-    private HashSet<string> _wrong = [];
+    private HashSet<string> _wrong = []; // The nodes whose clocks were wrong at the last comparison, and have been logged.
+
+    // The time that the nodes last agreed on, as an origin: the wall time at which this process's monotonic clock was zero. An origin
+    // stays constant while time passes, so a change means that the clocks were set. Null before the first agreement.
     private long? _agreedOriginMs;
 
     /// <inheritdoc/>

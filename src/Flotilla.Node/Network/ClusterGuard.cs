@@ -7,13 +7,15 @@ namespace Flotilla.Node.Network;
 
 /// <summary>
 /// Keeps the processes of other clusters out, and remembers the contacts with them for <c>status</c>. All that processes exchange travels
-/// on streams, so this one check in the handshake covers Raft, gossip, placement and forwarded requests. Thread-safe.
+/// on their peer connections, so this one check in the handshake covers Raft, gossip, placement and forwarded requests. Thread-safe.
+/// <para>Two ids are compared. Clusters that an earlier release bootstrapped separately can have the same cluster id, so each is assigned a
+/// bootstrap id when its upgrade is finished. The id is 0 until a process learns it, and in newer clusters, which need none.</para>
 /// </summary>
 internal sealed class ClusterGuard
 {
     /// <summary>How long a contact is reported. A process that is refused dials again every second.</summary>
     private const double ReportMs = 10_000;
-    private const int MostContacts = 32;
+    private const int MaxContacts = 32;
 
     private readonly Lock _gate = new();
     private readonly SortedDictionary<string, Contact> _contacts = new(StringComparer.Ordinal);
@@ -69,6 +71,7 @@ internal sealed class ClusterGuard
             throw Refuse(remote, self, $"node {remote.Node} belongs to cluster {remote.ClusterId:x16}, this one to {self.ClusterId:x16}");
         }
 
+        // A router has no data directory, so it learns the bootstrap id from a node.
         if (self.IsRouter && AssignedBootstrapId == 0 && remote.AssignedBootstrapId != 0)
         {
             if (Introducer is { IsNone: false } introducer && introducer != remote.Node)
@@ -90,6 +93,7 @@ internal sealed class ClusterGuard
             return;
         }
 
+        // A node without a bootstrap id may be a member whose data directory this process has not heard of yet, so it may try again.
         if (remote.AssignedBootstrapId == 0 && DirectoryOf(remote.Node).IsNone)
         {
             throw remote.Release.RefusalAt(FormatLevel.BootstrapIds) is { } refusal
@@ -127,7 +131,7 @@ internal sealed class ClusterGuard
         lock (_gate)
         {
             ForgetOldContacts();
-            if (_contacts.Count < MostContacts || _contacts.ContainsKey(address))
+            if (_contacts.Count < MaxContacts || _contacts.ContainsKey(address))
             {
                 _contacts[address] = new Contact(NodeClock.Now, unlessKnown);
             }
@@ -184,13 +188,13 @@ internal sealed class ClusterGuard
 
     private void ForgetOldContacts()
     {
-        foreach (var (address, _) in _contacts.Where(contact => IsOver(contact.Value)).ToList())
+        foreach (var (address, _) in _contacts.Where(contact => IsObsolete(contact.Value)).ToList())
         {
             _contacts.Remove(address);
         }
     }
 
-    private bool IsOver(Contact contact) =>
+    private bool IsObsolete(Contact contact) =>
         NodeClock.Now.MsSince(contact.At) >= ReportMs || (!contact.UnlessKnown.IsNone && !DirectoryOf(contact.UnlessKnown).IsNone);
 
     private sealed record Contact(Instant At, NodeId UnlessKnown);

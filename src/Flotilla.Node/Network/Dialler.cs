@@ -41,7 +41,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             || context.Self.Result is var self && peer == self.Node
             || (context.Links.Find(peer) is { IsDialled: true } known && (address is null || known.Address == address)))
         {
-            return; // The transport has not started, or nothing is new.
+            return; // The transport has not started, or the peer is this process, or the peer is already dialled at this address.
         }
 
         var link = context.Links.GetOrAdd(peer, isRouter: false);
@@ -57,6 +57,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     /// Whether a process of a node runs and could answer, although it may be starting, overloaded or frozen. False if its machine refuses
     /// the connection or is silent, or if another process answers there.
     /// </summary>
+    /// <remarks>The stream is checked a second time, because the node may have connected during the probe.</remarks>
     public async Task<bool> MayRunAsync(NodeId node) =>
         context.Links.Find(node) is { } link
         && (link.Session is not null
@@ -76,14 +77,15 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             return null;
         }
 
-        if (link.Session is { } stands && stands.Remote.Name == first.Name)
+        // If the earlier process still has a stream, ping it there.
+        if (link.Session is { } openStream && openStream.Remote.Name == first.Name)
         {
-            if (await stands.AnswersAsync(context.Options.ResponseTimeout))
+            if (await openStream.AnswersAsync(context.Options.ResponseTimeout))
             {
                 return first;
             }
 
-            if (!stands.Ended.IsCompleted)
+            if (!openStream.Ended.IsCompleted)
             {
                 throw NotYet();
             }
@@ -102,18 +104,18 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     }
 
     // Keeps a stream to the peer open, with exponential backoff. Both nodes of a pair run this loop. After a stream has ended, the one with
-    // the lower name redials first (isMyPart), and the other waits longer, so that they rarely dial at once. A router always redials first.
+    // the lower name redials first, and the other waits longer, so that they rarely dial at once. A router always redials first.
     private async Task DialAsync(PeerLink link, Hello self)
     {
-        var isMyPart = self.IsRouter || self.Node.CompareTo(link.Peer) < 0;
+        var redialsFirst = self.IsRouter || self.Node.CompareTo(link.Peer) < 0;
         var pauseMs = 0;
         while (await PauseAsync(pauseMs))
         {
-            if (link.Session is { } stands)
+            if (link.Session is { } openStream)
             {
                 // The other side has connected, so wait until that stream ends.
-                await stands.Ended.Until(context.Stopping).Quietly();
-                pauseMs = isMyPart ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
+                await openStream.Ended.Until(context.Stopping).Quietly();
+                pauseMs = redialsFirst ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
                 continue;
             }
 
@@ -124,8 +126,9 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             try
             {
                 var address = link.Address ?? throw new FormatException("its RPC address is not known yet");
-                if (IsTaken(link.Occupant))
+                if (IsConnected(link.Occupant))
                 {
+                    // Another node is connected from this address, so dialling it would not reach the peer.
                     ports.Report(link, Presence.Doubtful);
                 }
                 else
@@ -154,7 +157,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             else if (NodeClock.Now.MsSince(started) > 1000)
             {
                 // The stream has lasted for a while, or the attempt itself took long, so the backoff starts again.
-                pauseMs = isMyPart ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
+                pauseMs = redialsFirst ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
             }
         }
     }
@@ -169,7 +172,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         {
             var nodes = context.Links.All.Where(static link => !link.IsRouter).ToList();
             var isAnybodyMissing = nodes.Count == 0 || nodes.Exists(static link => link.Session is null);
-            if (!isAnybodyMissing || IsTaken(occupant) || nodes.Exists(link => link.Address == contact.Address))
+            if (!isAnybodyMissing || IsConnected(occupant) || nodes.Exists(link => link.Address == contact.Address))
             {
                 continue; // No node is missing, or the node at this address is known, or another task tries the address.
             }
@@ -180,7 +183,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                 var session = await OpenAsync(address, self);
                 occupant = session.Remote.Node;
                 context.Log.FoundPeer(occupant, contact.Address);
-                Welcome(session, address);
+                AdoptStream(session, address);
             }
             catch (Exception e)
             {
@@ -193,8 +196,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         }
     }
 
-    /// <summary>The node at an address is already connected, so no other node can be there.</summary>
-    private bool IsTaken(NodeId occupant) => context.Links.Find(occupant)?.Session is not null;
+    /// <summary>Whether the node that was last found at an address has an open stream. No other node can then be at that address.</summary>
+    private bool IsConnected(NodeId occupant) => context.Links.Find(occupant)?.Session is not null;
 
     /// <summary>Returns false if the transport is stopping.</summary>
     private async Task<bool> PauseAsync(int ms)
@@ -217,7 +220,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         }
 
         link.Occupant = session.Remote.Node;
-        Welcome(session, address);
+        AdoptStream(session, address);
         throw new HandshakeException(
             $"node {session.Remote.Node} answers there, not node {link.Peer}: check the addresses in --initial-cluster or --join");
     }
@@ -270,7 +273,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     }
 
     /// <summary>Runs a stream to a node that answered while the dialler was searching for another one.</summary>
-    private void Welcome(PeerSession session, string address)
+    private void AdoptStream(PeerSession session, string address)
     {
         var link = context.Links.GetOrAdd(session.Remote.Node, isRouter: false);
         link.Address = address;
@@ -298,15 +301,16 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             return false;
         }
 
-        var requesting = RequestAsync();
-        context.Own(requesting);
-        await ((Task)requesting).Within(context.Options.ResponseTimeout).Quietly();
-        return !requesting.IsCompleted || await requesting;
+        var identifying = IdentifyAsync();
+        context.Own(identifying);
+        await ((Task)identifying).Within(context.Options.ResponseTimeout).Quietly();
+        return !identifying.IsCompleted || await identifying;
 
         // Tries the handshake several times. A proxy without a process behind it closes every connection, whereas a process that resumes
         // after a pause may close only one.
-        async Task<bool> RequestAsync()
+        async Task<bool> IdentifyAsync()
         {
+            // Only a doubtful failure is retried. A timeout (presence null) counts as a process that may run.
             for (var left = DoubtfulAttempts; ;)
             {
                 try
@@ -314,7 +318,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                     var session = await ShakeHandsAsync(address, await context.Self);
                     if (isExpected(session.Remote))
                     {
-                        Welcome(session, address);
+                        AdoptStream(session, address);
                         return true;
                     }
 

@@ -14,7 +14,7 @@ internal sealed class FrameSplitter(ulong clusterId)
 
     private readonly PeerFrame _part = new();
     private readonly Wire.Protos.PeerFrame _encoded = new();
-    private int _bytes;
+    private int _partBytes;
 
     /// <summary>
     /// Sends everything in <paramref name="frame"/>. Each part waits until the receiver has taken most of the one before. So only
@@ -42,43 +42,43 @@ internal sealed class FrameSplitter(ulong clusterId)
         _part.Report = frame.Report;
         foreach (var envelope in frame.Messages)
         {
-            await MakeRoom(PeerFrame.ApproximateBytes(envelope.Message), stream);
+            await SendPartIfFull(PeerFrame.ApproximateBytes(envelope.Message), stream);
             _part.Messages.Add(envelope);
         }
 
         foreach (var register in frame.Registers)
         {
-            await MakeRoom(register.Cost, stream);
+            await SendPartIfFull(register.Cost, stream);
             _part.Registers.Add(register);
         }
 
         foreach (var reply in frame.Replies)
         {
-            await MakeRoom(PeerFrame.ApproximateBytes(reply), stream);
+            await SendPartIfFull(PeerFrame.ApproximateBytes(reply), stream);
             _part.Replies.Add(reply);
         }
 
         foreach (var request in frame.Requests)
         {
-            await MakeRoom(PeerFrame.ApproximateBytes(request), stream);
+            await SendPartIfFull(PeerFrame.ApproximateBytes(request), stream);
             _part.Requests.Add(request);
         }
 
         foreach (var gossip in frame.Gossip)
         {
-            await MakeRoom(gossip.Length, stream);
+            await SendPartIfFull(gossip.Length, stream);
             _part.Gossip.Add(gossip);
         }
 
         foreach (var move in frame.Moves)
         {
-            await MakeRoom(move.Message.Length, stream);
+            await SendPartIfFull(move.Message.Length, stream);
             _part.Moves.Add(move);
         }
 
         foreach (var publication in frame.Publications)
         {
-            await MakeRoom(publication.Cost, stream);
+            await SendPartIfFull(publication.Cost, stream);
             _part.Publications.Add(publication);
         }
 
@@ -127,14 +127,14 @@ internal sealed class FrameSplitter(ulong clusterId)
     }
 
     // Counts an item towards the current part. If the item does not fit, the part is sent first, and the item begins the next one.
-    private async ValueTask MakeRoom(int bytes, RpcDuplex stream)
+    private async ValueTask SendPartIfFull(int bytes, RpcDuplex stream)
     {
-        if (_bytes > 0 && _bytes + bytes > FrameBytes)
+        if (_partBytes > 0 && _partBytes + bytes > FrameBytes)
         {
             await SendPart(stream);
         }
 
-        _bytes += bytes;
+        _partBytes += bytes;
     }
 
     private async ValueTask SendPart(RpcDuplex stream)
@@ -146,6 +146,6 @@ internal sealed class FrameSplitter(ulong clusterId)
             await stream.FlushAsync();
         }
 
-        _bytes = 0;
+        _partBytes = 0;
     }
 }

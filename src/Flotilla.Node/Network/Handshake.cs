@@ -7,7 +7,7 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>The other process can't be a peer. The message gives the reason for both operators' logs.</summary>
+/// <summary>The other process can't be a peer. The message gives the reason, for the logs of both processes.</summary>
 internal class HandshakeException(string message) : Exception(message)
 {
     /// <summary>The RPC status with which the other process is refused.</summary>
@@ -58,7 +58,7 @@ internal static class Handshake
     {
         try
         {
-            await SayAsync(stream, self, guard, cancellation);
+            await SendHelloAsync(stream, self, guard, cancellation);
         }
         catch (RpcException over) when (over.Failure == RpcFailure.Closed)
         {
@@ -95,7 +95,7 @@ internal static class Handshake
         var remote = await ReceiveAsync(stream, cancellation);
         guard.Check(remote, self);
         await check(remote);
-        await SayAsync(stream, self, guard, cancellation);
+        await SendHelloAsync(stream, self, guard, cancellation);
         return remote;
     }
 
@@ -107,18 +107,27 @@ internal static class Handshake
     /// Why the other side's certificate does not fit its Hello; null if it does, and on a connection without TLS. A node may also
     /// speak as a router, which can do less.
     /// </summary>
-    public static string? Impostor(Hello remote, ConnectionSecurity security) =>
-        !security.IsTls
-            || (security.Identity is { Kind: IdentityKind.Node, Name: var name } && (remote.IsRouter || name == remote.Node.Value))
-            || (remote.IsRouter && security.Identity is { Kind: IdentityKind.Router })
-            ? null
-            : Mismatch(remote.IsRouter ? "router" : "node", remote.Node, security.Identity);
+    public static string? Impostor(Hello remote, ConnectionSecurity security)
+    {
+        if (!security.IsTls)
+        {
+            return null;
+        }
+
+        var fits = security.Identity switch
+        {
+            { Kind: IdentityKind.Node, Name: var name } => remote.IsRouter || name == remote.Node.Value,
+            { Kind: IdentityKind.Router } => remote.IsRouter,
+            _ => false,
+        };
+        return fits ? null : Mismatch(remote.IsRouter ? "router" : "node", remote.Node, security.Identity);
+    }
 
     private static string Mismatch(string kind, NodeId name, Identity? identity) =>
         $"it says that it is {kind} {name}, and its certificate names {identity?.ToString() ?? "nobody"}: "
             + $"make one with {ShellLine.Of($"flotilla cert {kind}", name.Value)}";
 
-    private static async Task SayAsync(RpcDuplex stream, Hello self, ClusterGuard guard, CancellationToken cancellation)
+    private static async Task SendHelloAsync(RpcDuplex stream, Hello self, ClusterGuard guard, CancellationToken cancellation)
     {
         var hello = self with { AssignedBootstrapId = guard.AssignedBootstrapId };
         stream.Write(PeerCodec.ToProto(new PeerFrame { ClusterId = self.ClusterId, Hello = hello }));

@@ -5,7 +5,10 @@ using Flotilla.Wire.Peers.Reports;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>Receives messages and changes of streams. The loops call it, so it must not block.</summary>
+/// <summary>
+/// Receives what other processes send, and learns when a stream (the connection to one of them) opens or ends. Event loops call these
+/// methods, so they must not block.
+/// </summary>
 internal interface IPeerEvents
 {
     /// <summary>The highest format level of the cluster's shards. Processes that can't read it are refused.</summary>
@@ -14,13 +17,13 @@ internal interface IPeerEvents
     /// <summary>Whether a name belongs to a node, so that no router may use it.</summary>
     bool IsNode(NodeId name);
 
-    /// <summary>All messages of one frame were passed on.</summary>
+    /// <summary>All messages of one frame were passed on, so the event loops that received them can be woken now.</summary>
     void OnAll();
 
     /// <summary>A Raft message has arrived.</summary>
     void OnMessage(Hello from, in PeerEnvelope envelope);
 
-    /// <summary>A message from another voter of a register epoch has arrived.</summary>
+    /// <summary>A message from another voter of a shard in mode quorum or async has arrived.</summary>
     /// <exception cref="PeerFormatException">The message can't be read; the stream is closed.</exception>
     void OnRegister(Hello from, in RegisterEnvelope envelope);
 
@@ -30,7 +33,7 @@ internal interface IPeerEvents
     /// <summary>An encoded gossip message has arrived.</summary>
     void OnGossip(Hello from, ReadOnlyMemory<byte> message);
 
-    /// <summary>A heartbeat of another node's loop has arrived. It replaces the heartbeats of the loop's quiet groups.</summary>
+    /// <summary>A heartbeat of another node's event loop has arrived. It stands for the heartbeats of the loop's idle groups.</summary>
     void OnHeartbeat(Hello from, uint loop);
 
     /// <summary>This process's event loop lag, in milliseconds. Other nodes are notified when it changes.</summary>

@@ -21,7 +21,7 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Asks which node listens at an address. Never throws.</summary>
-    /// <returns>The node; or null with a reason, and whether there may be a node that is still starting or too busy to answer.</returns>
+    /// <returns>The node, or null with a reason. <c>IsLate</c> means that a node may be there, but is starting or too busy.</returns>
     public static async Task<(NodeProbe? Node, string Reason, bool IsLate)> ProbeAsync(HostPort address, Credentials? credentials = null)
     {
         using var http = Machine.Current.HttpClient(Timeout, credentials);
@@ -32,26 +32,27 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
             if (answer.StatusCode == HttpStatusCode.ServiceUnavailable)
             {
                 var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, limit.Token);
-                return problem?.Node is { } waiting
-                    ? (
-                        new NodeProbe(new NodeId(waiting.Id), waiting.Rpc, waiting.Shard is { } shard ? new ShardId(shard) : null)
-                        {
-                            Waits = true,
-                        },
-                        "", false)
-                    : (null, problem?.Detail ?? "it serves nothing", true);
+                if (problem?.Node is not { } waiting)
+                {
+                    return (Node: null, Reason: problem?.Detail ?? "it serves nothing", IsLate: true);
+                }
+
+                // A node that waits to join a cluster serves nothing yet, but names itself in its refusal.
+                var probe = new NodeProbe(new NodeId(waiting.Id), waiting.Rpc, waiting.Shard is { } shard ? new ShardId(shard) : null);
+                return (Node: probe with { Waits = true }, Reason: "", IsLate: false);
             }
 
             var status = await answer.EnsureSuccessStatusCode().Content
                 .ReadFromJsonAsync(DocumentsJson.Default.StatusDocument, limit.Token);
             var rpc = status?.Nodes.FirstOrDefault(node => string.Equals(node.Id, status.Node, StringComparison.Ordinal))?.Rpc;
             return rpc is { Length: > 0 }
-                ? (new NodeProbe(new NodeId(status!.Node), rpc, null), "", false)
-                : (null, "no node of a shard answers there", false);
+                ? (Node: new NodeProbe(new NodeId(status!.Node), rpc, OnlyShard: null), Reason: "", IsLate: false)
+                : (Node: null, Reason: "no node of a shard answers there", IsLate: false);
         }
         catch (Exception e) when (e is HttpRequestException or OperationCanceledException or JsonException or NotSupportedException)
         {
-            return (null, e is HttpRequestException ? e.Message : "no node answers there", e is OperationCanceledException);
+            var reason = e is HttpRequestException ? e.Message : "no node answers there";
+            return (Node: null, Reason: reason, IsLate: e is OperationCanceledException);
         }
     }
 }

@@ -117,8 +117,9 @@ internal sealed class OutboundQueue(int maxBytes)
     }
 
     /// <summary>
-    /// Adds a publication. If a message does not fit, all queued messages are dropped with it, and only their number is sent. Questions and
-    /// answers stay, and need no limit: a node that does not answer gets no more questions.
+    /// Adds a publication. If a message does not fit, all queued messages are dropped with it, and only the last sequence number is sent.
+    /// Control publications (the questions and answers of <see cref="PubSubQuestions"/>) stay, and need no limit: a node that does not
+    /// answer gets no more questions.
     /// </summary>
     public void Add(in Publication publication)
     {
@@ -150,8 +151,12 @@ internal sealed class OutboundQueue(int maxBytes)
     /// <summary>
     /// Sets the memory use, the memory budget and the disk space that this node reports to the peer. Only the newest values are sent.
     /// </summary>
-    public void SetSpace(int percent, long budget, long diskSpace) =>
-        (_filling.MemoryPercent, _filling.MemoryBudget, _filling.DiskSpace) = ((uint)percent, (ulong)budget, (ulong)Math.Max(1, diskSpace));
+    public void SetSpace(int percent, long budget, long diskSpace)
+    {
+        _filling.MemoryPercent = (uint)percent;
+        _filling.MemoryBudget = (ulong)budget;
+        _filling.DiskSpace = (ulong)Math.Max(1, diskSpace); // On the wire, 0 means unknown.
+    }
 
     /// <summary>Adds a ping with this number.</summary>
     public void AddPing(ulong number) => _filling.Ping = number;
@@ -219,7 +224,7 @@ internal sealed class OutboundQueue(int maxBytes)
     private static void DropOldest<T>(List<T> messages, List<int> costs, ref int waiting, int bytes)
     {
         var freed = 0;
-        var gone = 0;
+        var dropped = 0;
         foreach (var cost in CollectionsMarshal.AsSpan(costs))
         {
             if (freed >= bytes)
@@ -228,12 +233,12 @@ internal sealed class OutboundQueue(int maxBytes)
             }
 
             freed += cost;
-            gone++;
+            dropped++;
         }
 
-        costs.RemoveRange(0, gone);
-        messages.RemoveRange(0, gone);
+        costs.RemoveRange(0, dropped);
+        messages.RemoveRange(0, dropped);
         AddToWaitingBytes(ref waiting, -freed);
-        NodeMetrics.MessagesDropped.Add(gone);
+        NodeMetrics.MessagesDropped.Add(dropped);
     }
 }

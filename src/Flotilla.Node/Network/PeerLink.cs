@@ -48,7 +48,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>The process of the open stream, or of the last one; null before the first.</summary>
     public Hello? Last => _last;
 
-    /// <summary>The thumbprint of the own certificate with which the open stream began; null without TLS.</summary>
+    /// <summary>The thumbprint of the certificate that this process presented when the open stream began; null without TLS.</summary>
     public string? Shown { get; set; }
 
     /// <summary>The last reason why the peer can't be reached; null once a stream has opened.</summary>
@@ -58,8 +58,8 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     public bool IsDialled => Volatile.Read(ref _dialling) != 0;
 
     /// <summary>
-    /// Records why the peer can't be reached, and returns true if the reason is new. A machine that is powered off alternates between two
-    /// reasons: no answer, and no route.
+    /// Records why the peer can't be reached, and returns true if the reason is new, and so worth logging. Several reasons are remembered,
+    /// because a machine that is powered off alternates between two: no answer, and no route.
     /// </summary>
     public bool Complain(string reason)
     {
@@ -109,8 +109,8 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     }
 
     /// <summary>
-    /// Returns why a new stream may not replace the open one, or null if it may. A restarted process may. Another data directory
-    /// may not while the first process lives. Otherwise the two would replace each other in turn, and neither could work.
+    /// Returns why a new stream may not replace the open one, or null if it may. A restarted process may replace it. A process with
+    /// another data directory may not while the stream is open, because the two would replace each other in turn, and neither could work.
     /// </summary>
     public string? Refusal(Hello remote) => Refusal(Session, remote);
 

@@ -3,7 +3,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;
 
-/// <content>Passes on what the other side sends.</content>
+/// <content>Reads the frames that the peer sends, and passes their contents to <see cref="IPeerEvents"/>.</content>
 internal sealed partial class PeerSession
 {
     private async Task ReceiveAsync()
@@ -20,7 +20,8 @@ internal sealed partial class PeerSession
         }
     }
 
-    private void Answer(ulong ping, ulong pong, ulong clockMs)
+    // Completes the wait for this side's newest ping, and answers the peer's ping. The number 0 means that the frame has none.
+    private void HandlePingAndPong(ulong ping, ulong pong, ulong clockMs)
     {
         if (ping == 0 && pong == 0)
         {
@@ -56,6 +57,7 @@ internal sealed partial class PeerSession
             throw new PeerFormatException($"a frame of cluster {frame.ClusterId:x16} came on a stream of cluster {_clusterId:x16}");
         }
 
+        // A field of 0 means that the frame does not report the value.
         if (frame.MemoryPercent > 0)
         {
             Volatile.Write(ref _memoryBudget, (long)Math.Min(frame.MemoryBudget, long.MaxValue));
@@ -65,11 +67,12 @@ internal sealed partial class PeerSession
 
         if (frame.LoopLagMs > 0)
         {
+            // The peer sends a lag of 0 as 1, because 0 would mean "not reported".
             _loopLag = frame.LoopLagMs == 1 ? 0 : (int)Math.Min(frame.LoopLagMs, LoopLagMeter.LongestMs);
             _events.OnLoopLag(Remote, _loopLag);
         }
 
-        Answer(frame.Ping, frame.Pong, frame.ClockMs);
+        HandlePingAndPong(frame.Ping, frame.Pong, frame.ClockMs);
         foreach (var loop in frame.Heartbeats)
         {
             _events.OnHeartbeat(Remote, loop);

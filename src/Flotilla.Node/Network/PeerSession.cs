@@ -7,8 +7,9 @@ using Flotilla.Wire.Rpc;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// One open stream between two processes. One task sends everything that waits in one flush, and one task receives. When the stream
-/// ends, sent requests are unclear, and the others certainly not sent. Thread-safe.
+/// One open connection (a stream) between this process and a peer. One task sends everything that is queued in one flush, and another task
+/// receives. The session also matches forwarded requests with their answers. When the stream ends, the outcome of the requests that were
+/// sent is unknown, and the others are reported as not sent. Thread-safe.
 /// </summary>
 internal sealed partial class PeerSession : IPublicationStream
 {
@@ -32,7 +33,7 @@ internal sealed partial class PeerSession : IPublicationStream
     private ulong _lastCall;
     private bool _closed;
     private bool _sendingReplies;
-    private volatile bool _dirty;
+    private volatile bool _dirty; // Something was queued since the sending task was last woken.
     private long _lastHeardUs;
     private long _lastSentUs;
     private long _suspectedAtUs;
@@ -61,7 +62,7 @@ internal sealed partial class PeerSession : IPublicationStream
     /// <summary>The process at the other end.</summary>
     public Hello Remote { get; }
 
-    /// <summary>The process with the lower id has opened this stream.</summary>
+    /// <summary>The process with the lower id has opened this stream. If both sides dial at once, this is the one to keep.</summary>
     public bool IsPreferred { get; init; }
 
     /// <summary>The other side's certificate was revoked since the stream began.</summary>
@@ -89,11 +90,15 @@ internal sealed partial class PeerSession : IPublicationStream
     public Instant LastHeard => new(Volatile.Read(ref _lastHeardUs));
 
     /// <summary>
-    /// Nothing has arrived for this many milliseconds, or longer while one of the two processes is overloaded: a new connection would
-    /// only make more work.
+    /// Whether nothing has arrived for this many milliseconds. While the event loops of either process lag, a longer silence is tolerated,
+    /// because a new connection would only add to the overload.
     /// </summary>
-    public bool IsSilent(double ms) =>
-        NodeClock.Now.MsSince(LastHeard) > Math.Max(ms, Math.Min(4 * Math.Max(_loopLag, _events.LoopLagMs), MaxSilenceMs));
+    public bool IsSilent(double ms)
+    {
+        var silenceMs = NodeClock.Now.MsSince(LastHeard);
+        var excusedMs = Math.Min(4 * Math.Max(_loopLag, _events.LoopLagMs), MaxSilenceMs);
+        return silenceMs > Math.Max(ms, excusedMs);
+    }
 
     /// <summary>Nothing has arrived since a request waited for an answer in vain.</summary>
     public bool IsSuspect => Volatile.Read(ref _suspectedAtUs) > Volatile.Read(ref _lastHeardUs);
@@ -146,8 +151,8 @@ internal sealed partial class PeerSession : IPublicationStream
     public void Enqueue(in CallReply reply) => Queue(reply, static (queue, reply) => queue.Add(reply));
 
     /// <summary>
-    /// Sends what was queued since the last call, on this thread. If another thread already sends, that one continues with it. An
-    /// <see cref="EventLoop"/> sends once in its pass, after the step.
+    /// Sends what was queued since the last call, on this thread. If another thread is already sending, that thread sends this too. On an
+    /// <see cref="EventLoop"/> the flush is put off until later in the loop's pass, so that one frame carries all that the pass has queued.
     /// </summary>
     public void FlushIfDirty()
     {
@@ -159,21 +164,21 @@ internal sealed partial class PeerSession : IPublicationStream
     }
 
     /// <summary>Sends an answer to a request of the other side. It is dropped if the session has ended.</summary>
-    public void Reply(in CallReply reply) => Say(reply, static (queue, reply) => queue.Add(reply));
+    public void Reply(in CallReply reply) => QueueAndFlush(reply, static (queue, reply) => queue.Add(reply));
 
     /// <summary>Sends a gossip message. It may be dropped.</summary>
-    public void SendGossip(ReadOnlyMemory<byte> message) => Say(message, static (queue, message) => queue.AddGossip(message));
+    public void SendGossip(ReadOnlyMemory<byte> message) => QueueAndFlush(message, static (queue, message) => queue.AddGossip(message));
 
     /// <summary>Sends a message about a move. It may be dropped.</summary>
-    public void SendMove(in MoveEnvelope move) => Say(move, static (queue, move) => queue.AddMove(move));
+    public void SendMove(in MoveEnvelope move) => QueueAndFlush(move, static (queue, move) => queue.AddMove(move));
 
     /// <inheritdoc/>
     public void Enqueue(in Publication publication) => Queue(publication, static (queue, publication) => queue.Add(publication));
 
     /// <summary>Sends a heartbeat of one of this process's loops. It may be dropped.</summary>
-    public void SendHeartbeat(uint loop) => Say(loop, static (queue, loop) => queue.AddHeartbeat(loop));
+    public void SendHeartbeat(uint loop) => QueueAndFlush(loop, static (queue, loop) => queue.AddHeartbeat(loop));
 
-    /// <summary>Tells the other side how full this node's memory and disk are, if that has changed.</summary>
+    /// <summary>Tells the peer how full this node's memory and disk are. A change of the disk space by up to 1/32 is not sent.</summary>
     public void ReportSpace(int percent, long budget, long diskSpace)
     {
         lock (_gate)
@@ -192,10 +197,10 @@ internal sealed partial class PeerSession : IPublicationStream
 
     /// <summary>Requests the other side's report. Older releases do not answer.</summary>
     /// <param name="from">The start of the report's history, in Unix seconds; above 0.</param>
-    public void RequestReport(long from) => Say((ulong)from, static (queue, from) => queue.RequestReport(from));
+    public void RequestReport(long from) => QueueAndFlush((ulong)from, static (queue, from) => queue.RequestReport(from));
 
     /// <summary>Answers with this node's report.</summary>
-    public void SendReport(NodeReport report) => Say(report, static (queue, report) => queue.SetReport(report));
+    public void SendReport(NodeReport report) => QueueAndFlush(report, static (queue, report) => queue.SetReport(report));
 
     /// <summary>The approximate bytes that wait to be sent.</summary>
     public long QueuedBytes
@@ -214,7 +219,7 @@ internal sealed partial class PeerSession : IPublicationStream
     {
         if (NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _lastSentUs))) > JustSentMs)
         {
-            Say(0, static (queue, _) => queue.Pulse());
+            QueueAndFlush(0, static (queue, _) => queue.Pulse());
         }
     }
 
@@ -247,8 +252,8 @@ internal sealed partial class PeerSession : IPublicationStream
     }
 
     /// <summary>
-    /// Forwards a request under a number of this session. If the queue is full, the request completes as not sent. With
-    /// <paramref name="more"/> it does not wake the sender; <see cref="FlushIfDirty"/> does.
+    /// Forwards a request, with an id that is unique in this session. If the queue is full, the request completes as not sent. Pass
+    /// <paramref name="more"/> if further requests follow: the sending task is then woken only by <see cref="FlushIfDirty"/>.
     /// </summary>
     public ValueTask<Forwarded> ForwardAsync(AwaitedReply call, in CallRequest request, bool more = false)
     {
@@ -285,10 +290,10 @@ internal sealed partial class PeerSession : IPublicationStream
         return call.Result;
     }
 
-    /// <summary>Completes as unclear the requests for which <paramref name="giveUp"/> returns true.</summary>
+    /// <summary>Completes the requests for which <paramref name="giveUp"/> returns true, with an unknown outcome.</summary>
     public void Sweep(Func<PeerSession, AwaitedReply, bool> giveUp)
     {
-        List<AwaitedReply>? gone = null;
+        List<AwaitedReply>? abandoned = null;
         lock (_gate)
         {
             if (_forwards.Count == 0)
@@ -302,13 +307,13 @@ internal sealed partial class PeerSession : IPublicationStream
                 if (giveUp(this, call))
                 {
                     _forwards.Remove(id);
-                    (gone ??= []).Add(call);
+                    (abandoned ??= []).Add(call);
                 }
             }
         }
 
         // A request that is still in the queue will be sent anyway, so it counts as sent.
-        gone?.ForEach(static call => call.Fail(ForwardOutcome.Unknown));
+        abandoned?.ForEach(static call => call.Fail(ForwardOutcome.Unknown));
     }
 
     /// <summary>Runs until the stream ends. Never throws; returns the cause, or null for a clean end.</summary>
@@ -367,7 +372,7 @@ internal sealed partial class PeerSession : IPublicationStream
     }
 
     /// <summary>Adds something to the queue and sends it. Does nothing if the session has ended.</summary>
-    private void Say<T>(T what, Action<OutboundQueue, T> add)
+    private void QueueAndFlush<T>(T what, Action<OutboundQueue, T> add)
     {
         Queue(what, add);
         FlushIfDirty();
@@ -439,10 +444,11 @@ internal sealed partial class PeerSession : IPublicationStream
                 _signal.Set(); // This task sends the rest next.
             }
 
-            if (_events.LoopLagMs is var late && late != _reportedLoopLag)
+            var lagMs = _events.LoopLagMs;
+            if (lagMs != _reportedLoopLag)
             {
-                frame.LoopLagMs = (uint)Math.Max(1, late);
-                _reportedLoopLag = late;
+                frame.LoopLagMs = (uint)Math.Max(1, lagMs); // On the wire, 0 means unchanged.
+                _reportedLoopLag = lagMs;
             }
 
             frame.ClockMs = frame.Pong > 0 ? (ulong)NodeClock.Read().WallMs : 0;

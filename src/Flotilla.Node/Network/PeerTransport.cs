@@ -9,9 +9,10 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// Keeps one stream between each pair of processes. A process connects at once to each node that it learns of. When a stream ends, the
-/// node with the lower id connects again, and the other one only if no stream comes. Routers always connect themselves. Any process of
-/// this cluster is accepted. Messages of replicas are dropped if the peer has no stream. Thread-safe.
+/// The network between the processes of a cluster. It keeps one long-lived connection, called a stream, between each pair of processes.
+/// <para>A process connects at once to each node that it learns of. When a stream ends, the node with the lower id connects again, and the
+/// other one only if no stream comes. Routers always connect themselves. Any process of this cluster is accepted. Messages of replicas are
+/// dropped if the peer has no stream. Thread-safe.</para>
 /// </summary>
 internal sealed class PeerTransport : IAsyncDisposable
 {
@@ -98,7 +99,7 @@ internal sealed class PeerTransport : IAsyncDisposable
     public void Send(List<OutboundMessage> messages)
     {
         var links = _context.Links;
-        RegisterMessage? encoded = null;
+        RegisterMessage? lastEncoded = null;
         ReadOnlyMemory<byte> bytes = default;
         foreach (var message in messages)
         {
@@ -113,10 +114,10 @@ internal sealed class PeerTransport : IAsyncDisposable
                 continue;
             }
 
-            if (!ReferenceEquals(register, encoded))
+            if (!ReferenceEquals(register, lastEncoded))
             {
                 // A request to all voters comes several times in a row, and is encoded once.
-                (encoded, bytes) = (register, RegisterMessageCodec.Encode(register));
+                (lastEncoded, bytes) = (register, RegisterMessageCodec.Encode(register));
             }
 
             session.Enqueue(message.ReceiverIncarnation, new RegisterEnvelope(message.Group, bytes));

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Buffers.Binary;
 using System.Collections.Concurrent;
 using Flotilla.Raft;
 using Flotilla.Wire.Peers;
@@ -22,21 +21,24 @@ internal sealed partial class PubSubBroadcast
     /// </summary>
     internal const int ChecksOfSilentPublisher = 30;
 
-    private const int AtOnce = 1000;
+    /// <summary>The most arrivals that one run of <see cref="Deliver"/> passes on.</summary>
+    private const int ArrivalsPerRun = 1000;
+
+    /// <summary>The pause of the delivery task while it is idle, and how long after the last question it becomes idle.</summary>
     private const double RestMs = 1000;
 
     private readonly Lock _receiving = new();
     private readonly Publishers _publishers = new();
     private readonly ConcurrentQueue<Arrival> _waiting = new();
     private long _waitingBytes;
-    private volatile bool _isLastMiss; // A report of missing messages is queued, and no message is queued behind it.
+    private volatile bool _isLossReportLast; // A report of missing messages is queued, and no message is queued behind it.
     private volatile bool _hasMissed; // A subscriber may have missed a message since the last CloseMissed.
 
     // Only the delivery task uses these.
-    private readonly Dictionary<IPublicationStream, Incoming> _incoming = [];
+    private readonly Dictionary<IPublicationStream, IncomingPublications> _incoming = [];
     private readonly List<Question> _done = [];
     private Instant _checkedAt;
-    private Instant? _lostUntil; // Messages published before this have found no listener.
+    private Instant? _lostUntil; // Messages published before this time were lost, because no subscribers were set yet.
 
     /// <summary>A stream has ended, and nothing is received on it any more.</summary>
     public void Part(IPublicationStream stream)
@@ -59,21 +61,21 @@ internal sealed partial class PubSubBroadcast
 
         if (publication.Kind == PublicationKind.Note)
         {
-            _hear?.Invoke(publication.Message);
+            _onNote?.Invoke(publication.Message);
         }
 
         lock (_receiving)
         {
             var isMessage = _publishers.Take(from.Remote, publication, out var missing);
-            Report(missing, TimeSpan.FromMilliseconds(Math.Min(publication.QuietMs, int.MaxValue)));
+            ReportLoss(missing, TimeSpan.FromMilliseconds(Math.Min(publication.QuietMs, int.MaxValue)));
             if (isMessage && Volatile.Read(ref _waitingBytes) + publication.Cost > MaxWaitingBytes)
             {
-                Report($"too many messages of node {from.Remote.Node} came at once");
+                ReportLoss($"too many messages of node {from.Remote.Node} came at once");
             }
             else if (isMessage)
             {
                 Interlocked.Add(ref _waitingBytes, publication.Cost);
-                _isLastMiss = false;
+                _isLossReportLast = false;
                 Queue(new Arrival(from, publication));
             }
         }
@@ -93,42 +95,46 @@ internal sealed partial class PubSubBroadcast
         {
             while (_publishers.FindAbsent(now) is { } missing)
             {
-                Report(missing);
+                ReportLoss(missing);
             }
         }
 
         var count = 0;
-        for (; count < AtOnce && _waiting.TryDequeue(out var next); count++)
+        for (; count < ArrivalsPerRun && _waiting.TryDequeue(out var next); count++)
         {
-            Pass(next, subscribers);
+            HandleArrival(next, subscribers);
         }
 
-        var isDue = now.MsSince(_checkedAt) >= PubSubQuestions.CheckMs;
-        var holds = false;
+        var isCheckDue = now.MsSince(_checkedAt) >= PubSubQuestions.CheckMs;
+        var awaitsRelease = false;
         foreach (var (stream, incoming) in _incoming)
         {
-            if (isDue && incoming.CountSilence(stream.LastHeard) >= ChecksOfSilentPublisher)
+            if (isCheckDue && incoming.CountSilence(stream.LastHeard) >= ChecksOfSilentPublisher)
             {
                 incoming.GiveUp($"node {stream.Remote.Node} fell silent while messages were under way");
                 _hasMissed = true;
             }
 
-            holds |= incoming.Holds;
+            awaitsRelease |= incoming.Holds;
         }
 
         CloseMissed();
         double pauseMs;
         lock (_sending)
         {
-            if (isDue)
+            if (isCheckDue)
             {
                 _checkedAt = now;
                 _questions.Check(_done);
             }
 
             // The task stays awake for a while, so that not every question has to wake it.
-            _rests = now.MsSince(_requestedAt) > RestMs && !_questions.Any && !holds;
-            pauseMs = count == AtOnce ? 0 : _rests ? RestMs : PubSubQuestions.CheckMs - now.MsSince(_checkedAt);
+            _isIdle = now.MsSince(_requestedAt) > RestMs && !_questions.Any && !awaitsRelease;
+            pauseMs = _isIdle ? RestMs : PubSubQuestions.CheckMs - now.MsSince(_checkedAt);
+            if (count == ArrivalsPerRun)
+            {
+                pauseMs = 0; // More arrivals may be waiting.
+            }
         }
 
         _done.ForEach(Finish);
@@ -147,12 +153,12 @@ internal sealed partial class PubSubBroadcast
         _delivery.Wake();
     }
 
-    /// <summary>Reports missing messages in their place among the others. Several reports in a row are one.</summary>
-    private void Report(string? missing, TimeSpan age = default)
+    /// <summary>Queues a report of missing messages, in order with the messages. Consecutive reports are merged into one.</summary>
+    private void ReportLoss(string? missing, TimeSpan age = default)
     {
-        if (missing is not null && !_isLastMiss)
+        if (missing is not null && !_isLossReportLast)
         {
-            _isLastMiss = age == default; // A report with an age does not concern all subscribers.
+            _isLossReportLast = age == default; // A report with an age does not concern all subscribers.
             Queue(new Arrival(null, null, missing, age));
         }
     }
@@ -183,11 +189,11 @@ internal sealed partial class PubSubBroadcast
         }
     }
 
-    private void Pass(in Arrival arrival, ISubscribers? subscribers)
+    private void HandleArrival(in Arrival arrival, ISubscribers? subscribers)
     {
         if (arrival.From is not { } from)
         {
-            _isLastMiss &= arrival.Age != default; // Before the call, so that the report covers all losses until then.
+            _isLossReportLast &= arrival.Age != default; // Before the call, so that the report covers all losses until then.
             Miss(arrival.Missing!, arrival.Age, subscribers);
         }
         else if (arrival.Publication is not { } publication)
@@ -205,7 +211,7 @@ internal sealed partial class PubSubBroadcast
         }
         else
         {
-            Control(from, publication, subscribers);
+            HandleControl(from, publication, subscribers);
         }
     }
 
@@ -215,9 +221,14 @@ internal sealed partial class PubSubBroadcast
         {
             subscribers.Miss(reason, age);
         }
-        else if (NodeClock.Now.PlusMs(-age.TotalMilliseconds) is var until && (_lostUntil is not { } known || until > known))
+        else
         {
-            _lostUntil = until;
+            // Remember the latest loss, for Deliver to report once subscribers are set.
+            var until = NodeClock.Now.PlusMs(-age.TotalMilliseconds);
+            if (_lostUntil is not { } known || until > known)
+            {
+                _lostUntil = until;
+            }
         }
     }
 
@@ -239,12 +250,13 @@ internal sealed partial class PubSubBroadcast
         }
         else
         {
+            // A held message: it is queued for the subscribers, who see it only when its publisher releases it.
             var batch = IncomingOf(from).Open ??= new HeldBatch();
             batch.Counts.Add(subscribers.Take(message, batch.Release.Task));
         }
     }
 
-    private void Control(IPublicationStream from, in Publication publication, ISubscribers? subscribers)
+    private void HandleControl(IPublicationStream from, in Publication publication, ISubscribers? subscribers)
     {
         var incoming = IncomingOf(from);
         var number = publication.Number;
@@ -293,85 +305,10 @@ internal sealed partial class PubSubBroadcast
 
     private static string TooLateFor(IPublicationStream stream) => $"this node answered node {stream.Remote.Node} too late";
 
-    private Incoming IncomingOf(IPublicationStream stream) =>
-        _incoming.TryGetValue(stream, out var known) ? known : _incoming[stream] = new Incoming();
+    private IncomingPublications IncomingOf(IPublicationStream stream) =>
+        _incoming.TryGetValue(stream, out var known) ? known : _incoming[stream] = new IncomingPublications();
 
     /// <summary>A publication, the end of a stream (<c>Publication</c> is null), or a report of a loss (<c>From</c> is null).</summary>
     private readonly record struct Arrival(
         IPublicationStream? From, Publication? Publication, string? Missing = null, TimeSpan Age = default);
-
-    /// <summary>The held messages of one question.</summary>
-    private sealed class HeldBatch
-    {
-        public List<int> Counts { get; } = [];
-
-        public TaskCompletionSource<string?> Release { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
-
-        public bool HasSubscribers => Counts.Exists(static count => count > 0);
-    }
-
-    /// <summary>The unfinished work of one stream: held messages, and parts of a question or answer.</summary>
-    private sealed class Incoming
-    {
-        private Instant _heard;
-        private int _silentChecks;
-
-        /// <summary>The messages whose question has not come yet.</summary>
-        public HeldBatch? Open { get; set; }
-
-        /// <summary>The messages that wait for their release, by the number of their question.</summary>
-        public Dictionary<ulong, HeldBatch> Held { get; } = [];
-
-        public ArrayBufferWriter<byte>? Parts { get; set; }
-
-        /// <summary>Subscribers may be waiting for a release.</summary>
-        public bool Holds => Held.Count > 0 || Open is { Release.Task.IsCompleted: false };
-
-        /// <summary>Counts this check, and returns for how many checks in a row messages were held and nothing arrived.</summary>
-        public int CountSilence(Instant heard)
-        {
-            (_silentChecks, _heard) = (Holds && heard == _heard ? _silentChecks + 1 : 0, heard);
-            return _silentChecks;
-        }
-
-        /// <summary>Marks the held messages as missed for their subscribers, even if a release still arrives.</summary>
-        public void GiveUp(string reason)
-        {
-            foreach (var batch in Held.Values.Append(Open))
-            {
-                batch?.Release.TrySetResult(reason);
-            }
-
-            Held.Clear();
-        }
-
-        /// <summary>
-        /// Holds the open messages and returns their subscriber counts. An empty answer (no subscribers) gets no release.
-        /// </summary>
-        public ReadOnlyMemory<byte> Hold(ulong number)
-        {
-            (var batch, Open) = (Open, null);
-            if (batch is not { HasSubscribers: true })
-            {
-                return default;
-            }
-
-            Held[number] = batch;
-            var bytes = new byte[batch.Counts.Count * sizeof(int)];
-            for (var i = 0; i < batch.Counts.Count; i++)
-            {
-                BinaryPrimitives.WriteInt32LittleEndian(bytes.AsSpan(i * sizeof(int)), batch.Counts[i]);
-            }
-
-            return bytes;
-        }
-
-        /// <summary>Joins the last bytes of a question or answer with its parts.</summary>
-        public ReadOnlyMemory<byte> Whole(ReadOnlyMemory<byte> last)
-        {
-            (var parts, Parts) = (Parts, null);
-            parts?.Write(last.Span);
-            return parts?.WrittenMemory ?? last;
-        }
-    }
 }

@@ -7,6 +7,9 @@ namespace Flotilla.Node.Network;
 
 /// <summary>
 /// Pub/sub between nodes: sends the messages that clients publish here to all connected nodes, and delivers those of other nodes.
+/// <para>An ordered publish has two phases. First the messages are sent as <i>held</i>: they enter the subscribers' queues, but stay
+/// invisible. A <i>question</i> (<see cref="PubSubQuestions"/>) follows them, which each node answers with its subscriber counts. Then a
+/// <i>release</i> makes the messages visible. A stream is the connection to one node.</para>
 /// <see cref="Publishers"/> explains when subscribers learn that messages may be missing. Thread-safe.
 /// </summary>
 /// <remarks>
@@ -29,11 +32,11 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     private readonly TaskCompletionSource _allMet = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Task _start = Task.CompletedTask; // Completes when the other nodes are connected, or the wait for them has timed out.
     private volatile ISubscribers? _subscribers;
-    private volatile Action<ReadOnlyMemory<byte>>? _hear;
+    private volatile Action<ReadOnlyMemory<byte>>? _onNote;
     private ulong _published;
     private Instant _quietSince = ProcessStart();
     private Instant _requestedAt;
-    private bool _rests = true; // The delivery task is idle, and does not check questions.
+    private bool _isIdle = true; // The delivery task is idle, and does not check questions.
     private bool _hasEnded;
 
     /// <summary>Creates the broadcast over a node's open streams. A stream must leave that list before <see cref="Part"/>.</summary>
@@ -49,13 +52,13 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     /// <inheritdoc/>
     public void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear)
     {
-        (_hear, _subscribers) = (hear, subscribers);
+        (_onNote, _subscribers) = (hear, subscribers);
         _delivery.Wake();
     }
 
     /// <summary>Names the nodes that should connect after the start. Clients may have come before them.</summary>
     /// <param name="nodes">The other nodes of the cluster.</param>
-    /// <param name="timeout">Completes when publishers should wait for them no longer; null for as long as for a silent node.</param>
+    /// <param name="timeout">Completes when publishers should stop waiting for these nodes; null for the timeout of a silent node.</param>
     public void Expect(IEnumerable<NodeId> nodes, Task? timeout = null)
     {
         lock (_receiving)
@@ -150,7 +153,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     {
         lock (_receiving)
         {
-            Report(_publishers.Up(stream.Remote));
+            ReportLoss(_publishers.Up(stream.Remote));
         }
 
         if (Publishers.TakesPart(stream.Remote))
@@ -190,6 +193,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         done.ForEach(Finish);
     }
 
+    /// <summary>Whether the node's release answers questions.</summary>
     private static bool Answers(IPublicationStream stream) => stream.Remote.Release.Reads(FormatLevel.OrderedMessages);
 
     /// <summary>Subscribers may connect while the process still loads its data, long before this object exists.</summary>
@@ -211,11 +215,17 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
             }
 
             var first = _published + 1;
-            (_published, _quietSince) = (_published + (ulong)messages.Count, NodeClock.Now);
+            _published += (ulong)messages.Count;
+            _quietSince = NodeClock.Now;
             foreach (var stream in Receivers)
             {
-                var kind = isInOrder && Answers(stream) ? PublicationKind.Held : PublicationKind.Message;
-                kind = kind == PublicationKind.Held && _questions.IsBehind(stream) ? PublicationKind.Skipped : kind;
+                var kind = PublicationKind.Message;
+                if (isInOrder && Answers(stream))
+                {
+                    // A node that still owes an overdue answer is not asked, and gets only the channel names (rule 4).
+                    kind = _questions.IsBehind(stream) ? PublicationKind.Skipped : PublicationKind.Held;
+                }
+
                 for (var i = 0; i < messages.Count; i++)
                 {
                     var payload = kind == PublicationKind.Skipped ? default : messages[i].Payload;
@@ -241,9 +251,9 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     private Question Begin(bool holdsMessages)
     {
         _requestedAt = NodeClock.Now;
-        if (_rests)
+        if (_isIdle)
         {
-            _rests = false;
+            _isIdle = false;
             _delivery.Wake();
         }
 

@@ -115,6 +115,8 @@ internal sealed class Publishers
             return false; // A late arrival from a stream that was replaced.
         }
 
+        // There are two kinds of loss: a gap in the numbers (rule 3), or earlier processes of the node that were never connected here
+        // (rule 4). The second kind is reported with the publication that begins the stream, the only one that has QuietMs.
         missing = publication.Number > expected ? $"messages of node {from.Node} did not arrive"
             : known.HasUnknownPast && publication.QuietMs > 0 ? $"node {from.Node} was restarted" : null;
         (known.Number, known.HasUnknownPast) = (publication.Number, false);
@@ -194,6 +196,7 @@ internal sealed class Publishers
 
         /// <summary>Whether no other process of the node can have been between this one and a later one.</summary>
         public bool IsFollowedBy(Hello next) =>
+            // Boot numbers count the starts of one data directory, so a new directory begins with 1.
             next.BootNumber == (next.Incarnation == process.Incarnation ? process.BootNumber + 1 : 1);
     }
 }

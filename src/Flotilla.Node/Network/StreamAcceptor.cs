@@ -5,7 +5,7 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>Decides whether a process that has dialled this one may connect, and serves its stream. Thread-safe.</summary>
+/// <summary>Decides whether a process that has dialled this one may connect, and serves its connection (stream). Thread-safe.</summary>
 internal sealed class StreamAcceptor(TransportContext context, StreamRunner streams, Dialler dialler)
 {
     private readonly Complaints _refusals = new();
@@ -71,8 +71,9 @@ internal sealed class StreamAcceptor(TransportContext context, StreamRunner stre
 
         if (remote.Node == self.Node)
         {
+            // A process with this node's name runs either on a copy of this data directory, or with a wrong --node-id.
             throw self.Name.Judge(remote.Name) == Newcomer.CheckTheOther
-                ? IsSecond(self)
+                ? SecondProcessRefusal(self)
                 : new HandshakeException($"it calls itself {remote.Node}, which is this node's own id: two processes may not share one");
         }
 
@@ -83,18 +84,18 @@ internal sealed class StreamAcceptor(TransportContext context, StreamRunner stre
 
         // The other node has dialled although that is this node's role, and a stream is already open. Replacing that stream would abort its
         // requests. A restarted process, however, needs a new stream.
-        if (!remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && context.Links.Find(remote.Node)?.Session is { } stands
-            && stands.Remote.Name == remote.Name && stands.Remote.BootNumber == remote.BootNumber)
+        if (!remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && context.Links.Find(remote.Node)?.Session is { } open
+            && open.Remote.Name == remote.Name && open.Remote.BootNumber == remote.BootNumber)
         {
             throw new NotYetException($"a stream with node {remote.Node} is already open") { IsRoutine = true };
         }
 
         if (await dialler.FindTwinAsync(remote) is { } twin)
         {
-            throw IsSecond(twin);
+            throw SecondProcessRefusal(twin);
         }
 
-        HandshakeException IsSecond(Hello first) => new SecondProcessException(
+        HandshakeException SecondProcessRefusal(Hello first) => new SecondProcessException(
             $"two processes run node {remote.Node} from copies of one data directory ({remote.Incarnation.Value:x16}): "
             + $"one answers at {first.Rpc}, the other one, which came second, says that it is at {remote.Rpc} "
             + $"(it called from {stream.Target}). The second one stops. If it is the one to keep, stop the other one first; "

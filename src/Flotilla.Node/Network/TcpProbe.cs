@@ -4,7 +4,7 @@ using Flotilla.Raft.Identity;
 
 namespace Flotilla.Node.Network;
 
-/// <summary>A bare connect, to tell a process that is gone from one that is only slow.</summary>
+/// <summary>Opens and closes a TCP connection, to tell a process that is gone from one that is only slow.</summary>
 internal static class TcpProbe
 {
     /// <summary>The number of connects to a silent machine. The kernel would retransmit a lost packet only after a second.</summary>
@@ -15,9 +15,14 @@ internal static class TcpProbe
     /// <summary>True if the host answered that nobody listens there.</summary>
     public static async Task<bool> IsRefusedAsync(string? address, CancellationToken cancellation)
     {
-        var attempt = HostPort.TryParse(address, out var target, out _) ? ConnectAsync(target, Timeout) : null;
-        await (attempt ?? Task.CompletedTask).Until(cancellation).Quietly();
-        return attempt is { IsCompleted: true } && await attempt == Presence.Absent;
+        if (!HostPort.TryParse(address, out var target, out _))
+        {
+            return false;
+        }
+
+        var attempt = ConnectAsync(target, Timeout);
+        await ((Task)attempt).Until(cancellation).Quietly();
+        return attempt.IsCompleted && await attempt == Presence.Absent;
     }
 
     /// <summary>
@@ -32,6 +37,7 @@ internal static class TcpProbe
 
     private static async Task<Presence> ProbeAsync(HostPort target, TimeSpan timeout)
     {
+        // The attempts start at even intervals until one has ended. Each gets the rest of the timeout, so all time out together.
         var attempts = new List<Task<Presence?>>();
         for (var left = Attempts; left > 0 && !attempts.Exists(static attempt => attempt.IsCompleted); left--)
         {
@@ -47,7 +53,7 @@ internal static class TcpProbe
             }
         }
 
-        return Presence.Absent;
+        return Presence.Absent; // Every attempt has timed out, so the machine counts as down.
     }
 
     /// <summary>Makes one connection attempt. Returns null if the machine does not answer in time.</summary>

@@ -6,17 +6,19 @@ using ZiggyCreatures.Caching.Fusion.Serialization;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// Serializes entries with the cache's serializer. The value is stored separately, after the entry's metadata, only if its type has its own
-/// serializer, or if it is text or bytes that would otherwise not fit into a record. Thread-safe.
+/// Serializes the entries of a FusionCache, each a value with its metadata. Usually the cache's serializer writes the whole entry. The
+/// value is stored apart from the metadata only if its type has its own serializer, or if it is text or bytes that would otherwise not
+/// fit into a record. Thread-safe.
 /// </summary>
 /// <remarks>
-/// <code>apart = FF 'F' 'H' 1  length:u32 LE  the entry with the value 0, in so many bytes  the value</code>
+/// An entry whose value is stored apart has this layout. Its head is the serialized entry with a placeholder, 0, as the value.
+/// <code>FF 'F' 'H' 1 | length of the head: u32, little-endian | head | value</code>
 /// </remarks>
 /// <param name="inner">The cache's serializer.</param>
 /// <param name="services">Provides the serializers of <c>HybridCache</c>; null for a plain FusionCache.</param>
 internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProvider? services) : IFusionCacheSerializer
 {
-    private const int HeadAt = 8;
+    private const int HeadAt = 8; // After the mark and the length.
     private const int DefaultMaxValue = 1 << 20;
 
     private readonly ConcurrentDictionary<Type, object> _values = [];
@@ -96,10 +98,13 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
         public byte[] Write(object entry)
         {
             var typed = (FusionCacheDistributedEntry<T>)entry;
-            if ((typed.Value is null || !IsAlwaysApart) && inner.Serialize(typed) is var whole
-                && (whole.Length <= DefaultMaxValue || !ValueCodec<T>.IsRaw))
+            if (typed.Value is null || !IsAlwaysApart)
             {
-                return whole;
+                var whole = inner.Serialize(typed);
+                if (whole.Length <= DefaultMaxValue || !ValueCodec<T>.IsRaw)
+                {
+                    return whole;
+                }
             }
 
             var head = inner.Serialize(With(typed, 0));

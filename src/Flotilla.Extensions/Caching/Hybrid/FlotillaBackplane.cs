@@ -8,8 +8,11 @@ using ZiggyCreatures.Caching.Fusion.Backplane;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// Tells FusionCache of changed entries, by one watch of its records. The write of a record is its own announcement, so none can get
-/// lost between the two. An entry that skips the shared cache is announced by a short-lived record under <c>news/</c>.
+/// The backplane of a FusionCache: the channel that tells each process when its local (in-memory) copy of an entry is outdated. It is one
+/// watch of the cache's records. So writing a record also notifies the others, and no notification can get lost after a write. An entry
+/// that skips the shared cache has no record, and is announced by a short-lived record under <c>news/</c>.
+/// <para>A copy can be expired or dropped. FusionCache's fail-safe may still serve an expired copy if no fresh value can be computed, but
+/// never a dropped one.</para>
 /// </summary>
 /// <remarks>
 /// FusionCache deletes the record for both <c>Remove</c> and <c>Expire</c>, and says only afterwards which it was. So:
@@ -31,20 +34,23 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     private readonly ILogger _logger;
     private readonly TimeProvider _time;
     private readonly CancellationTokenSource _closed = new();
-    private readonly FlotillaBytes _id = Guid.NewGuid().ToString("N");
+    private readonly FlotillaBytes _id = Guid.NewGuid().ToString("N"); // The value of this process's announcements, to recognize them.
     private readonly string _news;
     private readonly string _removed;
     private readonly string _expired;
     private readonly UnexplainedDeletions _deletions;
-    private Action<BackplaneMessage> _tell = static _ => { };
+    private Action<BackplaneMessage> _notifyCache = static _ => { };
     private volatile bool _isInUse;
-    private volatile bool _areClearsUnknown;
+    private volatile bool _areClearsUnknown; // The times of the last Clear must be read again (see FusionTags).
 
     public FlotillaBackplane(IFlotillaDatabase database, string prefix, MemoryCache memory, ILogger logger)
     {
-        (_database, _time, _logger) = (database, database.Clock(), logger);
+        _database = database;
+        _time = database.Clock();
+        _logger = logger;
         Copies = new LocalCopies(() => (long)_time.GetElapsedTime(0).TotalMilliseconds, memory, Expire);
-        (Entries, _news) = ($"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/", $"{prefix}news/");
+        Entries = $"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/";
+        _news = $"{prefix}news/";
         _removed = $"{prefix}removed/";
         _expired = $"{prefix}expired/";
         _deletions = new UnexplainedDeletions(() => Copies.NowMs);
@@ -75,7 +81,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     /// <inheritdoc/>
     public async ValueTask SubscribeAsync(BackplaneSubscriptionOptions options)
     {
-        _tell = options.IncomingMessageHandler!;
+        _notifyCache = options.IncomingMessageHandler!;
         Watch.Start();
         Detached.Start(SweepAsync);
         Detached.Start(FollowClearsAsync);
@@ -123,7 +129,9 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         await ExplainAsync(reason + key).WaitAsync(token).ConfigureAwait(false);
     }
 
-    /// <summary>Removes an entry. Others may have copies of one that has no record, so that can be announced.</summary>
+    /// <summary>
+    /// Deletes an entry's record. If there is none, other processes may still have copies; <paramref name="announces"/> expires those.
+    /// </summary>
     public async Task DeleteAsync(string key, bool announces, CancellationToken cancel)
     {
         if (await _database.DeleteAsync(Entries + key, cancel))
@@ -194,7 +202,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         {
             TakeEntry(record[Entries.Length..], change);
         }
-        else if (change.Digest is { } by && by != ValueDigest.Of(_id.Memory.Span))
+        else if (change.Digest is { } writer && writer != ValueDigest.Of(_id.Memory.Span))
         {
             TakeAnnouncement(record);
         }
@@ -240,12 +248,12 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         }
     }
 
-    // As a removal, whatever has happened: FusionCache ignores other messages if the copy is newer by the machines' clocks.
+    // Always sends a removal, because FusionCache ignores other messages if its copy is newer by the machines' clocks.
     private void Drop(string key)
     {
         if (key.Length > 0)
         {
-            _tell(BackplaneMessage.CreateForEntryRemove(Sender, key, _time.GetUtcNow().UtcTicks));
+            _notifyCache(BackplaneMessage.CreateForEntryRemove(Sender, key, _time.GetUtcNow().UtcTicks));
         }
 
         if (Tags?.IsClear(key) == true)
@@ -254,7 +262,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         }
     }
 
-    // Fail-safe can still use an expired copy. But from that of a tag, FusionCache would write the old time back.
+    // Expires a copy, which fail-safe can still use. A tag's copy is dropped instead, because FusionCache would write its old time back.
     private void Expire(string key)
     {
         if (key.Length == 0 || IsTag(key))
@@ -264,7 +272,8 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         }
         else if (Copies.TryGetValue(key, out var copy) && copy?.GetType().Assembly == typeof(FusionCache).Assembly)
         {
-            _tell(BackplaneMessage.CreateForEntryExpire(Sender, key, long.MaxValue));
+            // The memory cache may be the application's, so only FusionCache's own entries are touched.
+            _notifyCache(BackplaneMessage.CreateForEntryExpire(Sender, key, long.MaxValue));
         }
     }
 
@@ -291,7 +300,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             _areClearsUnknown = false;
             try
             {
-                await tags.TellClearsAsync(Sender, _tell, _closed.Token);
+                await tags.TellClearsAsync(Sender, _notifyCache, _closed.Token);
             }
             catch (Exception)
             {

@@ -6,13 +6,14 @@ using ZiggyCreatures.Caching.Fusion;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// <c>HybridCache</c> on a FusionCache, with the rules of Microsoft's implementation. FusionCache's own adapter keeps FusionCache's rules:
-/// callers share one object, and the defaults are others. Thread-safe.
+/// Implements <c>HybridCache</c> on top of the library FusionCache, but behaves like Microsoft's implementation. FusionCache's own adapter
+/// is not used, because it gives all callers the same object and has different defaults. Thread-safe.
+/// <para>A copy is an entry in this process's memory. A fill is the work after a local miss (<see cref="SharedFills"/>).</para>
 /// </summary>
 internal sealed partial class FlotillaHybridCache(
     IFusionCache fusion, EntrySerializer serializer, HybridSettings settings, CacheMetrics metrics, ILogger logger) : HybridCache
 {
-    /// <summary>FusionCache's default duration and one tick, by which it differs from 30 s that the application has chosen.</summary>
+    /// <summary>Marks that no duration was chosen: FusionCache's default of 30 s plus one tick, to tell it from a chosen 30 s.</summary>
     public static readonly TimeSpan NoDuration = TimeSpan.FromSeconds(30) + TimeSpan.FromTicks(1);
 
     private static readonly TimeSpan DefaultDuration = TimeSpan.FromMinutes(5);
@@ -32,7 +33,8 @@ internal sealed partial class FlotillaHybridCache(
             return hasFactory ? await factory(state, cancellationToken).ConfigureAwait(false) : default!;
         }
 
-        var (values, entry) = (serializer.ValuesOf<T>(), OptionsOf(key, options));
+        var values = serializer.ValuesOf<T>();
+        var entry = OptionsOf(key, options);
         var copy = await TryGetCopyAsync<T>(key, entry, cancellationToken).ConfigureAwait(false);
         if (copy.HasValue && entry.EagerRefreshThreshold is null)
         {
@@ -54,9 +56,16 @@ internal sealed partial class FlotillaHybridCache(
         string key, T value, HybridCacheEntryOptions? options = null, IEnumerable<string>? tags = null,
         CancellationToken cancellationToken = default)
     {
-        var (values, entry) = (serializer.ValuesOf<T>(), OptionsOf(key, options));
-        return !IsCached(key) ? default
-            : IsTooLarge(values, value) ? fusion.RemoveAsync(key, entry, cancellationToken)
+        var values = serializer.ValuesOf<T>();
+        var entry = OptionsOf(key, options);
+        if (!IsCached(key))
+        {
+            return default;
+        }
+
+        // A value that is too large is not stored, and the old value must not stay in its place.
+        return IsTooLarge(values, value)
+            ? fusion.RemoveAsync(key, entry, cancellationToken)
             : fusion.SetAsync(key, values.Copy(value), entry, tags, cancellationToken);
     }
 
@@ -79,7 +88,7 @@ internal sealed partial class FlotillaHybridCache(
             return default;
         }
 
-        // These options belong to one call, and a duplicate would make each hit slower.
+        // Change the options and restore them. They belong to this call alone, and duplicating them would make each hit slower.
         var skipsShared = entry.SkipDistributedCacheRead;
         var allowsStale = entry.AllowStaleOnReadOnly;
         entry.SkipDistributedCacheRead = true;
@@ -131,7 +140,8 @@ internal sealed partial class FlotillaHybridCache(
         var entry = (ofKey ?? fusion.DefaultEntryOptions).Duplicate();
         if ((options?.Expiration ?? settings.Entry?.Expiration) is { } expiration)
         {
-            (entry.Duration, entry.DistributedCacheDuration) = (expiration, null);
+            entry.Duration = expiration;
+            entry.DistributedCacheDuration = null;
         }
         else if (entry.Duration == NoDuration)
         {

@@ -6,7 +6,10 @@ using ZiggyCreatures.Caching.Fusion;
 
 namespace Flotilla.Extensions.Caching.Hybrid;
 
-/// <summary>Puts a FusionCache on Flotilla. This happens when the cache is built, after all choices of the application.</summary>
+/// <summary>
+/// Configures a FusionCache to use Flotilla as its distributed cache and its backplane (the channel that invalidates local copies). This
+/// happens when the cache is built, after all choices of the application.
+/// </summary>
 internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
 {
     private const int DefaultPendingKeys = 100_000;
@@ -17,6 +20,7 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
     /// <summary>Gives the builder its parts. Returns the watch of the records.</summary>
     public EndlessWatch Apply(IServiceProvider services, FusionCacheOptions options, string prefix)
     {
+        // The application must not have chosen a distributed cache or a backplane, in any of the ways that FusionCache offers.
         if (((object?)fusion.DistributedCache ?? fusion.DistributedCacheFactory ?? (object?)fusion.Backplane ?? fusion.BackplaneFactory)
             is not null || fusion.ThrowIfMissingDistributedCache || fusion.ThrowIfMissingBackplane)
         {
@@ -48,7 +52,7 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
         };
         var outage = backplane.Outage = new Outage(breaker, backplane, pending, options, logger);
 
-        // These two parts have taken over FusionCache's circuit breaker and auto-recovery, with their options.
+        // The breaker and the pending writes replace FusionCache's circuit breaker and auto-recovery, so those are switched off.
         (options.EnableAutoRecovery, options.DistributedCacheCircuitBreakerDuration) = (false, TimeSpan.Zero);
 
         // FusionCache would warn of each failed call, with a stack trace. The breaker logs an outage once, and Outage the other failures.
@@ -56,7 +60,7 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
         options.DistributedCacheSyntheticTimeoutsLogLevel = Quiet(options.DistributedCacheSyntheticTimeoutsLogLevel);
         options.BackplaneErrorsLogLevel = Quiet(options.BackplaneErrorsLogLevel);
 
-        // A record has the key of its copy, and the cache waits for the watch.
+        // A record must have the same key as its local copy, and the cache must wait at its start until the watch has begun.
         (options.DistributedCacheKeyModifierMode, options.WaitForInitialBackplaneSubscribe) = (CacheKeyModifierMode.None, true);
         var records = new FlotillaCache(database, backplane.Entries, services.GetRequiredService<TimeProvider>(), logger);
         fusion
@@ -69,6 +73,7 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
 
         static LogLevel Quiet(LogLevel level) => level == LogLevel.Warning ? LogLevel.Debug : level;
 
+        // Resolves a part as FusionCache does: from the services (by key, if there is one), or else from a factory or a given instance.
         T? Chosen<T>(bool isRegistered, object? key, Func<IServiceProvider, T>? factory, T? given)
             where T : class =>
             !isRegistered ? factory?.Invoke(services) ?? given : key is null ? services.GetService<T>() : services.GetKeyedService<T>(key);

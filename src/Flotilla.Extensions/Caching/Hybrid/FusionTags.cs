@@ -4,12 +4,13 @@ using ZiggyCreatures.Caching.Fusion.Backplane;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// The entries in which FusionCache keeps when a tag was removed. Two of them have the time of the last <c>Clear</c>. A process reads
-/// these two once, and then expects the backplane to tell it each new time. Dropping their copies is not enough.
+/// Knows the internal entries in which FusionCache stores when each tag was last removed. Two special tags hold the times of the last
+/// <c>Clear</c>. FusionCache reads these two only once, and then expects the backplane to tell it each new time. So dropping their local
+/// copies is not enough.
 /// </summary>
 internal sealed class FusionTags(IFusionCache cache, FusionCacheOptions options)
 {
-    private readonly string[] _keys =
+    private readonly string[] _clearKeys =
     [
         options.InternalStrings.TagCacheKeyPrefix + options.InternalStrings.ClearRemoveTag,
         options.InternalStrings.TagCacheKeyPrefix + options.InternalStrings.ClearExpireTag,
@@ -27,12 +28,12 @@ internal sealed class FusionTags(IFusionCache cache, FusionCacheOptions options)
         key.StartsWith(options.CacheKeyPrefix + options.InternalStrings.TagCacheKeyPrefix, StringComparison.Ordinal);
 
     /// <summary>Whether this is the key of a time of <c>Clear</c>.</summary>
-    public bool IsClear(string key) => _keys.Any(own => key == options.CacheKeyPrefix + own);
+    public bool IsClear(string key) => _clearKeys.Any(own => key == options.CacheKeyPrefix + own);
 
     /// <summary>Reads the times of the last <c>Clear</c>, and passes them on as the backplane messages that FusionCache expects.</summary>
     public async Task TellClearsAsync(string sender, Action<BackplaneMessage> tell, CancellationToken cancel)
     {
-        foreach (var key in _keys)
+        foreach (var key in _clearKeys)
         {
             if (await cache.GetOrDefaultAsync(key, 0L, _fromRecords, cancel) is > 0 and var time)
             {

@@ -2,14 +2,17 @@ using Microsoft.Extensions.Caching.Memory;
 
 namespace Flotilla.Extensions.Caching.Hybrid;
 
-/// <summary>Decides which local copies of a hybrid cache are out of date, and drops them. Thread-safe.</summary>
+/// <summary>
+/// Decides which local (in-memory) copies of a hybrid cache's entries are out of date, and drops them. It wraps the memory cache that holds
+/// the copies. Thread-safe.
+/// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>Each value that this process reads, writes or hears of is noted by its digest. A change to the value that was noted last is no
-/// news: it is this process's own write, or only the expiry has changed.</item>
+/// <item>A note records the digest of the last value of a key that this process has read, written or seen in the watch. A change to that
+/// same value needs no action: it is this process's own write, or only the expiry has changed.</item>
 /// <item>FusionCache stores a copy a moment after it has read it, so a copy may be stored after the change that should drop it. If two
-/// values of a key meet within <see cref="DoubtMs"/>, the key is in doubt: its copy is dropped at each sweep for that time.</item>
-/// <item>Notes share a table of fixed size. Another key's note looks like another value, which costs a read and never keeps a copy.</item>
+/// values of a key are seen within <see cref="DoubtMs"/>, the key is in doubt: each periodic sweep drops its copy for that time.</item>
+/// <item>The notes share a hash table of fixed size. A collision looks like a changed value, which costs a read but is safe.</item>
 /// </list>
 /// </remarks>
 /// <param name="nowMs">A clock that never goes back.</param>
@@ -23,8 +26,8 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
     private readonly Lock _gate = new();
     private readonly (long Value, long DoubtsUntilMs)[] _notes = new (long, long)[1 << 17];
     private readonly Dictionary<string, long> _doubtedUntilMs = new(StringComparer.Ordinal);
-    private long _allDoubtedUntilMs;
-    private long _allSweptUntilMs;
+    private long _allDoubtedUntilMs; // Until then, each new copy is in doubt.
+    private long _allSweptUntilMs; // Until then, a sweep drops all copies; 0 if it need not.
 
     /// <summary>The time, for <see cref="Saw"/>.</summary>
     public long NowMs => nowMs();
@@ -55,7 +58,11 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
         lock (_gate)
         {
             var now = NowMs;
-            _allSweptUntilMs = now > _allDoubtedUntilMs ? now + DoubtMs : _allSweptUntilMs;
+            if (now > _allDoubtedUntilMs)
+            {
+                _allSweptUntilMs = now + DoubtMs; // A new period of doubt begins, so the existing copies must go too.
+            }
+
             _allDoubtedUntilMs = now + DoubtMs;
         }
     }
@@ -68,8 +75,13 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
         string[] keys;
         lock (_gate)
         {
-            (isAll, keys) = (_allSweptUntilMs > 0, [.. _doubtedUntilMs.Keys]);
-            _allSweptUntilMs = now > _allSweptUntilMs ? 0 : _allSweptUntilMs;
+            isAll = _allSweptUntilMs > 0;
+            keys = [.. _doubtedUntilMs.Keys];
+            if (now > _allSweptUntilMs)
+            {
+                _allSweptUntilMs = 0;
+            }
+
             foreach (var key in keys.Where(key => _doubtedUntilMs[key] < now))
             {
                 _doubtedUntilMs.Remove(key);
@@ -109,13 +121,17 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
     private bool Note(string key, string? digest, long beganMs)
     {
         var hash = StringComparer.Ordinal.GetHashCode(key);
+
+        // A fingerprint of the key and its value: the key's hash, mixed with the first 64 bits of the digest.
         var value = ((long)hash << 32) ^ (digest is null ? 1 : Convert.ToInt64(digest[..16], 16));
         lock (_gate)
         {
             var until = NowMs + DoubtMs;
             ref var note = ref _notes[hash & (_notes.Length - 1)];
             var isNew = note.Value != value;
-            if ((isNew && beganMs < note.DoubtsUntilMs) || beganMs < _allDoubtedUntilMs - DoubtMs)
+            var racesWithOtherValue = isNew && beganMs < note.DoubtsUntilMs;
+            var beganBeforeDoubtAll = beganMs < _allDoubtedUntilMs - DoubtMs;
+            if (racesWithOtherValue || beganBeforeDoubtAll)
             {
                 _doubtedUntilMs[key] = until;
             }

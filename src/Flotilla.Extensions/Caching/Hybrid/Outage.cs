@@ -19,16 +19,18 @@ internal sealed partial class Outage(
     /// </summary>
     public async Task<byte[]?> ReadAsync(string key, Func<CancellationToken, Task<byte[]?>> read, CancellationToken cancel)
     {
-        var isPending = pending.TryRead(key, out var own) || (pending.HasOverflowed && !backplane.IsTag(key));
-        if (isPending && (own is not null || !breaker.IsOpen))
+        // After an overflow of the pending writes, any record may be outdated, so each entry counts as removed. A pending removal is a
+        // miss, except while the breaker is open: the read then fails below, like any other.
+        var isPending = pending.TryRead(key, out var pendingValue) || (pending.HasOverflowed && !backplane.IsTag(key));
+        if (isPending && (pendingValue is not null || !breaker.IsOpen))
         {
             pending.NoteMiss(key); // FusionCache may find this value expired.
-            return own;
+            return pendingValue;
         }
 
         try
         {
-            // Only the wait is cancelled. FusionCache's own time limits would else keep an outage from being noticed.
+            // Only the wait is cancelled, and not the read. Otherwise FusionCache's own timeouts would hide an outage from the breaker.
             var value = await breaker.CallAsync(key, isWrite: false, () => read(backplane.Closed)).Observed().WaitAsync(cancel);
             if (value is null)
             {
@@ -52,7 +54,9 @@ internal sealed partial class Outage(
         Task<bool>? attempt = null;
         try
         {
-            // A write must not overtake a pending one of its key. Callers that want to know the outcome wait as long as the client does.
+            // Three cases. If a write of the key is pending, this one must not overtake it, so it fails and is kept. If the application
+            // wants to see exceptions, the write bypasses the breaker and waits as long as the client does. Otherwise the breaker guards
+            // it. `attempt` stays null if the write was never started.
             await (pending.TryRead(key, out _) ? throw CircuitBreaker.Unavailable()
                 : options.DefaultEntryOptions.ReThrowDistributedCacheExceptions ? attempt = AttemptAsync()
                 : breaker.CallAsync(key, isWrite: true, () => attempt = AttemptAsync()));

@@ -3,10 +3,13 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Caching.Hybrid;
 
-/// <summary>The last write of each key that has not reached the cluster. Thread-safe.</summary>
+/// <summary>
+/// Keeps the last write of each key that has not reached the cluster during an outage, and repeats it afterwards, so that the shared cache
+/// does not keep outdated entries. Thread-safe.
+/// </summary>
 /// <remarks>
 /// FusionCache's auto-recovery repeats a write from its local copy, which does not outlast an outage here. What is repeated depends on
-/// the <see cref="WriteOrigin"/>:
+/// the <see cref="WriteOrigin"/>. A fill stores what the factory has computed after a miss; a change is the application's set or removal.
 /// <list type="number">
 /// <item>A fill is not repeated. It is kept only while its attempt runs, so that no later write of its key overtakes it.</item>
 /// <item>Any other write replaces a record that is older by the machines' clocks. A missing record may have been removed later.</item>
@@ -20,8 +23,13 @@ internal sealed partial class PendingWrites(
     IFlotillaDatabase database, FlotillaBackplane backplane, EntrySerializer serializer, ILogger logger)
 {
     private const long MaxBytes = 64 << 20;
+
+    /// <summary>A write that follows a miss of its key within this time is probably the factory's result.</summary>
     private const int FactoryMs = 5000;
+
+    /// <summary>After a node has refused a write as overloaded, entries are removed instead of stored for this long.</summary>
     private const int FullMs = 30_000;
+
     private const int RoundMs = 1000;
     private const int RepeatedTogether = 32;
 
@@ -69,10 +77,17 @@ internal sealed partial class PendingWrites(
         lock (_gate)
         {
             var followsMiss = _missedAtMs.Remove(key, out var missedAt) && backplane.Copies.NowMs - missedAt <= FactoryMs;
-            return backplane.IsTag(key) ? WriteOrigin.Change
-                : FillScope.IsActive ? WriteOrigin.Fill
-                : followsMiss && !isRemoval ? WriteOrigin.ProbableFill
-                : WriteOrigin.Change;
+            if (backplane.IsTag(key))
+            {
+                return WriteOrigin.Change;
+            }
+
+            if (FillScope.IsActive)
+            {
+                return WriteOrigin.Fill;
+            }
+
+            return followsMiss && !isRemoval ? WriteOrigin.ProbableFill : WriteOrigin.Change;
         }
     }
 
@@ -86,18 +101,27 @@ internal sealed partial class PendingWrites(
 
         lock (_gate)
         {
-            var (now, isTag, earlier) = (backplane.Copies.NowMs, backplane.IsTag(key), _writes.GetValueOrDefault(key));
+            var now = backplane.Copies.NowMs;
+            var isTag = backplane.IsTag(key);
+            var earlier = _writes.GetValueOrDefault(key);
             if (earlier is null && _writes.Count >= (isTag ? 2L : 1L) * MaxKeys)
             {
                 _dropped += origin == WriteOrigin.Fill ? 0 : 1;
                 return;
             }
 
-            // An attempt has begun before the write that is kept, which may therefore be the later one.
+            // A write that was attempted began before the pending one was added, so it is unknown which of the two is the later.
             var isOutOfOrder = attempt is not null && earlier is not null;
-            var kept = isTag ? (serializer.IsOlderTag(value, earlier?.Value) ? earlier!.Value : value)
-                : isOutOfOrder || _bytes >= MaxBytes ? null
-                : value;
+            var kept = value;
+            if (isTag)
+            {
+                kept = serializer.IsOlderTag(value, earlier?.Value) ? earlier!.Value : value;
+            }
+            else if (isOutOfOrder || _bytes >= MaxBytes)
+            {
+                kept = null; // The write becomes a removal, which is always safe.
+            }
+
             var attempts = isOutOfOrder
                 ? Task.WhenAll(attempt!, earlier!.Attempts).Observed()
                 : attempt ?? earlier?.Attempts ?? Task.CompletedTask;
@@ -118,12 +142,13 @@ internal sealed partial class PendingWrites(
         long dropped;
         lock (_gate)
         {
-            (writes, dropped) = ([.. _writes], _dropped);
+            writes = [.. _writes];
+            dropped = _dropped;
         }
 
         var isServed = true;
         var together = new ParallelOptions { MaxDegreeOfParallelism = RepeatedTogether, CancellationToken = backplane.Closed };
-        if (dropped > 0 && await EndsAsync(() => RemoveAllAsync(together)))
+        if (dropped > 0 && await TryFinishAsync(() => RemoveAllAsync(together)))
         {
             lock (_gate)
             {
@@ -136,7 +161,7 @@ internal sealed partial class PendingWrites(
         await (writes is [] ? Task.CompletedTask : Parallel.ForEachAsync(round, together, async (kept, cancel) =>
         {
             kept.Value.Tries++;
-            var hasEnded = await EndsAsync(() => RepeatAsync(kept.Key, kept.Value, cancel));
+            var hasEnded = await TryFinishAsync(() => RepeatAsync(kept.Key, kept.Value, cancel));
             lock (_gate)
             {
                 if (hasEnded && ReferenceEquals(_writes[kept.Key], kept.Value))
@@ -148,7 +173,8 @@ internal sealed partial class PendingWrites(
         }));
         return isServed;
 
-        async Task<bool> EndsAsync(Func<Task> attempt)
+        // Returns true if the attempt needs no repetition: it has succeeded, or was refused for good.
+        async Task<bool> TryFinishAsync(Func<Task> attempt)
         {
             try
             {
@@ -163,7 +189,8 @@ internal sealed partial class PendingWrites(
             }
             catch (FlotillaException)
             {
-                return isServed = false;
+                isServed = false;
+                return false;
             }
 
             return true;
@@ -205,7 +232,7 @@ internal sealed partial class PendingWrites(
         }
         catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !isTag)
         {
-            // A full node still deletes. But the client tries each put for seconds, so the next writes make none.
+            // A full node still deletes. The client would retry each put for seconds, so the next writes are removals at once.
             Volatile.Write(ref _fullUntilMs, refusal.Code is "overloaded" ? backplane.Copies.NowMs + FullMs : 0);
             await backplane.DeleteAsync(key, announces: false, cancel);
         }
@@ -221,6 +248,8 @@ internal sealed partial class PendingWrites(
         {
             var record = await database.GetAsync(backplane.Entries + key, cancel);
             var stored = record?.PlainValue().ToArray();
+
+            // A tag's entry is written unless the stored one is later. Any other entry replaces only a record that exists and is older.
             if (backplane.IsTag(key) ? serializer.IsOlderTag(value, stored) : !serializer.IsOlder(stored, value))
             {
                 return stored.AsSpan().SequenceEqual(value);

@@ -18,7 +18,7 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
         {
             var value = await outage.ReadAsync(key, cancel => records.GetAsync(key, cancel), token);
 
-            // Of a tag, FusionCache also keeps that it has no record.
+            // For a tag, FusionCache also caches the absence of its record.
             if (value is not null || backplane.IsTag(key))
             {
                 backplane.Copies.Saw(key, value is null ? null : ValueDigest.Of(value), began);
@@ -42,7 +42,7 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
     /// <inheritdoc/>
     public Task SetAsync(string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default)
     {
-        // Before the write, because its change may arrive before its answer.
+        // Note the value before the write, because the watch may report the change before the write is answered.
         backplane.Copies.Saw(key, ValueDigest.Of(value), backplane.Copies.NowMs);
         return outage.WriteAsync(key, value, records.LifeOf(options), () => PutAsync(key, value, options, backplane.Closed))
             .Observed().WaitAsync(token);

@@ -33,7 +33,12 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
     {
         if (_own is null)
         {
-            return !IsRaw ? usual.Serialize(value) : value is byte[] bytes ? [.. bytes] : Encoding.UTF8.GetBytes(value as string ?? "");
+            if (!IsRaw)
+            {
+                return usual.Serialize(value);
+            }
+
+            return value is byte[] bytes ? [.. bytes] : Encoding.UTF8.GetBytes(value as string ?? "");
         }
 
         var to = new ArrayBufferWriter<byte>();
@@ -42,15 +47,25 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
     }
 
     /// <summary>Deserializes a value, which may keep a reference to the bytes.</summary>
-    public T Read(byte[] bytes) => _own is not null ? _own.Deserialize(new ReadOnlySequence<byte>(bytes))
-        : !IsRaw ? usual.Deserialize<T>(bytes)!
-        : bytes is T same ? same
-        : (T)(object)Encoding.UTF8.GetString(bytes);
+    public T Read(byte[] bytes)
+    {
+        if (_own is not null)
+        {
+            return _own.Deserialize(new ReadOnlySequence<byte>(bytes));
+        }
+
+        if (!IsRaw)
+        {
+            return usual.Deserialize<T>(bytes)!;
+        }
+
+        return bytes is T same ? same : (T)(object)Encoding.UTF8.GetString(bytes);
+    }
 
     /// <summary>Returns a copy that is unaffected by later changes to the original.</summary>
     public T Copy(T value) => IsImmutable || value is null ? value : Read(Write(value));
 
-    /// <summary>As <see cref="Copy"/>, for the value of a local copy. That never changes, so it is written only once.</summary>
+    /// <summary>As <see cref="Copy"/>, for a value in the memory cache. Such a value never changes, so it is serialized once.</summary>
     public T CopyCached(T value) => IsImmutable || IsRaw || typeof(T).IsValueType || value is null
         ? Copy(value)
         : Read(_written.GetOrAdd(value, static (value, codec) => codec.Write((T)value), this));

@@ -22,7 +22,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     private readonly PageStore _pages;
     private readonly TreeLimits _limits;
     private readonly TreePath _path;
-    private int _visits;
+    private int _activeVisits;
 
     /// <summary>An empty tree on the heap.</summary>
     public BTree()
@@ -50,18 +50,18 @@ public sealed class BTree : IRecordStore, IKeyIndex
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ThrowIfInvalid(key);
-        var outside = PageId.None;
+        var valuePage = PageId.None;
         if (value.Length >= Record.LongBytes)
         {
-            outside = _pages.Share(key, value.ToArray());
+            valuePage = _pages.Share(key, value.ToArray());
         }
         else if (value.Length > _limits.InlineValueBytes)
         {
-            outside = _pages.Allocate(value.Length);
-            value.CopyTo(_pages.Edit(outside));
+            valuePage = _pages.Allocate(value.Length);
+            value.CopyTo(_pages.Edit(valuePage));
         }
 
-        PutCell(key, value, version, expiresAtMs, outside);
+        PutCell(key, value, version, expiresAtMs, valuePage);
     }
 
     /// <inheritdoc/>
@@ -125,14 +125,14 @@ public sealed class BTree : IRecordStore, IKeyIndex
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor
     {
-        _visits++;
+        _activeVisits++;
         try
         {
             Reader.Visit(prefix, from, ref visitor);
         }
         finally
         {
-            _visits--;
+            _activeVisits--;
         }
     }
 
@@ -149,7 +149,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
             return false;
         }
 
-        leaf.CellAt(index).Mark(isUsed: true); // Borrowers never read the mark, so setting it does not end their loans.
+        leaf.CellAt(index).Mark(isUsed: true); // No reader of a record looks at the mark, so records that were handed out stay valid.
         return true;
     }
 
@@ -165,7 +165,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
         return [.. leaf.Key(leaf.Count - 1), 0];
     }
 
-    /// <summary>Removes the first records of a range, from one leaf at most. Returns the range that the sweep covered.</summary>
+    /// <summary>Evicts the first records of a range, from one leaf at most. Returns the range that the sweep covered.</summary>
     /// <param name="range">The range.</param>
     /// <param name="maxBytes">The sweep stops once it has removed this many bytes of records.</param>
     /// <param name="sparesUsed">Whether marked records are kept and only lose their mark.</param>
@@ -209,7 +209,8 @@ public sealed class BTree : IRecordStore, IKeyIndex
 
     private Node EditLeaf() => new(_pages.Edit(_path.Leaf));
 
-    private void PutCell(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, PageId outside)
+    // A cell is a record as a leaf stores it. `valuePage` is the page of a value that is too long for the leaf, and otherwise None.
+    private void PutCell(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, PageId valuePage)
     {
         var leaf = _path.Descend(key);
         var index = leaf.IndexOf(key, out var found);
@@ -217,7 +218,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
         // Copy input that is in the leaf itself, because the change could overwrite it.
         key = leaf.Overlaps(key) ? key.ToArray() : key;
         value = leaf.Overlaps(value) ? value.ToArray() : value;
-        var draft = new Cell.Draft(key, value, version, expiresAtMs, outside);
+        var draft = new Cell.Draft(key, value, version, expiresAtMs, valuePage);
         Bytes += key.Length + value.Length;
         if (found)
         {
@@ -263,11 +264,11 @@ public sealed class BTree : IRecordStore, IKeyIndex
         leaf.RemoveAt(index);
     }
 
-    private void FreeValue(PageId outside)
+    private void FreeValue(PageId valuePage)
     {
-        if (outside != PageId.None)
+        if (valuePage != PageId.None)
         {
-            _pages.Free(outside);
+            _pages.Free(valuePage);
         }
     }
 
@@ -282,7 +283,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
 
     private void ThrowIfVisited()
     {
-        if (_visits != 0)
+        if (_activeVisits != 0)
         {
             throw new InvalidOperationException(
                 "The live store was changed during a visit of it: visit a snapshot, or gather the changes and make them afterwards.");

@@ -76,14 +76,14 @@ public sealed partial class Raft
             return route;
         }
 
-        var isBehind = false;
+        var comesAfterFirst = false;
         foreach (var link in Chain)
         {
             if (link == first.Id)
             {
-                isBehind = true;
+                comesAfterFirst = true;
             }
-            else if (isBehind && FollowerOf(link) is { } next && next.MayBeFedByOthers(first.Next, _options, _termStart, _now))
+            else if (comesAfterFirst && FollowerOf(link) is { } next && next.MayBeFedByOthers(first.Next, _options, _termStart, _now))
             {
                 next.Sent(last, bytes, _now, isRelayed: true);
                 route.Add(link);

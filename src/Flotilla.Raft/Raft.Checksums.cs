@@ -29,7 +29,9 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     private Checksum _checksum;
-    private (Term Term, Checksum Awaited, Comparison Result) _compared; // The comparison with the leader of that term.
+
+    // The comparison with the leader of that term. Awaited is a checksum of the leader, kept until this replica has applied its index.
+    private (Term Term, Checksum Awaited, Comparison Result) _compared;
 
     /// <summary>This replica knows that members of the group hold different data.</summary>
     public bool ReplicasDiffer => Configuration.HasMarks || WithLeader.Differs || HasMemberThatDiffers;
@@ -82,6 +84,7 @@ public sealed partial class Raft
     {
         get
         {
+            // The leader keeps its own mark. Members on its side get the same mark, and the others the opposite one.
             var marked = Configuration.Marking(id => IsMarked(_self) ^ IsOnOtherSide(id));
 
             // A member that was not compared may be the one that differs.
@@ -104,6 +107,8 @@ public sealed partial class Raft
     private void CompareWithLeader(Checksum leaders)
     {
         _compared = _compared.Term == Term ? _compared : (Term, default, default);
+
+        // Keep waiting for an earlier checksum that is still ahead. Replacing it each time, a lagging follower would never compare.
         if (!leaders.IsNone && (_compared.Awaited.IsNone || _compared.Awaited.Index <= _checksum.Index))
         {
             _compared.Awaited = leaders;

@@ -18,7 +18,7 @@ namespace Flotilla.Raft;
 /// </content>
 public sealed partial class Raft
 {
-    private long _keptWhileFull;
+    private long _keptWhileFull; // The payload bytes that were stored since the disk became full.
     private Instant _queryFullFollowersAt;
 
     /// <summary>
@@ -69,18 +69,18 @@ public sealed partial class Raft
 
     private bool MajorityHasSpace(IReadOnlyList<NodeId> voters)
     {
-        var space = 0;
+        var votersWithSpace = 0;
         foreach (var voter in voters)
         {
             var isFull = voter == _self ? HasNoSpace : FollowerOf(voter) is { HasNoSpace: true };
-            space += isFull ? 0 : 1;
+            votersWithSpace += isFull ? 0 : 1;
         }
 
-        return space >= Quorum.Majority.Of(voters.Count);
+        return votersWithSpace >= Quorum.Majority.Of(voters.Count);
     }
 
     /// <summary>The entries of a message that are already in this log, and as many new ones as a full disk still accepts.</summary>
-    private IReadOnlyList<Entry> Affordable(IReadOnlyList<Entry> entries)
+    private IReadOnlyList<Entry> FittingOnFullDisk(IReadOnlyList<Entry> entries)
     {
         for (var i = 0; i < entries.Count; i++)
         {

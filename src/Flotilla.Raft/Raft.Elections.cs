@@ -99,6 +99,7 @@ public sealed partial class Raft
 
     private void StartPreVote()
     {
+        // A lease that this replica has granted forbids an election until it ends (Raft.Lease.cs).
         if (_now < BoundUntil)
         {
             _electionDeadline = BoundUntil.PlusMs(RandomMs(HintSpreadMs));
@@ -148,6 +149,8 @@ public sealed partial class Raft
         FailForwardedReads();
         Role = Role.Candidate;
         Leader = default;
+
+        // Invariant 4: a candidate that no voter has refused asks again in the same term, so that late votes still count.
         if (!_hasCampaigned || _votes.Values.Any(static vote => !vote.Granted))
         {
             Term = Term.Next;
@@ -180,6 +183,7 @@ public sealed partial class Raft
         CountVotes();
     }
 
+    /// <summary>Grants or refuses a vote. A replica refuses while its log lacks its own earlier removal, or its own addition.</summary>
     private void OnRequestVote(NodeId from, RequestVote request)
     {
         // The paper, 5.4.1: the candidate's log must be at least as up-to-date as the voter's.
@@ -217,6 +221,8 @@ public sealed partial class Raft
     {
         var isExpected = reply.PreVote ? Role == Role.PreCandidate : CountsVotes;
         var requested = reply.PreVote && reply.Granted ? Term.Next : Term;
+
+        // Ignore an outdated reply, and a vote from a peer that knows this node under another data directory.
         if (!isExpected
             || reply.Term != requested
             || (reply.Granted

@@ -41,7 +41,7 @@ public sealed partial class Raft
             return;
         }
 
-        entries = HasNoSpace ? Affordable(entries) : entries;
+        entries = HasNoSpace ? FittingOnFullDisk(entries) : entries;
         StoreEntries(entries);
         var verified = previous + (ulong)entries.Count;
         PassOn(from, request, verified);

@@ -38,6 +38,10 @@ public sealed partial class Raft
         _admission is { JoinedLater: true, Admitted: false } && IsEmpty
         && !request.ReceiverIncarnation.IsNone && request.ReceiverIncarnation != _incarnation;
 
+    /// <summary>
+    /// Whether a leader's message says that another data directory is the member, and must be believed (invariants 2 and 3).
+    /// <paramref name="knowsLeader"/> is false if this replica knows the sender under another incarnation.
+    /// </summary>
     private bool NamesAnotherDirectory(AppendEntries request, bool knowsLeader)
     {
         var isNamed = !request.ReceiverIncarnation.IsNone;
@@ -46,6 +50,7 @@ public sealed partial class Raft
         return Admitted && !member.IsNone && member != _incarnation && (isNewer || (!knowsLeader && Role != Role.Leader));
     }
 
+    /// <summary>Whether this leader may admit the replica. A replica with state needs a leader that it knows (invariant 4).</summary>
     private bool MayBeAdmitted(NodeId leader, Incarnation incarnation, Term term) =>
         Admitted || IsEmpty || HasOnlyTombstone || (IncarnationOf(leader) == incarnation && (term >= Term || !LacksRecovery));
 

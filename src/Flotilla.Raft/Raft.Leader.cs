@@ -14,7 +14,7 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     private readonly List<Follower> _followers = [];
-    private LogIndex _termStart;
+    private LogIndex _termStart; // The index of this leader's no-op, the first entry of its term.
     private long _uncommittedBytes;
     private Instant _heartbeatAt;
     private Instant _checkQuorumAt;
@@ -124,7 +124,7 @@ public sealed partial class Raft
         SyncFollowers();
         _uncommittedBytes = Log.CostAbove(CommitIndex);
         _transfer = null;
-        IsBusy();
+        NoteActivity();
         _heartbeatAt = _now.PlusMs(_options.HeartbeatMs);
         RestartCheckQuorum();
         _termStart = Log.LastIndex.Next;
@@ -221,7 +221,7 @@ public sealed partial class Raft
     private void AppendAsLeader(in Entry entry)
     {
         Wake();
-        IsBusy();
+        NoteActivity();
         AppendToLog(entry);
         _uncommittedBytes += entry.Cost;
     }

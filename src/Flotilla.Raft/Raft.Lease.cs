@@ -39,9 +39,9 @@ public sealed partial class Raft
 
     private readonly List<(NodeId From, Incarnation Incarnation, Message Message)> _postponed = [];
     private readonly Instant _startBindsUntil;
-    private (Term Term, Instant Lease, Instant Until) _grant;
-    private Instant _leaseRequested;
-    private Instant _leaseEnded;
+    private (Term Term, Instant Lease, Instant Until) _grant; // At a follower: its last grant, and until when that binds it.
+    private Instant _leaseRequested; // At a leader: the time of its last request, which is also the name of that lease.
+    private Instant _leaseEnded; // At a leader: a transfer has ended all leases up to this one.
 
     /// <summary>How many read indexes this replica has given by its lease.</summary>
     public long LeaseReads { get; private set; }
@@ -60,10 +60,10 @@ public sealed partial class Raft
 
     private bool IsGrantedBy(IReadOnlyList<NodeId> voters, Instant now)
     {
-        var (over, grants) = (Instant.Max(_leaseEnded, now.PlusMs(-LeaseMs)), 0);
+        var (expiredThrough, grants) = (Instant.Max(_leaseEnded, now.PlusMs(-LeaseMs)), 0);
         for (var i = 0; i < voters.Count; i++)
         {
-            grants += voters[i] == _self || FollowerOf(voters[i])?.Lease > over ? 1 : 0;
+            grants += voters[i] == _self || FollowerOf(voters[i])?.Lease > expiredThrough ? 1 : 0;
         }
 
         return grants >= Quorum.Majority.Of(voters.Count);
@@ -94,7 +94,7 @@ public sealed partial class Raft
     private void RequestLease()
     {
         Wake();
-        IsBusy();
+        NoteActivity();
         _leaseRequested = _now;
         foreach (var follower in _followers)
         {

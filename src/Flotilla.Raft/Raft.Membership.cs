@@ -35,7 +35,7 @@ public sealed partial class Raft
     private const long CaughtUpBytes = 1 << 20;
 
     private readonly ConfigurationHistory _configurations;
-    private readonly Dictionary<NodeId, Instant> _farewells = [];
+    private readonly Dictionary<NodeId, Instant> _farewells = []; // Removed members that still get the log, and until when.
     private Configuration? _announcedConfiguration;
 
     /// <summary>The configuration in force: the newest one in the log, committed or not.</summary>

@@ -145,10 +145,10 @@ public sealed partial class Raft
         // The replica may have voted in that term, so it must not vote there again: it records a vote for itself and does not
         // campaign. A leader also never resends entries that were acknowledged in its term, so a leader of a newer term is
         // needed.
-        var spent = promise.Index > Log.LastIndex && message.Term >= promise.Term ? message.Term.Next : promise.Term;
-        if (spent > Term)
+        var termWithoutVote = promise.Index > Log.LastIndex && message.Term >= promise.Term ? message.Term.Next : promise.Term;
+        if (termWithoutVote > Term)
         {
-            BecomeFollower(spent, default);
+            BecomeFollower(termWithoutVote, default);
             _votedFor = _self;
         }
     }

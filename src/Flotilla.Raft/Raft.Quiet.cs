@@ -40,7 +40,7 @@ public sealed partial class Raft
     private LogIndex _applied;
     private Instant _busyAt;
     private Instant _wokeAt = new(long.MinValue / 2);
-    private ulong _questions;
+    private ulong _questions; // The number of the latest GoQuiet request, which the replies repeat.
     private Instant _quietRequestedAt = Instant.Never;
     private bool _hasToWake;
 
@@ -145,7 +145,7 @@ public sealed partial class Raft
         else if (_now.MsSince(_quietRequestedAt) > ElectionTimeoutMs)
         {
             // A follower is slow, or refuses: retry later.
-            IsBusy();
+            NoteActivity();
             return false;
         }
 
@@ -163,7 +163,7 @@ public sealed partial class Raft
     }
 
     /// <summary>There is something to do, or was just now. Cancels a <see cref="GoQuiet"/> that waits for replies.</summary>
-    private void IsBusy()
+    private void NoteActivity()
     {
         _busyAt = _now;
         _quietRequestedAt = Instant.Never;
@@ -202,7 +202,7 @@ public sealed partial class Raft
         if (!reply.Agrees)
         {
             // The next heartbeats wake the followers that agreed.
-            IsBusy();
+            NoteActivity();
         }
         else if (IsRequestingQuiet && reply.Question == _questions)
         {
@@ -241,7 +241,7 @@ public sealed partial class Raft
         _wokeAt = _now;
         if (Role == Role.Leader)
         {
-            IsBusy();
+            NoteActivity();
             _heartbeatAt = _now;
             RestartCheckQuorum();
         }
@@ -289,7 +289,7 @@ public sealed partial class Raft
             }
             else
             {
-                IsBusy();
+                NoteActivity();
             }
         }
     }

@@ -26,14 +26,14 @@ public sealed partial class Raft
 {
     private const double QueryAllAfterMs = 3;
 
-    private readonly List<WaitingRead> _waitingReads = [];
-    private readonly List<WaitingRead> _roundReads = [];
+    private readonly List<WaitingRead> _waitingReads = []; // Reads that wait for the next round or, at a follower, for the leader.
+    private readonly List<WaitingRead> _roundReads = []; // At a leader: the reads of the round in progress.
     private readonly List<(ulong Id, LogIndex Index)> _readyReads = [];
     private readonly List<ulong> _failedReads = [];
     private ulong _round;
-    private LogIndex _roundIndex;
-    private ulong _question;
-    private int _requested;
+    private LogIndex _roundIndex; // The commit index when the round in progress began.
+    private ulong _question; // At a follower: the id of its last ReadIndexRequest.
+    private int _requested; // At a follower: how many of the first waiting reads that request covers; 0 without a request.
     private Instant _retryAt = Instant.Never;
     private Instant _queryAllAt = Instant.Never;
 
@@ -78,16 +78,17 @@ public sealed partial class Raft
         _roundReads.AddRange(_waitingReads);
         _waitingReads.Clear();
         _roundIndex = CommitIndex;
-        SendRound(OneIsEnough());
+        SendRound(FollowerThatSuffices());
         ConfirmReads();
     }
 
     /// <summary>The voter that answered last, if it and this leader are a majority; else null.</summary>
-    private Follower? OneIsEnough()
+    private Follower? FollowerThatSuffices()
     {
         Follower? last = null;
         foreach (var follower in _followers)
         {
+            // The negated comparison is also true while `last` is null.
             last = MakesMajority(follower.Id) && !(follower.LastHeard <= last?.LastHeard) ? follower : last;
         }
 
@@ -124,7 +125,7 @@ public sealed partial class Raft
     private void SendRound(Follower? first = null)
     {
         Wake();
-        IsBusy();
+        NoteActivity();
         _round++;
         if (first is not null)
         {

@@ -92,6 +92,10 @@ public sealed partial class Raft
 
     private bool IsBeyondRecovery(Term term) => term.Value > Log.LastTerm.Value + RecoveryTerms;
 
+    /// <summary>
+    /// Handles a message from a data directory that a recovery has shut out. If the sender's term comes from a later recovery, this
+    /// replica has lost (invariant 6). Otherwise the sender is told that it is shut out (invariant 5).
+    /// </summary>
     private void OnShutOut(NodeId from, Message message)
     {
         _witnesses.Heard(from);

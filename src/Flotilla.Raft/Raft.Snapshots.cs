@@ -197,6 +197,8 @@ public sealed partial class Raft
     private void Compact()
     {
         Files.DropUnused();
+
+        // The limit for truncation: the saved state, but not beyond a file that followers may get, even one that is still being written.
         var saved = LogIndex.Min(Files.Sendable?.Index ?? SavedIndex, _followers.Count > 0 ? Files.UnderWay ?? SavedIndex : SavedIndex);
         if (saved <= Log.Base.Index)
         {

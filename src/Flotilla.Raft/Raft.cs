@@ -259,6 +259,7 @@ public sealed partial class Raft
         // A replica that may have forgotten its vote takes no part. Replies count only from the right incarnation of a peer, once
         // that is stored durably. Requests and a leader's messages are judged by their term and log, because this log may not yet
         // name the peer's current incarnation. Peers retry, so nothing is lost.
+        // `counts` is true for the replies that count towards a majority.
         var counts = message is RequestVoteReply or AppendEntriesReply or InstallSnapshotReply or GoQuietReply;
         if (!Admitted || (counts && !known) || (counts && message is not RequestVoteReply { PreVote: true } && !IsStoredDurably(from)))
         {
@@ -281,7 +282,7 @@ public sealed partial class Raft
             return;
         }
 
-        if (message.Term > Term && !FromTheFuture(from, message))
+        if (message.Term > Term && !HandleNewerTerm(from, message))
         {
             return;
         }
@@ -442,7 +443,7 @@ public sealed partial class Raft
     }
 
     /// <summary>Handles a message with a newer term (the paper, 5.1). Returns false if the message is to be ignored completely.</summary>
-    private bool FromTheFuture(NodeId from, Message message)
+    private bool HandleNewerTerm(NodeId from, Message message)
     {
         switch (message)
         {

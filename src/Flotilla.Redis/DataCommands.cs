@@ -16,6 +16,8 @@ namespace Flotilla.Redis;
 /// </remarks>
 internal static partial class DataCommands
 {
+    // A row is: name, arity, flags, key positions, handler. Arity and positions count the name as argument 0. A negative arity is a
+    // minimum, and a negative position counts from the end.
     private static readonly (int First, int Last, int Step) NoKeys = (0, 0, 0);
     private static readonly (int First, int Last, int Step) OneKey = (1, 1, 1);
     private static readonly (int First, int Last, int Step) TwoKeys = (1, 2, 1);
@@ -110,6 +112,7 @@ internal static partial class DataCommands
     /// <summary>Marks a command that writes only the key at this argument index, and reads its other keys.</summary>
     private static DataCommand StoresAt(int at, DataCommand row) => row with { FindDestination = _ => at };
 
+    // Puts commands into a category of Redis, and raises their format level to at least the given one.
     private static IEnumerable<DataCommand> In(string group, DataCommand[] rows, int level = FormatLevel.RedisCommands) =>
         rows.Select(row => row with { Group = group, Level = Math.Max(level, row.Level) });
 }

@@ -144,14 +144,18 @@ internal sealed class DataRun(IDataRecords records)
     public void SpendWritten(int bytes) => Require((_writtenBytes += bytes) <= Limits.Bytes);
 
     /// <summary>Opens the collection under an argument; an empty one if there is none. Its changes are saved after the command.</summary>
-    public bool TryOpen(int at, RecordType type, out Collection collection) =>
-        (collection = Open(_arguments[at], type)!) is not null || Fail(DataErrors.WrongType);
+    public bool TryOpen(int at, RecordType type, out Collection collection)
+    {
+        collection = Open(_arguments[at], type)!;
+        return collection is not null || Fail(DataErrors.WrongType);
+    }
 
     /// <summary>
     /// Opens the collection under any key, and writes no error. Null for another type, or for a hash stored as one value.
     /// </summary>
     public Collection? Open(ReadOnlyMemory<byte> key, RecordType type)
     {
+        // A missing key that was opened as another type may be opened again as this one.
         if (_opened.TryGetValue(key, out var opened) && (opened.Existed || opened.Type == type))
         {
             return opened.Type == type ? opened : null;

@@ -26,7 +26,8 @@ public sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs, Re
             throw new ArgumentException("Only a valid command that reads can run outside of a log.", nameof(command));
         }
 
-        (var call, Found) = (new DataRun(this), 0);
+        Found = 0;
+        var call = new DataRun(this);
         return call.Run(known, command, DataRun.MaxReplyBytes) == RunOutcome.Done ? call.Reply.Last : default;
     }
 

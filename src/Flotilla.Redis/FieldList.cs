@@ -24,7 +24,7 @@ internal sealed class FieldList
     /// <summary>The bytes of all fields, encoded.</summary>
     public long Bytes { get; private set; }
 
-    public IEnumerable<HashField> Fields => _fields.Where(static there => there is not null).Select(static there => there!.Value);
+    public IEnumerable<HashField> Fields => _fields.Where(static entry => entry is not null).Select(static entry => entry!.Value);
 
     public ReadOnlyMemory<byte>? Find(ReadOnlyMemory<byte> name) =>
         _indexes.TryGetValue(name, out var index) ? _fields[index]?.Value : null;

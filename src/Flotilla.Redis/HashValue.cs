@@ -22,7 +22,7 @@ public sealed class HashValue
     private const int SearchedNameBytes = 32;
 
     private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once there is a list.
-    private byte[]? _changed; // The whole value that these bytes are the end of, once a field has changed.
+    private byte[]? _changed; // After a change: the complete new value, of which _bytes is the part behind the head.
     private FieldList? _list;
     private int _count;
     private int _searches;
@@ -99,13 +99,13 @@ public sealed class HashValue
             return list.Set(name, value);
         }
 
-        var isThere = TryFind(name.Span, out var offsets);
-        var at = isThere ? offsets.Start : _bytes.Length;
+        var exists = TryFind(name.Span, out var offsets);
+        var at = exists ? offsets.Start : _bytes.Length;
         var changed = new byte[checked(Encoded.BytesSize(name.Length) + Encoded.BytesSize(value.Length))];
         Encoded.WriteBytes(changed, Encoded.WriteBytes(changed, 0, name.Span), value.Span);
-        _count += isThere ? 0 : 1;
-        Replace(at, isThere ? offsets.End : at, changed);
-        return !isThere;
+        _count += exists ? 0 : 1;
+        Replace(at, exists ? offsets.End : at, changed);
+        return !exists;
     }
 
     /// <summary>Removes a field. False if there is none.</summary>
@@ -116,14 +116,14 @@ public sealed class HashValue
             return list.Remove(name);
         }
 
-        var isThere = TryFind(name.Span, out var offsets);
-        if (isThere)
+        var exists = TryFind(name.Span, out var offsets);
+        if (exists)
         {
             _count--;
             Replace(offsets.Start, offsets.End, []);
         }
 
-        return isThere;
+        return exists;
     }
 
     /// <summary>The value for a record.</summary>
@@ -206,10 +206,11 @@ public sealed class HashValue
     private bool TryFind(ReadOnlySpan<byte> name, out FieldOffsets offsets)
     {
         var bytes = _bytes.Span;
-        var first = bytes.IndexOf(name[Math.Max(0, name.Length - SearchedNameBytes)..]);
-        for (var at = 0; first >= 0 && TryLocate(bytes, at, out var field); at = field.End)
+        var nameEnd = name[Math.Max(0, name.Length - SearchedNameBytes)..];
+        var firstHit = bytes.IndexOf(nameEnd);
+        for (var at = 0; firstHit >= 0 && TryLocate(bytes, at, out var field); at = field.End)
         {
-            if (field.Value > first && bytes.Slice(field.Name, field.NameBytes).SequenceEqual(name))
+            if (field.Value > firstHit && bytes.Slice(field.Name, field.NameBytes).SequenceEqual(name))
             {
                 offsets = field;
                 return true;

@@ -116,9 +116,9 @@ internal sealed class ReplyWriter
     /// <summary>The value of a record, or null for none.</summary>
     public void ValueOf(in Data.Record? record)
     {
-        if (record is { } there)
+        if (record is { } stored)
         {
-            Bytes(there.Value.Span);
+            Bytes(stored.Value.Span);
         }
         else
         {

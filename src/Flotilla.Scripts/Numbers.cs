@@ -82,6 +82,7 @@ internal static partial class Numbers
     public static int DigitOf(char digit) =>
         char.IsAsciiDigit(digit) ? digit - '0' : char.IsAsciiLetter(digit) ? char.ToLowerInvariant(digit) - 'a' + 10 : int.MaxValue;
 
+    // Reads what follows "0x": hexadecimal digits with an optional point, and optionally "p" and a power of two.
     private static double Hexadecimal(ReadOnlySpan<char> text)
     {
         var end = text.IndexOfAny('p', 'P');

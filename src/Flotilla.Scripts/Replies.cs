@@ -87,6 +87,8 @@ internal static class Replies
         {
             LuaValueType.String => reply.Bulk(value.Read<string>()),
             LuaValueType.Number => reply.Line(':', Numbers.ToLong(value.Read<double>()).ToString()),
+
+            // CallsResp2 is the script's choice (redis.setresp), and IsResp2 the client's. With RESP2 in the script, false is a null.
             LuaValueType.Boolean when !run.CallsResp2 && !run.IsResp2 => reply.Line('#', isTrue ? "t" : "f"),
             LuaValueType.Boolean when !run.CallsResp2 || isTrue => reply.Line(':', isTrue ? "1" : "0"),
             LuaValueType.Table => WriteTable(reply, value.Read<LuaTable>(), run.IsResp2, depth + 1),

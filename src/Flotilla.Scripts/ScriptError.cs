@@ -78,9 +78,13 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
         // The message may name both operands. Lua 5.1 names only the one that is at fault.
         var culprit = types is ["number", _] or ["string", not ("number" or "string")] ? 1 : 0;
         var name = parts["name"].Captures[culprit].Value.Trim(' ', '(', ')');
-        return verb == "compare" ? $"attempt to compare {types[0]} with {types[^1]}" : Attempted(
-            verb is "index" or "call" ? verb : "perform arithmetic on",
-            name.StartsWith("constant", StringComparison.Ordinal) ? "" : name, types[culprit]);
+        if (verb == "compare")
+        {
+            return $"attempt to compare {types[0]} with {types[^1]}";
+        }
+
+        var shownName = name.StartsWith("constant", StringComparison.Ordinal) ? "" : name;
+        return Attempted(verb is "index" or "call" ? verb : "perform arithmetic on", shownName, types[culprit]);
     }
 
     private static string PositionOf(ReadOnlySpan<CallStackFrame> frames, int level) =>

@@ -113,6 +113,7 @@ internal static class Tables
             }
         }
 
+        // A binary search, in which `low` is 0 or has a value, and `high` has none.
         while (high - low > 1)
         {
             var middle = low + ((high - low) / 2);

@@ -11,8 +11,8 @@ public sealed class CachedStore
     /// <summary>If the data does not fit in memory, each index gets the cache's limit divided by this number.</summary>
     private const int IndexShare = 16;
 
-    private readonly RecordCache _expiry;
-    private readonly RecordCache _staged;
+    private readonly RecordCache _expiry; // The index of records by expiry time.
+    private readonly RecordCache _staged; // The index of records that a slot move has staged.
 
     /// <summary>Creates empty caches in front of a store on disk.</summary>
     /// <param name="number">The store's number.</param>
@@ -21,7 +21,10 @@ public sealed class CachedStore
     public CachedStore(uint number, SlabPool slabs, params IReadOnlyList<SpaceSize> sizes)
     {
         Number = number;
-        Spaces = [Records = Open(KeySpace.Records), _expiry = Open(KeySpace.Expiry), _staged = Open(KeySpace.Staged)];
+        Records = Open(KeySpace.Records);
+        _expiry = Open(KeySpace.Expiry);
+        _staged = Open(KeySpace.Staged);
+        Spaces = [Records, _expiry, _staged];
 
         RecordCache Open(KeySpace space)
         {
@@ -69,7 +72,10 @@ public sealed class CachedStore
         // The indexes are evicted first. The expiry index may also use what the records do not need, and the records get the rest.
         _staged.MaxBytes = MaxBytes / IndexShare;
         _expiry.MaxBytes = Math.Max(MaxBytes / IndexShare, MaxBytes - Records.WholeBytes - _staged.CachedBytes);
-        var isDone = _staged.Evict() & _expiry.Evict();
+        var isDone = _staged.Evict();
+        isDone &= _expiry.Evict();
+
+        // The records get all that the indexes do not use.
         Records.MaxBytes = Math.Max(0, MaxBytes - _expiry.CachedBytes - _staged.CachedBytes);
         return Records.Evict() && isDone;
     }

@@ -16,6 +16,8 @@ internal sealed class ChangeLog
     // Maps each key to the index of its last change, which is stored as the counter of the record's version. The tree's pages grow in
     // large steps, because each step leaves the old page as garbage.
     private readonly BTree _index = new(new HeapPages(), TreeLimits.Default with { GrowthSteps = 4 });
+
+    // For each key, the last value that PutKept has stored. The next such put releases that value.
     private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
 
     // The keys whose last change was made by Rewrite, each with the page that the next Rewrite may overwrite in place.
@@ -62,7 +64,7 @@ internal sealed class ChangeLog
         var kept = Changes.Keep(value);
         var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
 
-        // A short command may rewrite a long value, again and again.
+        // Release the key's previous value. Otherwise short commands that change a long value again and again would fill the memory.
         ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastKept, keptKey, out var isRewritten);
         if (isRewritten)
         {

@@ -3,8 +3,9 @@ using Flotilla.Data.Pages;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// Evicts by the clock algorithm (Corbató, 1968). A hand cycles through the keys, and spares a record once if it was fetched by its key, so
-/// a scan does not displace the records in use. Long values have a lower limit, and a hand of their own.
+/// Evicts records from a cache by the clock algorithm (Corbató, 1968). A cursor, the <i>hand</i>, cycles through the keys in small steps
+/// called <i>sweeps</i>. A record that was fetched by its key is marked, and a sweep then removes only the mark. So a scan does not
+/// displace the records in use. Long values have a lower limit, and a hand of their own.
 /// </summary>
 /// <param name="cache">The cache, with its size and limits.</param>
 /// <param name="tree">The cached records.</param>
@@ -65,6 +66,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
         return true;
     }
 
+    // The range behind the last cached record, as far as it is known to have no records; null if the end of the key space is not known.
     private KeyRange? EmptyTail()
     {
         var from = tree.KeyAfterLast();
@@ -79,9 +81,9 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     private bool MoveHand()
     {
         // The rest of this round, one round that clears all marks, and one that evicts the records that were marked.
-        var rounds = 3;
+        var roundsLeft = 3;
         var sweeps = 0;
-        while (rounds > 0 && cache.CachedBytes > cache.MaxBytes)
+        while (roundsLeft > 0 && cache.CachedBytes > cache.MaxBytes)
         {
             if (sweeps == SweepsPerCall)
             {
@@ -101,7 +103,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
                 sweeps++;
             }
 
-            rounds -= next is null ? 1 : 0;
+            roundsLeft -= next is null ? 1 : 0; // Null means that the hand has passed the last key, and starts again at the first.
             _hand = next ?? [];
         }
 

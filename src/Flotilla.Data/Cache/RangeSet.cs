@@ -38,6 +38,7 @@ internal sealed class RangeSet(BTree ranges)
 
     public void Remove(KeyRange range)
     {
+        // Take out all ranges that touch the removed one, and put back what lies before it and behind it.
         var union = TakeTouching(range);
         Insert(union with { To = range.From });
         if (range.To is not null)
@@ -70,9 +71,9 @@ internal sealed class RangeSet(BTree ranges)
         while (Find(KeyOf(range.From)) is { } next && (range.To is null || next.From.AsSpan().SequenceCompareTo(range.To) <= 0))
         {
             ranges.Remove(KeyOf(next.To));
-            union = new KeyRange(
-                next.From.AsSpan().SequenceCompareTo(union.From) < 0 ? next.From : union.From,
-                union.To is not null && next.Reaches(union.To) ? next.To : union.To);
+            var lowerStart = next.From.AsSpan().SequenceCompareTo(union.From) < 0 ? next.From : union.From;
+            var higherEnd = union.To is not null && next.Reaches(union.To) ? next.To : union.To;
+            union = new KeyRange(lowerStart, higherEnd);
         }
 
         return union;

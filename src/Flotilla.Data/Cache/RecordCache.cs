@@ -47,9 +47,9 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private readonly RangeSet _known;
     private readonly RangeSet _pinned = new(new BTree());
     private readonly Eviction _eviction;
-    private ChangeLog _newest;
-    private long _frozenBytes;
-    private double _spaceAtEviction;
+    private ChangeLog _newest; // The log that takes new changes.
+    private long _frozenBytes; // The memory of the unwritten change logs before _newest, which checkpoints have closed.
+    private double _capacityRatioAtEviction;
 
     /// <summary>Creates an empty cache in front of a disk that holds the given number of records and bytes.</summary>
     public RecordCache(SlabPool slabs, long count = 0, long bytes = 0)
@@ -214,7 +214,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void WarmUp()
     {
         // The estimate may be too low. After an eviction, require more capacity than at that time, or reads and evictions never stop.
-        if (!IsWhole && CapacityRatio > Math.Max(1, _spaceAtEviction) * 17 / 16)
+        if (!IsWhole && CapacityRatio > Math.Max(1, _capacityRatioAtEviction) * 17 / 16)
         {
             Reads.Request(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
@@ -229,7 +229,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     {
         if (CachedBytes > MaxBytes || LongBytes > MaxLongBytes)
         {
-            _spaceAtEviction = CapacityRatio;
+            _capacityRatioAtEviction = CapacityRatio;
         }
 
         PrepareForReads();
@@ -271,7 +271,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
         read.Window?.Fill(read);
         read.Forget();
-        if (read.Window is not null || read.Unwritten.Value is null)
+        if (read.Window is not null || read.Unwritten.Value is null) // A cursor's read, or one too old to be brought up to date.
         {
             Reads.ForgetWritten();
             return;

@@ -7,15 +7,15 @@ namespace Flotilla.Data.Cache;
 /// </summary>
 public sealed class RecordCheckpoint : IRecordView
 {
-    private readonly List<ChangeList> _logs = [];
+    private readonly List<ChangeList> _changeLists = [];
     private IStoredRecords? _disk;
 
     internal RecordCheckpoint(ChangeLog first, ChangeLog end, long count, long bytes)
     {
-        // No reference to a log, or a long backup would keep all later ones in memory.
+        // Keep only each log's list of changes. A ChangeLog links to the next one, so a long backup would keep all later logs in memory.
         for (var log = first; log != end; log = log.Next!)
         {
-            _logs.Add(log.Changes);
+            _changeLists.Add(log.Changes);
         }
 
         (Count, Bytes) = (count, bytes);
@@ -30,7 +30,7 @@ public sealed class RecordCheckpoint : IRecordView
     /// <summary>The last change of each key, in key order. The first call sorts them, so avoid it on the event loop.</summary>
     public IReadOnlyList<Change> Changes => Sorted;
 
-    private SortedChanges Sorted => field ??= new SortedChanges([.. _logs]);
+    private SortedChanges Sorted => field ??= new SortedChanges([.. _changeLists]);
 
     private IStoredRecords Disk => _disk ?? throw new InvalidOperationException("A checkpoint has all records only over its disk.");
 
@@ -71,7 +71,7 @@ public sealed class RecordCheckpoint : IRecordView
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => KeyRange.Of(prefix, from).Visit(this, ref visitor);
 
-    internal bool Includes(ChangeLog log) => _logs.Contains(log.Changes);
+    internal bool Includes(ChangeLog log) => _changeLists.Contains(log.Changes);
 
     /// <summary>
     /// Merges the sorted changes into a scan of the disk. A change replaces or removes the disk's record of the same key.
@@ -81,24 +81,35 @@ public sealed class RecordCheckpoint : IRecordView
     {
         public TVisitor Inner = inner;
         private int _next = first;
-        private bool _continues = true;
+        private bool _visitorContinues = true;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
+            // First pass on the changes up to and including this key.
             var isReplaced = false;
-            while (_continues && _next < changes.Count && changes[_next].Key.SequenceCompareTo(key) is <= 0 and var order)
+            while (_visitorContinues && _next < changes.Count)
             {
+                var order = changes[_next].Key.SequenceCompareTo(key);
+                if (order > 0)
+                {
+                    break;
+                }
+
                 isReplaced = order == 0;
                 VisitNextChange();
             }
 
-            _continues = _continues && (isReplaced || Inner.Visit(key, value, version, expiresAtMs));
-            return _continues;
+            if (_visitorContinues && !isReplaced)
+            {
+                _visitorContinues = Inner.Visit(key, value, version, expiresAtMs);
+            }
+
+            return _visitorContinues;
         }
 
         public void Finish()
         {
-            while (_continues && _next < changes.Count)
+            while (_visitorContinues && _next < changes.Count)
             {
                 VisitNextChange();
             }
@@ -108,7 +119,7 @@ public sealed class RecordCheckpoint : IRecordView
         {
             if (changes[_next++] is { IsRemoval: false, Record: var record })
             {
-                _continues = Inner.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
+                _visitorContinues = Inner.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
             }
         }
     }

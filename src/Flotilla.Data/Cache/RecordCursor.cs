@@ -29,6 +29,7 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
     {
         if (store is not RecordCache { IsWhole: false } cache)
         {
+            // All records are in memory, so no windows are needed.
             _windows.Clear();
             var shown = new Shown<TVisitor>(selection, visitor);
             store.Visit(from, ref shown);
@@ -54,7 +55,7 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
 
             if (!goesOn)
             {
-                _ = selection.MaxRecords is null ? WindowAt(index + 1, next, cache) : null; // The disk reads ahead.
+                _ = selection.MaxRecords is null ? WindowAt(index + 1, next, cache) : null; // Requests the next window, to read ahead.
                 return null;
             }
 
@@ -62,7 +63,8 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
         }
     }
 
-    // The window with the present records from a key on. Null if it was requested, and has not come yet.
+    // Returns the window at an index, brought up to date, if it covers the key. Returns null while the window waits for the disk. A window
+    // that is missing or unusable is requested anew, and all later ones are dropped.
     private RecordWindow? WindowAt(int index, byte[] from, RecordCache cache)
     {
         if (index < _windows.Count && _windows[index] is var window && from.AsSpan().SequenceCompareTo(window.Range.From) >= 0)

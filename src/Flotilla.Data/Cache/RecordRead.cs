@@ -67,6 +67,7 @@ public sealed class RecordRead
     /// <summary>Frees the answer, once the cache has it.</summary>
     internal void Forget() => _answer = null;
 
+    /// <summary>Copies the visited records into the answer, until it is full or the read has scanned too much.</summary>
     private struct Copier(long maxBytes, RecordSelection? selection) : IRecordVisitor
     {
         private readonly int _maxRecords = Math.Min(MaxRecords, selection?.MaxRecords ?? MaxRecords);

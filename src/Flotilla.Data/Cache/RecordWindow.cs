@@ -20,7 +20,10 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
 
     private List<Record> _records = [];
     private ScanTotals _skipped;
-    private (long Log, long Writes)? _seen; // Null if the disk's answer has come too late.
+
+    // How far the changes are applied: the number of a change log, and how many writes it had then. Null before the disk's answer, and if
+    // that answer has come so late that the changes which it may have missed are gone.
+    private (long Log, long Writes)? _seen;
 
     /// <summary>The keys that the window covers. Until the disk read completes, the range extends to the end of the selection.</summary>
     public KeyRange Range { get; private set; } = new(from, selection.End);
@@ -91,6 +94,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
         return true;
     }
 
+    // Merges sorted changes into the sorted records. Shortens the window if it has got only a part of the changes, or has grown too much.
     private void Overlay(List<Change> changes)
     {
         if (changes.Count == 0)
@@ -102,6 +106,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
         var next = 0;
         foreach (var change in changes.Where(change => selection.Has(change.Key)))
         {
+            // Copy the records before the changed key, and skip the record that the change replaces.
             for (; next < _records.Count && _records[next].Key.Span.SequenceCompareTo(change.Key) is <= 0 and var order; next++)
             {
                 if (order < 0)

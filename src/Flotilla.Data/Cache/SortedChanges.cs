@@ -137,17 +137,19 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
         }
 
         heads.Sort(numbers);
-        for (int from = 0, equal; from < numbers.Length; from += equal)
+        for (int from = 0, runLength; from < numbers.Length; from += runLength)
         {
-            equal = heads[from..].IndexOfAnyExcept(heads[from]) is > 0 and var other ? other : numbers.Length - from;
-            var isOneKey = equal == 1 || (byte)heads[from] <= HeadBytes;
+            var firstDifferent = heads[from..].IndexOfAnyExcept(heads[from]);
+            runLength = firstDifferent > 0 ? firstDifferent : numbers.Length - from;
+            var keyEndsInHead = (byte)heads[from] <= HeadBytes;
+            var isOneKey = runLength == 1 || keyEndsInHead;
             if (isOneKey)
             {
-                KeepNewest(numbers.Slice(from, equal));
+                KeepNewest(numbers.Slice(from, runLength));
             }
             else
             {
-                SortByHeads(numbers.Slice(from, equal), heads.Slice(from, equal), sortsLeft - 1);
+                SortByHeads(numbers.Slice(from, runLength), heads.Slice(from, runLength), sortsLeft - 1);
             }
         }
     }

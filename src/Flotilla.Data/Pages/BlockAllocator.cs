@@ -36,7 +36,7 @@ internal sealed class BlockAllocator(SlabPool pool)
 
     public Span<byte> SpanAt(Address block)
     {
-        var bytes = From(block);
+        var bytes = BytesFrom(block);
         return bytes.Slice(HeaderBytes, MemoryMarshal.AsRef<Header>(bytes).PageBytes);
     }
 
@@ -116,14 +116,14 @@ internal sealed class BlockAllocator(SlabPool pool)
     {
         var bytes = HeaderBytes + pageBytes;
         var step = Math.Max(LeastStepBytes, (1 << BitOperations.Log2((uint)bytes)) / SizesPerDoubling);
-        return (bytes + step - 1) & -step;
+        return (bytes + step - 1) & -step; // Rounds up to a multiple of the step, which is a power of two.
     }
 
-    private Span<byte> From(Address block) => _slabs[block.Slab]!.Bytes.Span[block.Offset..];
+    private Span<byte> BytesFrom(Address block) => _slabs[block.Slab]!.Bytes.Span[block.Offset..];
 
-    private ref Header HeaderAt(Address block) => ref MemoryMarshal.AsRef<Header>(From(block));
+    private ref Header HeaderAt(Address block) => ref MemoryMarshal.AsRef<Header>(BytesFrom(block));
 
-    private ref Links LinksAt(Address hole) => ref MemoryMarshal.AsRef<Links>(From(hole)[HeaderBytes..]);
+    private ref Links LinksAt(Address hole) => ref MemoryMarshal.AsRef<Links>(BytesFrom(hole)[HeaderBytes..]);
 
     private Address FirstHole(int size) => _firstHoles.TryGetValue(size, out var hole) ? hole : Address.None;
 
@@ -188,14 +188,14 @@ internal sealed class BlockAllocator(SlabPool pool)
     private Slab? FindSparseSlab()
     {
         Slab? emptiest = null;
-        var leastShare = HoleBytes / (double)(UsedBytes + HoleBytes);
+        var highestHoleShare = HoleBytes / (double)(UsedBytes + HoleBytes);
         for (var i = 0; i < Math.Min(Candidates, _slabs.Count); i++)
         {
             _lastCandidate = (_lastCandidate + 1) % _slabs.Count;
-            if (_slabs[_lastCandidate] is { } slab && slab.HoleShare >= leastShare)
+            if (_slabs[_lastCandidate] is { } slab && slab.HoleShare >= highestHoleShare)
             {
                 emptiest = slab;
-                leastShare = slab.HoleShare;
+                highestHoleShare = slab.HoleShare;
             }
         }
 

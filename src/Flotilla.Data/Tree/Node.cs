@@ -213,7 +213,8 @@ internal readonly ref struct Node
 
     private ReadOnlySpan<byte> KeyAt(Slot slot) => _page.Slice(_page.Length - slot.Distance, slot.KeyLength);
 
-    // The index means nothing if the key does not begin with the shared prefix.
+    // Searches the slots by their heads: the four key bytes that follow the shared prefix. The result means nothing if the key does not
+    // begin with that prefix.
     private int Search(ReadOnlySpan<byte> key, out bool found)
     {
         found = false;

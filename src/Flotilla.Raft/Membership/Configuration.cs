@@ -227,6 +227,7 @@ public sealed class Configuration : IEquatable<Configuration>
     /// <summary>
     /// This configuration without a node's marks as drained, removed or kept. A data directory that is shut out stays so.
     /// </summary>
+    /// <remarks>If the node was being replaced because it was drained, that replacement is cancelled too.</remarks>
     public Configuration Welcoming(NodeId id) => new(
         (Find(id) is { IsDrained: true, IsMoving: true } ? WithoutCopy() : this).Members
             .Select(m => m.Id == id ? m with { IsDrained = false } : m),
@@ -335,6 +336,7 @@ public sealed class Configuration : IEquatable<Configuration>
         new(Members.Select(m => m with { IsMarked = isMarked(m.Id) }), Removed, Level) { Confirmed = Confirmed };
 
     /// <summary>Returns this configuration at another format level.</summary>
+    /// <remarks>Lower levels do not record which removed replicas must be kept. So on reaching the level that does, all are kept.</remarks>
     public Configuration AtLevel(int level) => new Configuration(Members, Removed, level).Keeping(
         Level < FormatLevel.Placement && level >= FormatLevel.Placement ? Removed.Select(static member => member.Incarnation) : []);
 

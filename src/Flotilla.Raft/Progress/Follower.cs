@@ -203,6 +203,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// entries may arrive after it, so they count only once they are overdue.
     /// </summary>
     public LogIndex Claim(RaftOptions options, Instant now) =>
+        // Without relayed messages: all that was sent. Otherwise the oldest message if it is direct or late, or else only what is durable.
         _inflightRelayed == 0 ? Next.Previous
         : _inflight.Peek() is var oldest && (!oldest.IsRelayed || now.MsSince(oldest.SentAt) >= options.RelayStallMs) ? oldest.Last
         : Match;

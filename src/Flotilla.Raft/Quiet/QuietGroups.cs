@@ -25,7 +25,7 @@ namespace Flotilla.Raft.Quiet;
 public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     where T : class
 {
-    private readonly Dictionary<T, Standing> _standings = [];
+    private readonly Dictionary<T, GroupState> _states = [];
     private readonly SortedList<NodeId, Peer> _peers = []; // Each pass of the loop enumerates this list, without allocating.
     private readonly List<Source> _sources = [];
     private readonly List<T> _led = [];
@@ -38,7 +38,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     public int ElectionTimeoutMs { get; set; } = options.ElectionTimeoutMs;
 
     /// <summary>The number of quiet groups.</summary>
-    public int Count => _standings.Count;
+    public int Count => _states.Count;
 
     /// <summary>When <see cref="TakeBeat"/> or <see cref="TakeSilent"/> has something to do.</summary>
     public Instant NextDeadline
@@ -65,7 +65,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     public void Note(T group, Raft raft, Instant now)
     {
         ArgumentNullException.ThrowIfNull(raft);
-        var known = _standings.GetValueOrDefault(group);
+        var known = _states.GetValueOrDefault(group);
         if (!raft.IsQuiet)
         {
             Forget(group, known);
@@ -82,12 +82,12 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
             || (known.Source is { } old && !old.Is(raft.Leader, raft.LeaderPulse)))
         {
             Forget(group, known);
-            known = new Standing(raft.Term, raft.Configuration, leads ? null : SourceOf(raft.Leader, raft.LeaderPulse));
-            _standings.Add(group, known);
+            known = new GroupState(raft.Term, raft.Configuration, leads ? null : SourceOf(raft.Leader, raft.LeaderPulse));
+            _states.Add(group, known);
             (known.Source?.Groups ?? _led).Add(group);
             foreach (var node in PeersOf(known))
             {
-                Share(node, leads ? 1 : 0, now);
+                AddSharedGroup(node, leads ? 1 : 0, now);
             }
         }
 
@@ -96,7 +96,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     }
 
     /// <summary>Removes a group that has no replica here any more.</summary>
-    public void Forget(T group) => Forget(group, _standings.GetValueOrDefault(group));
+    public void Forget(T group) => Forget(group, _states.GetValueOrDefault(group));
 
     /// <summary>
     /// Returns whether a heartbeat is due, and to which nodes. The next one is due earlier if a group of the loop is awake.
@@ -154,7 +154,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     /// When a heartbeat or message from the loop of the group's leader last arrived; <c>null</c> for a group that is awake or led
     /// here.
     /// </summary>
-    public Instant? LastHeard(T group) => _standings.GetValueOrDefault(group)?.Source?.LastHeard;
+    public Instant? LastHeard(T group) => _states.GetValueOrDefault(group)?.Source?.LastHeard;
 
     /// <summary>
     /// The groups whose leader's loop has been silent for an election timeout. The host calls <see cref="Raft.LeaderIsSilent"/>
@@ -168,16 +168,16 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     /// </summary>
     public IReadOnlyList<T> TakeForlorn(Instant now)
     {
-        var isNews = false;
+        var hasNewlySilentPeer = false;
         for (var i = 0; i < _peers.Count; i++)
         {
             var peer = _peers.GetValueAtIndex(i);
             var isSilent = peer.Led > 0 && now.MsSince(peer.LastHeard) >= ElectionTimeoutMs;
-            isNews |= isSilent && !peer.IsSilent;
+            hasNewlySilentPeer |= isSilent && !peer.IsSilent;
             peer.IsSilent = isSilent;
         }
 
-        return isNews ? [.. _led.Where(group => IsForlorn(_standings[group].Configuration))] : [];
+        return hasNewlySilentPeer ? [.. _led.Where(group => LacksMajority(_states[group].Configuration))] : [];
     }
 
     /// <summary>
@@ -191,22 +191,22 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         [.. _sources.Where(source => chosen(source)).SelectMany(static source => source.Groups)];
 
     /// <summary>Whether this leader has lost contact with a majority of a group's voters.</summary>
-    private bool IsForlorn(Configuration configuration)
+    private bool LacksMajority(Configuration configuration)
     {
         var heard = configuration.Voters.Count(voter => voter == self || (_peers.TryGetValue(voter, out var peer) && !peer.IsSilent));
         return heard < Quorum.Majority.Of(configuration.Voters.Count);
     }
 
     /// <summary>For a group that is led here: its other members. Otherwise its leader.</summary>
-    private IEnumerable<NodeId> PeersOf(Standing standing) =>
-        standing.Source is { } source
+    private IEnumerable<NodeId> PeersOf(GroupState state) =>
+        state.Source is { } source
             ? [source.Node]
-            : standing.Configuration.Members.Select(static member => member.Id).Where(id => id != self);
+            : state.Configuration.Members.Select(static member => member.Id).Where(id => id != self);
 
     /// <summary>
     /// Counts one more quiet group in common with a node. <paramref name="led"/> is 1 if the group is led here, otherwise 0.
     /// </summary>
-    private void Share(NodeId node, int led, Instant now)
+    private void AddSharedGroup(NodeId node, int led, Instant now)
     {
         if (!_peers.TryGetValue(node, out var peer))
         {
@@ -219,15 +219,15 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         _nextBeat = Instant.Min(_nextBeat, now);
     }
 
-    private void Forget(T group, Standing? standing)
+    private void Forget(T group, GroupState? state)
     {
-        if (standing is null)
+        if (state is null)
         {
             return;
         }
 
-        _standings.Remove(group);
-        if (standing.Source is { } source)
+        _states.Remove(group);
+        if (state.Source is { } source)
         {
             source.Groups.Remove(group);
             if (source.Groups.Count == 0)
@@ -240,10 +240,10 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
             _led.Remove(group);
         }
 
-        foreach (var node in PeersOf(standing))
+        foreach (var node in PeersOf(state))
         {
             var peer = _peers[node];
-            peer.Led -= standing.Source is null ? 1 : 0;
+            peer.Led -= state.Source is null ? 1 : 0;
             if (--peer.Shared == 0)
             {
                 _peers.Remove(node);
@@ -266,7 +266,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     }
 
     /// <summary>The last noted state of a quiet group. It has no source if the group is led here.</summary>
-    private sealed class Standing(Term term, Configuration configuration, Source? source)
+    private sealed class GroupState(Term term, Configuration configuration, Source? source)
     {
         public Term Term => term;
 

@@ -8,8 +8,8 @@ namespace Flotilla.Raft.Snapshots;
 /// <list type="number">
 /// <item>The catch-up ends only when the follower lacks no more than the log tail that every replica keeps. So no second snapshot
 /// follows.</item>
-/// <item>Once writers are ahead by <c>StreamLeadBytes</c>, they add at most half as much as the follower receives. So the catch-up ends,
-/// and the log is bounded.</item>
+/// <item>The <i>lead</i> says how far the writers are ahead of the follower (<see cref="LeadOver"/>). Once it reaches
+/// <c>StreamLeadBytes</c>, they add at most half as much as the follower receives. So the catch-up ends, and the log is bounded.</item>
 /// </list>
 /// </remarks>
 /// <param name="log">The leader's log.</param>

@@ -18,15 +18,20 @@ internal static class BitFieldCommand
             return;
         }
 
-        // The length in bits that the string needs for the writes; null if all operations only read.
-        var writtenBits = operations.Where(static one => one.Verb != "GET").Max(static one => (long?)one.Offset + one.Width);
-        if (!(mayWrite || writtenBits is null || call.Fail("ERR BITFIELD_RO only supports the GET subcommand"))
-            || !call.TryFindText(1, out var text))
+        // How many bits the string needs to hold all written fields; null if the command only reads.
+        var neededBits = operations.Where(static one => one.Verb != "GET").Max(static one => (long?)one.Offset + one.Width);
+        if (neededBits is not null && !mayWrite)
+        {
+            _ = call.Fail("ERR BITFIELD_RO only supports the GET subcommand");
+            return;
+        }
+
+        if (!call.TryFindText(1, out var text))
         {
             return;
         }
 
-        if (writtenBits is not { } bits)
+        if (neededBits is not { } bits)
         {
             Write(call, operations.ConvertAll(one => (long?)one.Read(BitmapCommands.BytesOf(text))));
         }
@@ -66,7 +71,8 @@ internal static class BitFieldCommand
         for (var at = 2; isValid && at < call.Count; at++)
         {
             var (verb, offset, number) = (call.Option(at), 0L, 0L);
-            switch (verb, call.Count - at - 1)
+            var argumentsLeft = call.Count - at - 1;
+            switch (verb, argumentsLeft)
             {
                 case ("OVERFLOW", >= 1):
                     overflow = call.Option(++at);
@@ -116,10 +122,11 @@ internal static class BitFieldCommand
                 return old;
             }
 
-            var valueToSet = IsSigned ? (Int128)Number : (ulong)Number;
-            var wanted = Verb == "INCRBY" ? (Int128)old + Number : valueToSet;
-            var least = IsSigned ? -(Int128.One << (Width - 1)) : 0;
-            var nearest = Int128.Clamp(wanted, least, least + (Int128.One << Width) - 1);
+            var assigned = IsSigned ? (Int128)Number : (ulong)Number;
+            var wanted = Verb == "INCRBY" ? (Int128)old + Number : assigned;
+            var lowest = IsSigned ? -(Int128.One << (Width - 1)) : 0;
+            var highest = lowest + (Int128.One << Width) - 1;
+            var nearest = Int128.Clamp(wanted, lowest, highest);
             if (nearest != wanted && Overflow == "FAIL")
             {
                 return null;

@@ -134,7 +134,7 @@ internal static class BitmapCommands
         return isValid || call.Fail(NoOffset);
     }
 
-    public static ReadOnlySpan<byte> BytesOf(Record? text) => text is { } there ? there.Value.Span : [];
+    public static ReadOnlySpan<byte> BytesOf(Record? text) => text is { } record ? record.Value.Span : [];
 
     /// <summary>Copies a string, padded to at least the given number of bits.</summary>
     public static bool TryCopy(DataRun call, Record? text, long bits, out byte[] copy)

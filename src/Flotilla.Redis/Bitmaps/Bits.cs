@@ -12,7 +12,8 @@ internal static class Bits
         var number = 0UL;
         for (var at = offset; at < offset + width; at++)
         {
-            number = (number << 1) | (at / 8 < bytes.Length && (bytes[(int)(at / 8)] & MaskOf(at)) != 0 ? 1UL : 0);
+            var isSet = at / 8 < bytes.Length && (bytes[(int)(at / 8)] & MaskOf(at)) != 0;
+            number = (number << 1) | (isSet ? 1UL : 0);
         }
 
         return number;
@@ -21,16 +22,18 @@ internal static class Bits
     /// <summary>Writes the lowest bits of a number.</summary>
     public static void Write(Span<byte> bytes, long offset, int width, ulong number)
     {
-        for (var at = offset + width - 1; at >= offset; (at, number) = (at - 1, number >> 1))
+        for (var at = offset + width - 1; at >= offset; at--)
         {
-            ref var one = ref bytes[(int)(at / 8)];
-            one = (byte)((number & 1) == 1 ? one | MaskOf(at) : one & ~MaskOf(at));
+            ref var target = ref bytes[(int)(at / 8)];
+            target = (byte)((number & 1) == 1 ? target | MaskOf(at) : target & ~MaskOf(at));
+            number >>= 1;
         }
     }
 
     /// <summary>Counts the set bits from one offset (inclusive) to another (exclusive).</summary>
     public static long Count(ReadOnlySpan<byte> bytes, long from, long to)
     {
+        // Round both offsets down to 64-bit words, count these words, and then correct for the rounding at both ends.
         var count = 0L;
         foreach (var word in MemoryMarshal.Cast<byte, ulong>(bytes)[(int)(from / 64)..(int)(to / 64)])
         {

@@ -5,17 +5,7 @@ namespace Flotilla.Redis.Collections;
 /// <content>Changes elements, and splits and merges pages.</content>
 internal sealed partial class Collection
 {
-    private const int LeastLinksToSplit = 4;
-
     private bool _isChanged;
-
-    /// <summary>Where a collection grows. At an end, a split leaves the old elements together, so the pages of a queue are full.</summary>
-    private enum Growth
-    {
-        Within,
-        AtStart,
-        AtEnd,
-    }
 
     /// <summary>Adds or changes the element of a key. True if it was added.</summary>
     public bool Set(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
@@ -88,7 +78,7 @@ internal sealed partial class Collection
             if (count > 0)
             {
                 var (_, end) = Seek(Count);
-                Change(end.End, end.End, cells.Written.Span, count, Growth.AtEnd);
+                Change(end.End, end.End, cells.Written.Span, count, GrowthSide.AtEnd);
                 cells.Clear();
                 count = 0;
             }
@@ -99,20 +89,21 @@ internal sealed partial class Collection
     public void RemoveRange(long from, long to)
     {
         from = Math.Max(0, from);
-        for (var kept = Count - (Math.Clamp(to, 0, Count) - from); Count > kept && from < Count;)
+        for (var finalCount = Count - (Math.Clamp(to, 0, Count) - from); Count > finalCount && from < Count;)
         {
-            var (page, cell) = Seek(from, dropped: Count - kept > 1 ? Count - kept : 0);
-            if (page.Height > 0)
+            var (page, cell) = Seek(from, dropped: Count - finalCount > 1 ? Count - finalCount : 0);
+            if (page.Height > 0) // The search has stopped at a link whose whole subtree is in the range. That subtree becomes garbage.
             {
                 var link = page.LinkOf(cell);
                 (_garbage ??= new Garbage()).Add(page.Height - 1, link);
                 page.Replace(cell.Start, cell.End, []);
-                Repair(-link.Count, -link.Bytes, Growth.Within);
+                Repair(-link.Count, -link.Bytes, GrowthSide.Within);
                 continue;
             }
 
+            // The search has reached a leaf. Remove its elements up to the end of the range or of the leaf.
             var (end, count) = (cell.End, 1);
-            for (; count < Count - kept && end < page.Bytes.Length; count++)
+            for (; count < Count - finalCount && end < page.Bytes.Length; count++)
             {
                 end = Cell.At(page.Bytes.Span, end).End;
             }
@@ -121,29 +112,10 @@ internal sealed partial class Collection
         }
     }
 
-    // The two cells between which a page must be split; null if it needs no split. A long element gets a leaf of its own.
-    private static (Cell Left, Cell Right)? FindSplitPoint(Page page, Growth growth)
-    {
-        var length = page.Bytes.Length;
-        if (length <= Page.FullBytes || (page.Cells() is var cells && cells.Count < (page.Height == 0 ? 2 : LeastLinksToSplit)))
-        {
-            return null;
-        }
-
-        var at = page.Height > 0 ? cells.Count / 2 : growth switch
-        {
-            Growth.AtStart => cells.TakeWhile(cell => length - cell.Start > Page.FullBytes).Count(),
-            Growth.AtEnd => cells.FindIndex(static cell => cell.End > Page.FullBytes),
-            _ => cells.FindIndex(cell => cell.End > length / 2),
-        };
-        at = Math.Clamp(at, 1, cells.Count - 1);
-        return (cells[at - 1], cells[at]);
-    }
-
-    private Growth GrowthAt(long index) => index == Count ? Growth.AtEnd : index == 0 ? Growth.AtStart : Growth.Within;
+    private GrowthSide GrowthAt(long index) => index == Count ? GrowthSide.AtEnd : index == 0 ? GrowthSide.AtStart : GrowthSide.Within;
 
     // Replaces cells in the leaf of the last search.
-    private void Change(int start, int end, ReadOnlySpan<byte> cells, int count, Growth growth = Growth.Within)
+    private void Change(int start, int end, ReadOnlySpan<byte> cells, int count, GrowthSide growth = GrowthSide.Within)
     {
         var leaf = _path[^1].Page;
         call.Spend(leaf.Bytes.Length / Page.FullBytes * StepsOfSearch);
@@ -153,7 +125,7 @@ internal sealed partial class Collection
     }
 
     // Rebalances after the last search's lowest page has changed: walks up, updates the counts in the links, and splits or merges pages.
-    private void Repair(long count, long bytes, Growth growth)
+    private void Repair(long count, long bytes, GrowthSide growth)
     {
         (Count, Bytes, _isChanged) = (Count + count, Bytes + bytes, true);
         var hasShrunk = bytes < 0;
@@ -166,7 +138,7 @@ internal sealed partial class Collection
             {
                 parent.Replace(cell.Start, cell.End, []);
             }
-            else if (FindSplitPoint(page, growth) is not null)
+            else if (PageSplit.Find(page, growth) is not null)
             {
                 parent.Replace(cell.Start, cell.End, Split(page, parent.KeyOf(cell), growth));
             }
@@ -174,7 +146,11 @@ internal sealed partial class Collection
             {
                 var cells = parent.Cells();
                 var at = cells.IndexOf(cell);
-                _ = (at > 0 && TryMerge(parent, cells[at - 1], cell)) || (at + 1 < cells.Count && TryMerge(parent, cell, cells[at + 1]));
+                var isMergedWithLeft = at > 0 && TryMerge(parent, cells[at - 1], cell);
+                if (!isMergedWithLeft && at + 1 < cells.Count)
+                {
+                    _ = TryMerge(parent, cell, cells[at + 1]);
+                }
             }
 
             hasShrunk = parent.Bytes.Length < before;
@@ -183,17 +159,19 @@ internal sealed partial class Collection
         RepairTop(growth);
     }
 
-    private void RepairTop(Growth growth)
+    // Adds a level to the tree if the top page is too long, and removes levels while the top page has a single child.
+    private void RepairTop(GrowthSide growth)
     {
         if (_top.Bytes.IsEmpty)
         {
             _top = new Page(0, 0, default);
         }
-        else if (_top.Height == 0 ? _top.Bytes.Length > Page.FullBytes : FindSplitPoint(_top, growth) is not null)
+        else if (_top.Height == 0 ? _top.Bytes.Length > Page.FullBytes : PageSplit.Find(_top, growth) is not null)
         {
             _top = new Page(0, _top.Height + 1, Split(NewPage(_top.Height, _top.Bytes), [], growth));
         }
 
+        // A single leaf becomes the top page only if it is short, because the top page is rewritten by every change.
         while (_top.Height > 0 && Cell.At(_top.Bytes.Span, 0) is var only && only.End == _top.Bytes.Length
             && (_top.Height > 1 || Bytes <= Page.FullBytes))
         {
@@ -204,18 +182,22 @@ internal sealed partial class Collection
     }
 
     // Splits a page as often as needed, and returns the parent's cells for the new pages. Leaves get the shortest separator key.
-    private byte[] Split(Page page, ReadOnlySpan<byte> key, Growth growth)
+    private byte[] Split(Page page, ReadOnlySpan<byte> key, GrowthSide growth)
     {
-        if (FindSplitPoint(page, growth) is not var (last, first))
+        if (PageSplit.Find(page, growth) is not var (last, first))
         {
             return Cell.Encode(key, page.ToLink());
         }
 
-        var between = page.KeyOf(first);
-        between = page.Height > 0 || between.IsEmpty ? between : between[..(between.CommonPrefixLength(page.KeyOf(last)) + 1)];
+        var separator = page.KeyOf(first);
+        if (page.Height == 0 && !separator.IsEmpty)
+        {
+            separator = separator[..(separator.CommonPrefixLength(page.KeyOf(last)) + 1)];
+        }
+
         var right = NewPage(page.Height, page.Bytes[first.Start..]);
         page.Replace(first.Start, page.Bytes.Length, []);
-        return [.. Split(page, key, growth), .. Split(right, between, growth)];
+        return [.. Split(page, key, growth), .. Split(right, separator, growth)];
     }
 
     // The merged page keeps some free space, so that the next element does not split it again.
@@ -228,6 +210,8 @@ internal sealed partial class Collection
         }
 
         var (left, right) = (Child(parent, first), Child(parent, second));
+
+        // The first link of an inner page has no valid key. In the middle of the merged page it needs one, and takes the parent's.
         var head = Cell.At(right.Bytes.Span, 0);
         ReadOnlySpan<byte> moved = right.Height == 0 ? right.Bytes.Span
             : [.. Cell.Encode(parent.KeyOf(second), right.LinkOf(head)), .. right.Bytes.Span[head.End..]];

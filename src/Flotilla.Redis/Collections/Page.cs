@@ -48,7 +48,7 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
     public static Cell At(ReadOnlySpan<byte> page, int start)
     {
         var at = start;
-        var (keyBytes, valueBytes) = (Length(page, ref at), Length(page, ref at));
+        var (keyBytes, valueBytes) = (ReadVarint(page, ref at), ReadVarint(page, ref at));
         return new Cell(start, at, at + keyBytes, at + keyBytes + valueBytes);
     }
 
@@ -73,7 +73,7 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 
     /// <summary>Reads a varint, and moves <c>at</c> past it.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static int Length(ReadOnlySpan<byte> page, ref int at)
+    private static int ReadVarint(ReadOnlySpan<byte> page, ref int at)
     {
         var length = page[at] & 0x7F;
         for (var shift = 7; page[at++] >= 0x80; shift += 7)
@@ -120,7 +120,8 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     public List<Cell> Cells()
     {
         var page = Bytes.Span;
-        var cells = new List<Cell>(page.IsEmpty ? 0 : (Math.Min(page.Length, 2 * FullBytes) / Cell.At(page, 0).End) + 1);
+        var estimatedCount = page.IsEmpty ? 0 : (Math.Min(page.Length, 2 * FullBytes) / Cell.At(page, 0).End) + 1;
+        var cells = new List<Cell>(estimatedCount);
         for (var at = 0; at < page.Length; at = cells[^1].End)
         {
             cells.Add(Cell.At(page, at));
@@ -136,9 +137,13 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     public Link LinkOf(Cell cell) => Link.Read(Bytes.Span[cell.ValueAt..]);
 
     /// <summary>The link that leads to this page.</summary>
-    public Link ToLink() => Cells() is var cells && height == 0
-        ? new Link(number, cells.Count, Bytes.Length)
-        : new Link(number, cells.Sum(cell => LinkOf(cell).Count), cells.Sum(cell => LinkOf(cell).Bytes));
+    public Link ToLink()
+    {
+        var cells = Cells();
+        return height == 0
+            ? new Link(number, cells.Count, Bytes.Length)
+            : new Link(number, cells.Sum(cell => LinkOf(cell).Count), cells.Sum(cell => LinkOf(cell).Bytes));
+    }
 
     /// <summary>
     /// Finds the cell for a key: the link in an inner page, or the element or the insertion point in a leaf. Adds the number of preceding
@@ -147,6 +152,9 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     public Cell Find(ReadOnlySpan<byte> key, ref long rank)
     {
         var page = Bytes.Span;
+
+        // `found` is the answer if all later keys are too high: in a leaf the gap before the next element, in an inner page the last link
+        // that was passed. The key of an inner page's first link is never compared.
         var found = height == 0 ? Cell.Gap(0) : Cell.At(page, 0);
         while (found.End < page.Length)
         {

@@ -49,8 +49,9 @@ public readonly record struct Root(
     /// <summary>Reads the value of a record. The parts are slices of it. Null for a string, and for a hash that is one value.</summary>
     public static Root? Read(ReadOnlyMemory<byte> value)
     {
-        if (RecordTypes.Of(value.Span) is not (>= RecordType.Hash and <= RecordType.Stream and var type)
-            || value.Length <= FieldsAt || value.Span[FieldsAt - 1] != 0)
+        var type = RecordTypes.Of(value.Span);
+        var isCollectionType = type is >= RecordType.Hash and <= RecordType.Stream;
+        if (!isCollectionType || value.Length <= FieldsAt || value.Span[FieldsAt - 1] != 0)
         {
             return null;
         }
@@ -81,7 +82,8 @@ public readonly record struct Root(
     {
         Span<byte> fields = stackalloc byte[2 + Head.Length + Id.Length + (6 * Encoded.MaxVarintBytes)];
         (fields[0], fields[1]) = ((byte)Type, 0);
-        var at = Encoded.WriteBytes(fields, Encoded.WriteBytes(fields, 2, Head.Span), Id.Span);
+        var at = Encoded.WriteBytes(fields, 2, Head.Span);
+        at = Encoded.WriteBytes(fields, at, Id.Span);
         foreach (var number in (ReadOnlySpan<long>)[NextPage, Count, Bytes, Height])
         {
             at = Encoded.WriteVarint(fields, at, (ulong)number);

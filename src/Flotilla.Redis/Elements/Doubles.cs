@@ -26,9 +26,9 @@ internal static class Doubles
 
     public static void Score(this ReplyWriter reply, double? score)
     {
-        if (score is { } there)
+        if (score is { } number)
         {
-            reply.Double(TextOf(there));
+            reply.Double(TextOf(number));
         }
         else
         {

@@ -64,6 +64,7 @@ internal static class Picks
             indexes.Add(moved.GetValueOrDefault(index, index));
             if (count > 1)
             {
+                // The picks must be distinct: the last index takes the place of the picked one, and the range shrinks.
                 length--;
                 moved[index] = moved.GetValueOrDefault(length, length);
             }

@@ -20,9 +20,9 @@ internal static class ReplyShapes
 
     public static void BytesOrNull(this ReplyWriter reply, ReadOnlyMemory<byte>? bytes)
     {
-        if (bytes is { } there)
+        if (bytes is { } value)
         {
-            reply.Bytes(there.Span);
+            reply.Bytes(value.Span);
         }
         else
         {

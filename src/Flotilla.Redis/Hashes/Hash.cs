@@ -30,7 +30,7 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
             return false;
         }
 
-        var found = record is { } there ? Of(call, call[1], in there) : new Hash(call, HashValue.Empty(), null, 0);
+        var found = record is { } stored ? Of(call, call[1], in stored) : new Hash(call, HashValue.Empty(), null, 0);
         hash = found.GetValueOrDefault();
         return found is not null || call.FailAtLimit("ERR the record begins like a hash, but is none");
     }

@@ -76,7 +76,7 @@ internal static class HyperLogLogCommands
         }
     }
 
-    private static bool IsDense(Record? record) => record is { } there && HyperLogLogFormat.IsDense(there.Value.Span);
+    private static bool IsDense(Record? record) => record is { } stored && HyperLogLogFormat.IsDense(stored.Value.Span);
 
     /// <summary>
     /// Merges the HyperLogLog under an argument's key into another one. A missing key counts as empty. Returns false after writing an

@@ -39,6 +39,7 @@ internal static class HyperLogLogFormat
             return TryMergeSparse(value[HeadBytes..], registers);
         }
 
+        // Three bytes hold four registers of 6 bits.
         for (int at = HeadBytes, index = 0; at < value.Length; at += 3)
         {
             var fourRegisters = value[at] | (value[at + 1] << 8) | (value[at + 2] << 16);
@@ -97,8 +98,8 @@ internal static class HyperLogLogFormat
         while (!registers.IsEmpty)
         {
             var rank = registers[0];
-            var equal = registers.IndexOfAnyExcept(rank) is >= 0 and var other ? other : registers.Length;
-            var length = rank == 0 ? equal : Math.Min(equal, MaxRankRun);
+            var equalCount = registers.IndexOfAnyExcept(rank) is >= 0 and var other ? other : registers.Length;
+            var length = rank == 0 ? equalCount : Math.Min(equalCount, MaxRankRun);
             if (rank > 0)
             {
                 value[end++] = (byte)(RankRun | ((rank - 1) << 2) | (length - 1));

@@ -12,8 +12,8 @@ internal static class ExpiryCommands
     private enum Condition
     {
         None = 0,
-        HasNone = 1,
-        HasOne = 2,
+        HasNoExpiry = 1,
+        HasExpiry = 2,
         IsLater = 4,
         IsEarlier = 8,
     }
@@ -89,8 +89,8 @@ internal static class ExpiryCommands
         {
             var option = call.Option(at) switch
             {
-                "NX" => Condition.HasNone,
-                "XX" => Condition.HasOne,
+                "NX" => Condition.HasNoExpiry,
+                "XX" => Condition.HasExpiry,
                 "GT" => Condition.IsLater,
                 "LT" => Condition.IsEarlier,
                 _ => Condition.None,
@@ -103,19 +103,19 @@ internal static class ExpiryCommands
             condition |= option;
         }
 
-        if (condition.HasFlag(Condition.HasNone) && condition != Condition.HasNone)
+        if (condition.HasFlag(Condition.HasNoExpiry) && condition != Condition.HasNoExpiry)
         {
             return call.Fail("ERR NX and XX, GT or LT options at the same time are not compatible");
         }
 
-        return !condition.HasFlag(Condition.IsLater | Condition.IsEarlier)
-            || call.Fail("ERR GT and LT options at the same time are not compatible");
+        var hasBothComparisons = condition.HasFlag(Condition.IsLater | Condition.IsEarlier);
+        return !hasBothComparisons || call.Fail("ERR GT and LT options at the same time are not compatible");
     }
 
     // A record without expiry counts as one that expires after every other.
     private static bool Holds(Condition condition, long oldMs, long newMs) =>
-        (!condition.HasFlag(Condition.HasNone) || oldMs == 0)
-        && (!condition.HasFlag(Condition.HasOne) || oldMs != 0)
+        (!condition.HasFlag(Condition.HasNoExpiry) || oldMs == 0)
+        && (!condition.HasFlag(Condition.HasExpiry) || oldMs != 0)
         && (!condition.HasFlag(Condition.IsLater) || (oldMs != 0 && newMs > oldMs))
         && (!condition.HasFlag(Condition.IsEarlier) || oldMs == 0 || newMs < oldMs);
 }

@@ -25,13 +25,13 @@ internal static class KeyCommands
     /// <summary>A key counts as often as it is named.</summary>
     public static void Exists(DataRun call)
     {
-        var there = 0;
+        var existing = 0;
         for (var at = 1; at < call.Count; at++)
         {
-            there += call.Records.TryFind(call[at], out _) ? 1 : 0;
+            existing += call.Records.TryFind(call[at], out _) ? 1 : 0;
         }
 
-        call.Reply.Number(there);
+        call.Reply.Number(existing);
     }
 
     public static void Type(DataRun call) => call.Reply.Status(call.Records.TryFind(call[1], out var record)

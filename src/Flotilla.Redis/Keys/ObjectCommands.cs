@@ -60,7 +60,8 @@ internal static class ObjectCommands
 
         if (isValid && call.Records.TryFind(call[2], out var record))
         {
-            call.Reply.Number(record.Key.Length + record.Value.Length + (Root.Read(record.Value) is { Height: > 0 } root ? root.Bytes : 0));
+            var pageBytes = Root.Read(record.Value) is { Height: > 0 } root ? root.Bytes : 0;
+            call.Reply.Number(record.Key.Length + record.Value.Length + pageBytes);
         }
         else if (isValid)
         {

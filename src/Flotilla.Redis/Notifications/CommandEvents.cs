@@ -126,7 +126,8 @@ internal sealed class CommandEvents(
             notify(KeyEventKinds.NewKeys, "new", key);
         }
 
-        if (change.Exists || (Kind is not (KeyEventKinds.Generic or KeyEventKinds.Strings) && !call.Command.Copies))
+        var hasTakenLastElement = Kind is not (KeyEventKinds.Generic or KeyEventKinds.Strings) && !call.Command.Copies;
+        if (change.Exists || hasTakenLastElement)
         {
             notify(name is "expire" or "persist" ? KeyEventKinds.Generic : Kind, name, key);
         }
@@ -146,8 +147,8 @@ internal sealed class CommandEvents(
         "bitfield" => "setbit",
         "pfmerge" => "pfadd",
         "hmset" or "hsetnx" => "hset",
-        "lpushx" or "rpushx" => Name[..^1],
-        "blpop" or "brpop" or "bzpopmin" or "bzpopmax" => Name[1..],
+        "lpushx" or "rpushx" => Name[..^1], // Without the "x".
+        "blpop" or "brpop" or "bzpopmin" or "bzpopmax" => Name[1..], // Without the "b".
         "lmpop" or "blmpop" => OptionBehindKeys() == "LEFT" ? "lpop" : "rpop",
         "zmpop" or "bzmpop" => OptionBehindKeys() == "MIN" ? "zpopmin" : "zpopmax",
         "zadd" => call.Reply.Last.Span[0] == ':' ? "zadd" : "zincr", // With INCR, the reply is a score instead of an integer.

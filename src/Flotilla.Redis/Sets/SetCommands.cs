@@ -43,13 +43,13 @@ internal static class SetCommands
         else if (call.TryOpen(2, RecordType.Set, out var target))
         {
             var key = Members.KeyOf(call[3]);
-            var isThere = source == target ? source.TryGet(key, out _) : source.Remove(key);
-            if (isThere)
+            var wasMember = source == target ? source.TryGet(key, out _) : source.Remove(key);
+            if (wasMember)
             {
                 _ = target.Add(key, []);
             }
 
-            call.Reply.Number(isThere);
+            call.Reply.Number(wasMember);
         }
     }
 
@@ -121,7 +121,7 @@ internal static class SetCommands
         }
         else
         {
-            Write(call, set.Count == 0 ? Listed(keys) : keys.ConvertAll(Members.NameOf));
+            Write(call, set.Count == 0 ? NamesInRedisOrder(keys) : keys.ConvertAll(Members.NameOf));
         }
     }
 
@@ -144,7 +144,7 @@ internal static class SetCommands
     {
         if (call.TryOpenSets(1, call.Count - 1, maybeSorted: false, out var sets))
         {
-            Write(call, Listed(new SetAlgebra(call, sets).Combine(operation).Select(static member => member.Key)));
+            Write(call, NamesInRedisOrder(new SetAlgebra(call, sets).Combine(operation).Select(static member => member.Key)));
         }
     }
 
@@ -177,14 +177,15 @@ internal static class SetCommands
     }
 
     /// <summary>All members, in the order of SMEMBERS.</summary>
-    public static List<ReadOnlyMemory<byte>> MembersOf(Collection set) => Listed(set.Read(0, set.Count).Select(static one => one.Key));
+    public static List<ReadOnlyMemory<byte>> MembersOf(Collection set) =>
+        NamesInRedisOrder(set.Read(0, set.Count).Select(static one => one.Key));
 
     /// <summary>Whether Redis would store this set as an intset: a sorted array of integers.</summary>
     public static bool HasFewIntegers(Collection set) => MemberScan.IsSmall(set, MostSortedIntegers)
         && set.Read(0, set.Count).All(static member => IntegerOf(Members.NameOf(member.Key)) is not null);
 
     /// <summary>Converts keys to members, in the order of a reply: numeric for a small set of integers, and otherwise unchanged.</summary>
-    private static List<ReadOnlyMemory<byte>> Listed(IEnumerable<ReadOnlyMemory<byte>> keys)
+    private static List<ReadOnlyMemory<byte>> NamesInRedisOrder(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
         var members = keys.Select(Members.NameOf).ToList();
         return members.Count <= MostSortedIntegers && members.TrueForAll(static member => IntegerOf(member) is not null)

@@ -70,6 +70,8 @@ internal static class SortCommand
         DataRun call, List<ReadOnlyMemory<byte>> items, KeyPattern? by, bool isByText, bool isDescending)
     {
         call.Spend(items.Count * StepsOfItem);
+
+        // The sort keys compare by number, and then by text. An item's weight is its value under the BY pattern, or the item itself.
         var (weights, keys) = (by?.ValuesOf(call, items) ?? [.. items], new Scored[items.Count]);
         for (var i = 0; i < keys.Length; i++)
         {

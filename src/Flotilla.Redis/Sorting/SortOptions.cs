@@ -16,7 +16,8 @@ internal sealed class SortOptions
         for (var at = 2; Refusal is null && at < arguments.Count; at++)
         {
             var word = arguments[at].Length > LongestOption ? "" : Encoding.Latin1.GetString(arguments[at].Span).ToUpperInvariant();
-            switch (word, arguments.Count - at - 1)
+            var argumentsLeft = arguments.Count - at - 1;
+            switch (word, argumentsLeft)
             {
                 case ("ASC" or "DESC", _):
                     IsDescending = word == "DESC";

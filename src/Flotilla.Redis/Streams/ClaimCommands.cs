@@ -79,7 +79,7 @@ internal sealed class ClaimCommands(DataRun call)
                 _ = group.Acknowledge(id);
                 _deleted.Add(id);
             }
-            else if (pending is { } there ? there.IdleMs(call.Records) >= _leastIdleMs : _isForced)
+            else if (MayClaim(pending))
             {
                 var earlierDeliveries = pending?.Deliveries ?? 1;
                 var countedDeliveries = earlierDeliveries + (_wantsOnlyIds ? 0 : 1); // JUSTID does not count as a delivery.
@@ -92,6 +92,9 @@ internal sealed class ClaimCommands(DataRun call)
         group.See(consumer, _nowMs, isActive: _claimed.Count > 0);
         return examined;
     }
+
+    // A pending entry must have been idle for long enough. Any other entry needs the option FORCE.
+    private bool MayClaim(PendingEntry? pending) => pending is { } entry ? entry.IdleMs(call.Records) >= _leastIdleMs : _isForced;
 
     private void ReplyClaimed() => call.ReplyEach(_claimed, _wantsOnlyIds ? entry => call.Reply.Id(entry.Id) : call.ReplyEntry);
 

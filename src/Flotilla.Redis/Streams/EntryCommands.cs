@@ -155,7 +155,8 @@ internal static class EntryCommands
     private static bool TryFields(DataRun call, int from, out ReadOnlyMemory<byte> fields)
     {
         fields = default;
-        if (call.Count - from is var count && (count < 2 || count % 2 != 0))
+        var count = call.Count - from;
+        if (count < 2 || count % 2 != 0)
         {
             return call.FailForCount();
         }

@@ -60,10 +60,15 @@ internal sealed class ReadOptions
     {
         if (Is(at, "STREAMS"u8, values: 1))
         {
-            var (keys, rest) = Math.DivRem(_arguments.Count - at - 1, 2);
-            var (name, id) = ofGroup ? ("xreadgroup", ">") : ("xread", "$");
-            Keys = rest == 0 ? new(at + 1, at + keys) : default;
-            return rest == 0 ? null : $"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' must be specified.";
+            var (keyCount, leftOver) = Math.DivRem(_arguments.Count - at - 1, 2);
+            if (leftOver != 0)
+            {
+                var (name, id) = ofGroup ? ("xreadgroup", ">") : ("xread", "$");
+                return $"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' must be specified.";
+            }
+
+            Keys = new(at + 1, at + keyCount);
+            return null;
         }
 
         if (Is(at, "BLOCK"u8, values: 1))

@@ -32,9 +32,11 @@ internal static class StreamCalls
     }
 
     /// <summary>Finds the group of a command whose arguments begin with a subcommand, a key and a group.</summary>
-    public static bool TryFindGroup(this DataRun call, StreamValue stream, out ConsumerGroup group) =>
-        (group = stream.FindGroup(call[3])!) is not null
-        || call.Fail($"NOGROUP No such consumer group '{call.Quote(3)}' for key name '{call.Quote(2)}'");
+    public static bool TryFindGroup(this DataRun call, StreamValue stream, out ConsumerGroup group)
+    {
+        group = stream.FindGroup(call[3])!;
+        return group is not null || call.Fail($"NOGROUP No such consumer group '{call.Quote(3)}' for key name '{call.Quote(2)}'");
+    }
 
     public static string NoGroup(this DataRun call, int keyAt, int groupAt) =>
         $"NOGROUP No such key '{call.Quote(keyAt)}' or consumer group '{call.Quote(groupAt)}'";

@@ -56,9 +56,13 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
     /// <summary>Parses <c>FULL [COUNT count]</c>, which follows the key. Returns false after writing an error.</summary>
     private bool TryFullOptions()
     {
-        var isValid = call.Option(3) == "FULL" && (call.Count == 4 || (call.Count == 6 && call.Option(4) == "COUNT"))
-            ? call.Count == 4 || call.TryInteger(call[5], out _most)
-            : call.FailForOptions();
+        var hasCount = call.Count == 6 && call.Option(4) == "COUNT";
+        if (call.Option(3) != "FULL" || (call.Count != 4 && !hasCount))
+        {
+            return call.FailForOptions();
+        }
+
+        var isValid = !hasCount || call.TryInteger(call[5], out _most);
         _most = _most switch
         {
             < 0 => DefaultCount,

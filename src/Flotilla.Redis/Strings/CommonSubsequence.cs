@@ -78,6 +78,7 @@ internal static class CommonSubsequence
             }
         }
 
+        // Walk back from the last cell. A run of equal bytes is a match; otherwise step to the neighbour with the longer subsequence.
         var matches = new List<Match>();
         for (var (i, j) = (a.Length, b.Length); i > 0 && j > 0;)
         {

@@ -40,7 +40,7 @@ internal static class NumberCommands
         }
 
         var number = Fraction.Zero;
-        if ((text is { } there && !Fraction.TryParse(there.Value.Span, out number)) || !Fraction.TryParse(call[2].Span, out var amount))
+        if ((text is { } stored && !Fraction.TryParse(stored.Value.Span, out number)) || !Fraction.TryParse(call[2].Span, out var amount))
         {
             _ = call.Fail("ERR value is not a valid float");
         }

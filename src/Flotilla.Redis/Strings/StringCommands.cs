@@ -64,7 +64,7 @@ internal static class StringCommands
             return;
         }
 
-        var bytes = text is { } there ? there.Value.Span : [];
+        var bytes = text is { } stored ? stored.Value.Span : [];
         var isEmpty = start < 0 && end < 0 && start > end;
         start = Math.Max(0, start < 0 ? start + bytes.Length : start);
         end = Math.Min(bytes.Length - 1, Math.Max(0, end < 0 ? end + bytes.Length : end));

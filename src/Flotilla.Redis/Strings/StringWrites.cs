@@ -32,7 +32,7 @@ internal static class StringWrites
         {
             Condition.IsAbsent => old is null,
             Condition.IsThere => old is not null,
-            Condition.IsEqual => old is { } there && there.Value.Span.SequenceEqual(options.Expected.Span),
+            Condition.IsEqual => old is { } stored && stored.Value.Span.SequenceEqual(options.Expected.Span),
             _ => true,
         };
         if (holds && !call.TryPut(call[1], call[2], options.KeepsExpiry ? old?.ExpiresAtMs ?? 0 : expiresAtMs))
@@ -91,16 +91,16 @@ internal static class StringWrites
             return;
         }
 
-        if (text is not { } there)
+        if (text is not { } stored)
         {
             call.Reply.Null();
         }
         else if (TryExpiry(call, in options, out var expiresAtMs))
         {
             call.Reply.ValueOf(in text);
-            if (options.Unit is not null || (options.Persists && there.ExpiresAtMs != 0))
+            if (options.Unit is not null || (options.Persists && stored.ExpiresAtMs != 0))
             {
-                call.Put(call[1], there.KeepValue(), expiresAtMs);
+                call.Put(call[1], stored.KeepValue(), expiresAtMs);
             }
         }
     }
@@ -112,7 +112,7 @@ internal static class StringWrites
     private static bool TryOptions(DataRun call, int from, out Options options)
     {
         options = default;
-        var isSet = from == 3;
+        var isSet = from == 3; // The options of SET follow its key and value; those of GETEX follow its key.
         for (var at = from; at < call.Count; at++)
         {
             var isLast = at == call.Count - 1;

@@ -40,6 +40,7 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
 
         for (var at = 0; at < function.Code.Length; at++)
         {
+            // Jumps are relative to the following instruction, so their distances must be recomputed.
             if (function.Code[at] is { OpCode: OpCode.Jmp or OpCode.ForLoop or OpCode.ForPrep or OpCode.TForLoop } jump)
             {
                 var distance = newIndexes[at + 1 + jump.SBx] - newIndexes[at + 1];
@@ -63,6 +64,8 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
             ? name[..^Compiler.NameSuffix.Length]
             : constant;
 
+    // Emits the replacement of one instruction. A case that ends with `break` also emits `old`, which it may have changed. A, B and C are
+    // the operands of Lua 5.2's instructions (lopcodes.h). `spare` is the first register that the function does not use.
     private void Add(Instruction old)
     {
         var spare = function.MaxStackSize;

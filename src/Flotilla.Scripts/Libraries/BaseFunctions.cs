@@ -11,8 +11,11 @@ namespace Flotilla.Scripts.Libraries;
 internal static class BaseFunctions
 {
     private static readonly LuaFunction NextPair = new("next", static (call, _) => new(Next(call)));
-    private static readonly LuaFunction NextItem = new("ipairs", static (call, _) => new(
-        call.Number(1) + 1 is var index && call.Table(0).TryGetValue(index, out var item) ? call.Return(index, item) : call.Return()));
+    private static readonly LuaFunction NextItem = new("ipairs", static (call, _) =>
+    {
+        var index = call.Number(1) + 1;
+        return new(call.Table(0).TryGetValue(index, out var item) ? call.Return(index, item) : call.Return());
+    });
 
     private static readonly LuaTable StringMetatable = Tables.ReadOnly(new Library { { "__index", StringFunctions.All } }.Content);
     private static readonly LuaTable ReadOnlyMetatable = Tables.ReadOnly(new LuaTable(0, 0));

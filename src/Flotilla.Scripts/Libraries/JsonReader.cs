@@ -88,7 +88,8 @@ internal sealed class JsonReader(JsonSettings settings, string json)
             return;
         }
 
-        if (++open.Count > 1)
+        open.Count++;
+        if (open.Count > 1)
         {
             Take(Comma, open.IsArray ? "comma or array end" : "comma or object end");
         }
@@ -152,8 +153,9 @@ internal sealed class JsonReader(JsonSettings settings, string json)
 
     private string ReadString()
     {
-        TextBuilder? text = null;
-        for (_at++; ;)
+        TextBuilder? text = null; // Needed only if the string has an escape.
+        _at++; // The opening quote.
+        while (true)
         {
             var rest = json.AsSpan(_at);
             var plain = rest.IndexOfAny('"', '\\', '\0') is >= 0 and var length ? rest[..length] : rest;

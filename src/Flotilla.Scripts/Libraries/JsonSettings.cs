@@ -32,6 +32,7 @@ internal sealed class JsonSettings
 
     private bool KeepsBuffer { get; set; } = true;
 
+    /// <summary>The functions of <c>cjson</c>. Those for settings store their argument if there is one, and return the setting.</summary>
     public static Library LibraryOf(Func<JsonSettings> settings) => new()
     {
         { "_NAME", "cjson" }, { "_VERSION", "2.1.0" }, { "null", Null },

@@ -74,20 +74,25 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     /// <summary>
     /// Whether a character matches <c>%name</c>. An upper-case name negates its class, and a name that is no class stands for itself.
     /// </summary>
-    private static bool IsOfClass(char character, char name) => (char.IsAsciiLetter(name) ? char.ToLowerInvariant(name) : '\0') switch
+    private static bool IsOfClass(char character, char name)
     {
-        'a' => char.IsAsciiLetter(character),
-        'c' => character is < ' ' or '\x7f',
-        'd' => char.IsAsciiDigit(character),
-        'l' => char.IsAsciiLetterLower(character),
-        'p' => character is > ' ' and < '\x7f' && !char.IsAsciiLetterOrDigit(character),
-        's' => character is ' ' or (>= '\t' and <= '\r'),
-        'u' => char.IsAsciiLetterUpper(character),
-        'w' => char.IsAsciiLetterOrDigit(character),
-        'x' => char.IsAsciiHexDigit(character),
-        'z' => character == 0,
-        _ => (bool?)null,
-    } is { } isMember ? isMember != char.IsAsciiLetterUpper(name) : character == name;
+        bool? isMember = (char.IsAsciiLetter(name) ? char.ToLowerInvariant(name) : '\0') switch
+        {
+            'a' => char.IsAsciiLetter(character),
+            'c' => character is < ' ' or '\x7f',
+            'd' => char.IsAsciiDigit(character),
+            'l' => char.IsAsciiLetterLower(character),
+            'p' => character is > ' ' and < '\x7f' && !char.IsAsciiLetterOrDigit(character),
+            's' => character is ' ' or (>= '\t' and <= '\r'),
+            'u' => char.IsAsciiLetterUpper(character),
+            'w' => char.IsAsciiLetterOrDigit(character),
+            'x' => char.IsAsciiHexDigit(character),
+            'z' => character == 0,
+            _ => null,
+        };
+        var isNegated = char.IsAsciiLetterUpper(name);
+        return isMember is null ? character == name : isMember != isNegated;
+    }
 
     // As in C, a zero ends the pattern.
     private char PatternAt(int item) => item < pattern.Length ? pattern[item] : '\0';
@@ -204,10 +209,11 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     /// <summary>Matches an item with the suffix <c>-</c>, repeated as few times as possible, and then the rest of the pattern.</summary>
     private int MatchLazily(int at, int item, int next, int depth)
     {
-        int end;
-        while ((end = Match(at, next + 1, depth)) == None && FitsAt(at, item, next))
+        var end = Match(at, next + 1, depth);
+        while (end == None && FitsAt(at, item, next))
         {
             at++;
+            end = Match(at, next + 1, depth);
         }
 
         return end;

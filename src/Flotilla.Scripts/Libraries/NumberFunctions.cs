@@ -78,6 +78,7 @@ internal static class NumberFunctions
 
     private static LuaValue ToHex(Call call)
     {
+        // A negative number of digits asks for upper case.
         var digits = Math.Clamp(call.HasArgument(1) ? BitsOf(call.Number(1)) : 8, -8, 8);
         return BitsOf(call.Number(0)).ToString(digits < 0 ? "X8" : "x8")[^Math.Abs(digits)..];
     }

@@ -121,8 +121,12 @@ internal static class RedisFunctions
 
     private static int Log(Call call)
     {
-        var level = call.ArgumentCount < 2 ? throw Error("redis.log() requires two arguments or more.")
-            : (int)(call.At(0).AsNumber() ?? throw Error("First argument must be a number (log level)."));
+        if (call.ArgumentCount < 2)
+        {
+            throw Error("redis.log() requires two arguments or more.");
+        }
+
+        var level = (int)(call.At(0).AsNumber() ?? throw Error("First argument must be a number (log level)."));
         if (level is < 0 or > 3)
         {
             throw Error("Invalid debug level.");

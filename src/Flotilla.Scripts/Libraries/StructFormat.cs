@@ -89,7 +89,7 @@ internal sealed class StructFormat(Call call)
         's' => Values.TextOf(bytes[..^1]),
         'f' => BitConverter.UInt32BitsToSingle((uint)TextBuilder.BitsOf(bytes, _isBigEndian)),
         'd' => BitConverter.UInt64BitsToDouble(TextBuilder.BitsOf(bytes, _isBigEndian)),
-        >= 'a' => TextBuilder.SignedOf(bytes, _isBigEndian),
+        >= 'a' => TextBuilder.SignedOf(bytes, _isBigEndian), // Lower-case letters are the signed integers.
         _ => TextBuilder.BitsOf(bytes, _isBigEndian),
     };
 

@@ -132,7 +132,8 @@ internal static class TableFunctions
         private async ValueTask<int> PartitionAsync(int low, int middle, int high)
         {
             var (pivot, left, right) = (table[middle], low, high - 1);
-            for (Swap(middle, high - 1); ; Swap(left, right))
+            Swap(middle, high - 1); // The pivot waits there until its final place is known.
+            while (true)
             {
                 while (await IsLessAsync(table[++left], pivot))
                 {
@@ -149,6 +150,8 @@ internal static class TableFunctions
                     Swap(high - 1, left);
                     return left;
                 }
+
+                Swap(left, right);
             }
         }
 

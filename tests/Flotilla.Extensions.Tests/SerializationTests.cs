@@ -30,6 +30,8 @@ public sealed partial class SerializationTests(SharedCluster shared)
         new AtomicStep.Put("k", Bytes, TimeSpan.FromSeconds(1)) { KeepExpiry = true },
         new AtomicStep.Delete("k"),
         new AtomicStep.Increment("k", 7) { TimeToLive = TimeSpan.FromSeconds(1) },
+        new AtomicStep.Enqueue("emails", Bytes) { Prefix = "shop/", Delay = TimeSpan.FromSeconds(1), Id = "7", TraceParent = "parent" },
+        new JobSelection("emails", JobState.Dead) { Prefix = "shop/", Id = "7" },
         new GetResult(CallOutcome.Failed, Bytes, "1.0.1.0", Error) { Type = "hash", ExpiresAt = DateTimeOffset.UnixEpoch },
         new BatchResult(CallOutcome.Failed, Bytes, "1.0.1.0", Error) { Type = "hash", ExpiresAt = DateTimeOffset.UnixEpoch },
         new AtomicResult(CallOutcome.Failed, [new BatchResult(CallOutcome.Ok, Bytes, "1.0.1.0", null)], "1.0.1.0", Error),

@@ -114,7 +114,9 @@ public sealed class EnqueueTests(SharedCluster shared) : QueueTest(shared)
             .WithPrefix("shop"));
 
         var pairs = app.GetRequiredService<JobQueue<(int, int)>>();
-        Assert.Equal(("shop/", json), (pairs.Prefix, pairs.PayloadType.Options));
+
+        // Equal options share their type information, so it may name another instance in this process.
+        Assert.Equal(("shop/", true), (pairs.Prefix, pairs.PayloadType.Options.IncludeFields));
         Assert.Equal("shop/", new JobQueue<string>("a", "shop").Prefix);
         Assert.Equal("b", app.GetRequiredKeyedService<JobQueue<string>>("b").Name);
         Assert.Contains("FromKeyedServices", Assert.Throws<InvalidOperationException>(app.GetRequiredService<JobQueue<string>>).Message);

@@ -1,3 +1,4 @@
+using Flotilla.Contracts.Queues;
 using Flotilla.Redis;
 
 namespace Flotilla.Backup.Reading;
@@ -7,12 +8,14 @@ namespace Flotilla.Backup.Reading;
 /// <param name="ValueBytes">The length of the longest value.</param>
 /// <param name="ExpiresAtMs">The latest expiry; 0 for none.</param>
 /// <param name="HasRedisTypes">Whether any record has a type other than string.</param>
-internal readonly record struct RecordExtremes(int KeyBytes, int ValueBytes, long ExpiresAtMs, bool HasRedisTypes)
+/// <param name="MayHaveJobs">Whether any key looks like that of a job queue.</param>
+internal readonly record struct RecordExtremes(int KeyBytes, int ValueBytes, long ExpiresAtMs, bool HasRedisTypes, bool MayHaveJobs)
 {
     /// <summary>Returns these extremes, raised where necessary to include another record.</summary>
     public RecordExtremes With(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) => new(
         Math.Max(KeyBytes, key.Length),
         Math.Max(ValueBytes, value.Length),
         Math.Max(ExpiresAtMs, expiresAtMs),
-        HasRedisTypes || RecordTypes.Of(value) != RecordType.String);
+        HasRedisTypes || RecordTypes.Of(value) != RecordType.String,
+        MayHaveJobs || QueueKeys.MayBelongToQueue(key));
 }

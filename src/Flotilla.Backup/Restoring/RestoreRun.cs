@@ -73,7 +73,8 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
     /// <summary>Keeps restored records from getting versions that clients still hold. Returns null if the restore may continue.</summary>
     private async Task<RestoreOutcome?> RenewVersionsAsync(RestorePlan plan, IStore? store)
     {
-        var (cluster, backup) = (plan.Cluster, plan.Backup);
+        var cluster = plan.Cluster;
+        var backup = plan.Backup;
 
         // A partial restore into the cluster that made the backup needs no renewal, because that cluster never repeats its own versions.
         if (!options.Selection.IsAll && await NewVersions.IsOwnAsync(cluster, backup.File, store, stop))

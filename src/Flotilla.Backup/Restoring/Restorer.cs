@@ -74,6 +74,12 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         };
         try
         {
+            var mayOverwriteJobs = options.Overwrites && plan.Backup.Extremes.MayHaveJobs;
+            if (mayOverwriteJobs && !await new MovedJobs(plan, options.Selection, _budget).TryDeleteAsync(halt.Token))
+            {
+                return;
+            }
+
             await reader.ReadAsync(halt.Token);
             await PutKeysAsync(_idempotencyKeys.TakeAll(), halt);
         }

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using Flotilla.Contracts.Http;
 
@@ -21,6 +22,8 @@ internal readonly record struct JobKey(JobState State, long AtMs, string Serial,
 
     private const int TimeLength = 13;
     private const int AttemptsLength = 3;
+
+    private static readonly SearchValues<char> HexDigits = SearchValues.Create("0123456789abcdef");
 
     /// <summary>The name of a state in keys, routes and commands.</summary>
     public static string NameOf(JobState state) => state switch
@@ -52,7 +55,7 @@ internal readonly record struct JobKey(JobState State, long AtMs, string Serial,
         }
 
         var serial = fields.Slice(TimeLength + 1, SerialLength);
-        if (fields[TimeLength] != '-' || fields[^(AttemptsLength + 1)] != '-' || serial.ContainsAnyExceptInRange('0', 'f'))
+        if (fields[TimeLength] != '-' || fields[^(AttemptsLength + 1)] != '-' || serial.ContainsAnyExcept(HexDigits))
         {
             return null;
         }

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Text;
 using Flotilla.Contracts.Http;
 
 namespace Flotilla.Contracts.Queues;
@@ -12,6 +13,8 @@ internal sealed record QueueKeys
     private const string Root = "queue/{";
     private const int MaxNameLength = 100;
     private const int MaxPrefixLength = 256;
+
+    private static readonly byte[] RootBytes = Encoding.UTF8.GetBytes(Root);
 
     private static readonly SearchValues<char> NameCharacters =
         SearchValues.Create("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.");
@@ -77,6 +80,13 @@ internal sealed record QueueKeys
         var isOfQueue = end >= 0 && NameIn(key.AsSpan(end + Root.Length)) is not null;
         return isOfQueue && PrefixRefusal(prefix) is null && WithSlash(prefix) == prefix ? prefix : null;
     }
+
+    /// <summary>The queue to which a key belongs; null for none.</summary>
+    public static QueueKeys? OfKey(string key) =>
+        PrefixIn(key) is { } prefix ? new QueueKeys(prefix, NameIn(key.AsSpan(RootOf(prefix).Length))!) : null;
+
+    /// <summary>A quick test on the bytes of a key: if it fails, <see cref="OfKey"/> would return null.</summary>
+    public static bool MayBelongToQueue(ReadOnlySpan<byte> key) => key.IndexOf(RootBytes) >= 0;
 
     /// <summary>The common prefix of the keys of the jobs in one state.</summary>
     public string FolderOf(JobState state) => $"{Folder}{JobKey.NameOf(state)}/";

@@ -49,6 +49,34 @@ public sealed class Job_queues
     }
 
     [Theory]
+    [InlineData("")]
+    [InlineData("--prefix shop/")]
+    public async Task A_restore_over_a_queue_leaves_each_job_once_and_keeps_newer_jobs(string selection)
+    {
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 2);
+        async Task<string> RunAsync(string line)
+        {
+            var result = await Terminal.RunAsync(Terminal.Words(line), cluster.Env);
+            Assert.True(result.Exit == 0, result.Err);
+            return result.Out;
+        }
+
+        // There are more dead jobs than the restore lists at a time.
+        var job = ((FlotillaBytes)Stored).ToArray();
+        cluster[0].Set(Enumerable.Range(0, 1200).Select(static i => $"{Dead[..^23]}{i:x24}-010"), job);
+        var file = Path.Combine(Terminal.TempDir(), "b");
+        await RunAsync($"backup {file}");
+
+        // Retrying moves each job to another key. After that, one new job fails.
+        await RunAsync("queue retry emails --prefix shop/");
+        cluster[0].Set($"{Dead}f-010", job);
+        Assert.Contains("\nemails\tshop/\t1200\t0\t0\t1\t", await RunAsync("queue list"), StringComparison.Ordinal);
+
+        await RunAsync($"restore {file} --force {selection}".TrimEnd());
+        Assert.Contains("\nemails\tshop/\t0\t0\t0\t1201\t", await RunAsync("queue list"), StringComparison.Ordinal);
+    }
+
+    [Theory]
     [InlineData("queue show", "list, jobs, retry or purge")]
     [InlineData("queue retry", "a queue is needed")]
     [InlineData("queue jobs shop/emails", "--prefix shop/")]

@@ -127,6 +127,9 @@ public readonly record struct Instant(long Microseconds) : IComparable<Instant>
     /// <summary>A deadline that never comes.</summary>
     public static Instant Never => new(long.MaxValue);
 
+    /// <summary>The time of an event that has never happened. It is half of the minimum, so that differences do not overflow.</summary>
+    internal static Instant LongAgo => new(long.MinValue / 2);
+
     /// <inheritdoc/>
     public int CompareTo(Instant other) => Microseconds.CompareTo(other.Microseconds);
 

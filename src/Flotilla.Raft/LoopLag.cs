@@ -30,14 +30,14 @@ public sealed class LoopLag(IReadOnlyDictionary<NodeId, int> processes)
             return 0;
         }
 
-        Span<int> all = voters.Count <= 16 ? stackalloc int[voters.Count] : new int[voters.Count];
-        for (var i = 0; i < all.Length; i++)
+        Span<int> lagsMs = voters.Count <= 16 ? stackalloc int[voters.Count] : new int[voters.Count];
+        for (var i = 0; i < lagsMs.Length; i++)
         {
-            all[i] = processes.GetValueOrDefault(voters[i]);
+            lagsMs[i] = processes.GetValueOrDefault(voters[i]);
         }
 
-        all.Sort();
-        return all[Quorum.Majority.Of(all.Length) - 1];
+        lagsMs.Sort();
+        return lagsMs[Quorum.Majority.Of(lagsMs.Length) - 1];
     }
 }
 
@@ -62,11 +62,11 @@ public sealed class LoopLagMeter
     private const int PeriodMs = 15_000;
 
     private Instant _periodEnds;
-    private Instant _delayEnded = new(long.MinValue / 2);
+    private Instant _delayEnded = Instant.LongAgo;
 
     // The two longest delays of the previous period, and of the current one.
-    private (int Longest, int Second) _before;
-    private (int Longest, int Second) _now;
+    private (int Longest, int Second) _previous;
+    private (int Longest, int Second) _current;
 
     /// <summary>The present value in milliseconds; 0 while the process reacts in time.</summary>
     public int Ms { get; private set; }
@@ -79,41 +79,48 @@ public sealed class LoopLagMeter
     {
         if (now >= _periodEnds)
         {
-            _before = now < _periodEnds.PlusMs(PeriodMs) ? _now : default;
-            _now = default;
+            var skippedWholePeriod = now >= _periodEnds.PlusMs(PeriodMs);
+            _previous = skippedWholePeriod ? default : _current;
+            _current = default;
             _periodEnds = now.PlusMs(PeriodMs);
         }
 
         if (ms is > NormalMs and <= FrozenMs)
         {
-            Add(StepOf(ms), isSame: now.PlusMs(-ms) < _delayEnded);
+            var delayBegan = now.PlusMs(-ms);
+            AddDelay(RoundUpToPowerOfTwo(ms), overlapsLastDelay: delayBegan < _delayEnded);
             _delayEnded = now;
         }
 
         // The second longest delay of both periods together: a period's second longest, or the shorter of the two longest.
-        var value = Math.Max(Math.Min(_before.Longest, _now.Longest), Math.Max(_before.Second, _now.Second));
-        var isNews = value != Ms;
-        Ms = value;
-        return isNews;
+        var lagMs = Math.Max(Math.Min(_previous.Longest, _current.Longest), Math.Max(_previous.Second, _current.Second));
+        var hasChanged = lagMs != Ms;
+        Ms = lagMs;
+        return hasChanged;
     }
 
     /// <summary>
     /// Updates the two longest delays of the current period. Several threads may notice the same delay. So a delay that overlaps the
-    /// previous one (<paramref name="isSame"/>) may raise the longest, but never counts as a second delay.
+    /// previous one may raise the longest, but never counts as a second delay.
     /// </summary>
-    private void Add(int step, bool isSame) =>
-        _now = step <= _now.Longest ? (_now.Longest, isSame ? _now.Second : Math.Max(step, _now.Second))
-            : (step, isSame ? _now.Second : _now.Longest);
-
-    /// <summary>Rounds a delay up to a power of two.</summary>
-    private static int StepOf(double ms)
+    private void AddDelay(int delayMs, bool overlapsLastDelay)
     {
-        var step = 2 * NormalMs;
-        while (step < ms)
+        if (!overlapsLastDelay)
         {
-            step *= 2;
+            _current.Second = delayMs > _current.Longest ? _current.Longest : Math.Max(delayMs, _current.Second);
         }
 
-        return step;
+        _current.Longest = Math.Max(delayMs, _current.Longest);
+    }
+
+    private static int RoundUpToPowerOfTwo(double ms)
+    {
+        var roundedMs = 2 * NormalMs;
+        while (roundedMs < ms)
+        {
+            roundedMs *= 2;
+        }
+
+        return roundedMs;
     }
 }

@@ -11,8 +11,10 @@ namespace Flotilla.Raft;
 /// round, and possibly fewer entries. The receiver treats it as if the leader had sent it, and replies to the leader.</item>
 /// <item>Raft allows messages to be late, lost, duplicated and reordered (the paper, 5.1 and figure 2). A relayed message is only
 /// a late one.</item>
-/// <item>The term fences the message (hazard 49). A replica that knows a newer term rejects it, and tells the old leader.</item>
-/// <item>The previous entry's term fences the entries (hazard 45). A commit index never truncates a log.</item>
+/// <item>The term fences the message, so that a deposed leader's entries are not appended (hazard 49). A replica that knows a newer term
+/// rejects the message, and tells the old leader.</item>
+/// <item>The previous entry's term fences the entries, so that a follower never appends them after a gap or a conflict (hazard 45). A
+/// commit index never truncates a log.</item>
 /// <item>A reply says only what is durable at that follower, so majorities are counted as without a chain. Its round proves that
 /// the follower was in the leader's term after the round began. Reads need no more (<c>Raft.Reads.cs</c>).</item>
 /// <item>Relaying promises nothing, so it does not wait for the disk.</item>
@@ -40,6 +42,7 @@ public sealed partial class Raft
     public IReadOnlyList<NodeId> FedAround =>
         [.. Chain.Where(link => FollowerOf(link) is { } follower && follower.RelayAgainAt > _now)];
 
+    /// <summary>When the leader must next check whether a relayed message has arrived.</summary>
     private Instant ChainDeadline
     {
         get
@@ -49,7 +52,7 @@ public sealed partial class Raft
             {
                 foreach (var follower in _followers)
                 {
-                    if (follower.OldestRelayed is { } oldest && oldest.Last > follower.Requested)
+                    if (follower.OldestRelayed is { } oldest && oldest.Last > follower.RelayCheckedThrough)
                     {
                         next = Instant.Min(next, oldest.SentAt.PlusMs(_options.RelayStallMs));
                     }
@@ -65,8 +68,8 @@ public sealed partial class Raft
         message is AppendEntries { Leader: { IsNone: false } leader } ? leader : from;
 
     /// <summary>
-    /// The followers to which <paramref name="first"/> relays the next message, in order. The message counts as sent to each of
-    /// them.
+    /// Returns the followers to which <paramref name="first"/> relays the next message, in order, and records the message as sent to each
+    /// of them. <paramref name="last"/> is the message's last entry, and <paramref name="bytes"/> its size.
     /// </summary>
     private List<NodeId> RouteBehind(Follower first, LogIndex last, int bytes)
     {
@@ -104,10 +107,10 @@ public sealed partial class Raft
         foreach (var follower in _followers)
         {
             if (follower.OldestRelayed is { } oldest
-                && oldest.Last > follower.Requested
+                && oldest.Last > follower.RelayCheckedThrough
                 && _now.MsSince(oldest.SentAt) >= _options.RelayStallMs)
             {
-                follower.Requested = oldest.Last;
+                follower.RelayCheckedThrough = oldest.Last;
                 SendHeartbeat(follower);
             }
         }
@@ -116,20 +119,27 @@ public sealed partial class Raft
     /// <summary>Relays the appended entries up to <paramref name="verified"/>, if the leader gave a route.</summary>
     private void PassOn(NodeId leader, AppendEntries request, LogIndex verified)
     {
-        var kept = (int)Math.Min(verified - request.PrevLogIndex, (ulong)request.Entries.Count);
-        if (kept == 0 || request.Route.Count == 0 || request.Route[0] == _self || request.Route[0] == leader)
+        // A follower with a full disk may have stored only the first entries of the message, and relays only those.
+        var storedCount = (int)Math.Min(verified - request.PrevLogIndex, (ulong)request.Entries.Count);
+        if (storedCount == 0 || request.Route.Count == 0)
+        {
+            return;
+        }
+
+        var nextHop = request.Route[0];
+        if (nextHop == _self || nextHop == leader)
         {
             return;
         }
 
         Send(
-            request.Route[0],
+            nextHop,
             request with
             {
                 Leader = leader,
                 ReceiverIncarnation = default,
                 Met = default,
-                Entries = kept == request.Entries.Count ? request.Entries : [.. request.Entries.Take(kept)],
+                Entries = storedCount == request.Entries.Count ? request.Entries : [.. request.Entries.Take(storedCount)],
                 Route = [.. request.Route.Skip(1)],
             },
             default);

@@ -28,9 +28,10 @@ namespace Flotilla.Raft;
 /// </content>
 public sealed partial class Raft
 {
-    private Checksum _checksum;
+    private Checksum _checksum; // The checksum of the entries that this replica has applied.
 
-    // The comparison with the leader of that term. Awaited is a checksum of the leader, kept until this replica has applied its index.
+    // At a follower: the comparison with the leader of that term. Awaited is a checksum of the leader, which is kept until this replica
+    // has applied its index.
     private (Term Term, Checksum Awaited, Comparison Result) _compared;
 
     /// <summary>This replica knows that members of the group hold different data.</summary>
@@ -46,16 +47,21 @@ public sealed partial class Raft
                 return null;
             }
 
-            // A leader also counts marks that it could not commit. A follower without marks knows only itself and its leader.
+            // A leader also counts marks that it could not commit.
             var marked = Role == Role.Leader ? DueMarks : Configuration;
-            NodeId[][] sides = marked.HasMarks
-                ? [.. marked.Members.GroupBy(static member => member.IsMarked, static member => member.Id).Select(Enumerable.ToArray)]
-                : [.. new[] { _self, Leader }.Where(static node => !node.IsNone).Distinct().Order().Select(static node => new[] { node })];
-            return sides is [var one, var other] ? new Divergence(one, other) : null;
+            if (marked.HasMarks)
+            {
+                var sides = marked.Members.GroupBy(static member => member.IsMarked, static member => member.Id).ToArray();
+                return sides is [var oneSide, var otherSide] ? new Divergence(oneSide.ToArray(), otherSide.ToArray()) : null;
+            }
+
+            // Without marks, a follower knows only that it differs from its leader.
+            var selfAndLeader = new[] { _self, Leader }.Where(static node => !node.IsNone).Distinct().Order().ToArray();
+            return selfAndLeader is [var lower, var higher] ? new Divergence(new[] { lower }, new[] { higher }) : null;
         }
     }
 
-    // Removed members stay followers for a while.
+    // A removed member stays in _followers for a while, and no longer counts here.
     private bool HasMemberThatDiffers
     {
         get
@@ -87,10 +93,13 @@ public sealed partial class Raft
             // The leader keeps its own mark. Members on its side get the same mark, and the others the opposite one.
             var marked = Configuration.Marking(id => IsMarked(_self) ^ IsOnOtherSide(id));
 
-            // A member that was not compared may be the one that differs.
-            return marked.HasMarks || Configuration.Members.All(member => member.Id == _self || IsEqualNow(FollowerOf(member.Id)))
-                ? marked
-                : Configuration;
+            // Marks are cleared only once all members are known to be equal, because one that was not compared may be the one that differs.
+            if (marked.HasMarks || Configuration.Members.All(member => member.Id == _self || IsEqualNow(FollowerOf(member.Id))))
+            {
+                return marked;
+            }
+
+            return Configuration;
         }
     }
 
@@ -104,14 +113,18 @@ public sealed partial class Raft
     }
 
     /// <summary>At a follower: compares the leader's checksum with its own, once it has applied the same index (invariant 1).</summary>
-    private void CompareWithLeader(Checksum leaders)
+    private void CompareWithLeader(Checksum leaderChecksum)
     {
-        _compared = _compared.Term == Term ? _compared : (Term, default, default);
-
-        // Keep waiting for an earlier checksum that is still ahead. Replacing it each time, a lagging follower would never compare.
-        if (!leaders.IsNone && (_compared.Awaited.IsNone || _compared.Awaited.Index <= _checksum.Index))
+        if (_compared.Term != Term)
         {
-            _compared.Awaited = leaders;
+            _compared = (Term, default, default);
+        }
+
+        // Keep waiting for an earlier checksum that is still ahead. If each message replaced it, a lagging follower would never compare.
+        var awaitsEarlierChecksum = !_compared.Awaited.IsNone && _compared.Awaited.Index > _checksum.Index;
+        if (!leaderChecksum.IsNone && !awaitsEarlierChecksum)
+        {
+            _compared.Awaited = leaderChecksum;
             CompareAwaited();
         }
     }
@@ -125,8 +138,11 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Invariant 2, at a follower: whether the leader's message names another term for an entry that is committed here.</summary>
-    private bool Conflicts(AppendEntries request)
+    /// <summary>
+    /// Invariant 2, at a follower: returns whether the leader's message names another term for an entry that is committed here, and
+    /// records such a conflict.
+    /// </summary>
+    private bool DetectConflict(AppendEntries request)
     {
         var conflicts = Conflicts(request.PrevLogIndex, request.PrevLogTerm);
         for (var i = 0; i < request.Entries.Count && request.Entries[i].Index <= CommitIndex; i++)
@@ -138,7 +154,7 @@ public sealed partial class Raft
         {
             _compared.Result = new Comparison(CommitIndex, Agreement.Conflicts);
 
-            // After a restart only the commit hint protects these entries.
+            // Write the commit index to the disk. Otherwise a restart would forget that these entries must not be replaced.
             _commitHintDue |= CommitIndex > _persistedCommit;
         }
 
@@ -151,11 +167,15 @@ public sealed partial class Raft
     /// <summary>Keeps what a member's reply says about its data.</summary>
     private void NoteComparison(Follower follower, Message reply)
     {
+        // A member that has applied more entries than the leader's log holds has committed entries that the leader lacks.
         var applied = reply.Checksum.Index;
         var comparison = applied > Log.LastIndex ? new Comparison(applied, Agreement.Conflicts) : reply.Comparison;
-        if (comparison.Agreement != Agreement.Unknown
-            && (comparison.Differs || comparison.Index >= follower.Comparison.Index)
-            && follower.Comparison.Agreement != Agreement.Conflicts)
+        if (comparison.Agreement == Agreement.Unknown || follower.Comparison.Agreement == Agreement.Conflicts)
+        {
+            return; // The reply has no result, or the known result is a conflict, which is final in this term.
+        }
+
+        if (comparison.Differs || comparison.Index >= follower.Comparison.Index)
         {
             follower.Comparison = comparison;
         }
@@ -171,9 +191,16 @@ public sealed partial class Raft
     }
 
     /// <summary>Whether a member's data differ from those here: by this leader's own comparison, or else by the marks.</summary>
-    private bool IsOnOtherSide(NodeId member) =>
-        FollowerOf(member) is var follower && (follower?.Comparison.Differs == true
-            || (Configuration.HasMarks && !IsEqualNow(follower) && IsMarked(member) != IsMarked(_self)));
+    private bool IsOnOtherSide(NodeId member)
+    {
+        var follower = FollowerOf(member);
+        if (follower is { Comparison.Differs: true })
+        {
+            return true;
+        }
+
+        return Configuration.HasMarks && !IsEqualNow(follower) && IsMarked(member) != IsMarked(_self);
+    }
 
     // Replicas that replay their logs after a restart are equal until they reach the entry at which they diverge. So only a comparison at
     // or after the configuration's entry counts.

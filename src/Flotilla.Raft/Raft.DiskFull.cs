@@ -3,9 +3,9 @@ using Flotilla.Raft.Membership;
 namespace Flotilla.Raft;
 
 /// <content>
-/// Full disks (hazard 16). A replica with a full disk stores no new entries. It still votes, answers heartbeats, confirms reads
-/// and applies committed entries. Each of its replies tells the leader so, and the leader sends no entries until a reply says
-/// otherwise.
+/// Full disks. A replica with a full disk must not acknowledge entries that it could not store (hazard 16), so it accepts no new ones. It
+/// still votes, answers heartbeats, confirms reads and applies committed entries. Each of its replies tells the leader that the disk is
+/// full, and the leader sends no entries until a reply says otherwise.
 /// <para><b>Safety.</b> A follower that ignores the end of a message acts as if the message had been shorter, and acknowledges
 /// only what it holds. AppendEntries of any length are valid (the paper, figure 2). The follower removes no entry to free space,
 /// and leaves no gap. The logs alone decide what is committed and who may lead.</para>
@@ -18,7 +18,7 @@ namespace Flotilla.Raft;
 /// </content>
 public sealed partial class Raft
 {
-    private long _keptWhileFull; // The payload bytes that were stored since the disk became full.
+    private long _bytesStoredWhileFull; // The payload bytes that were stored since the disk became full.
     private Instant _queryFullFollowersAt;
 
     /// <summary>
@@ -30,9 +30,13 @@ public sealed partial class Raft
         get;
         set
         {
-            _hasToWake |= value && !field;
+            var becomesFull = value && !field;
+            _hasToWake |= becomesFull; // An idle group sends no messages, so it must wake for the other replicas to learn of this.
             field = value;
-            _keptWhileFull = value ? _keptWhileFull : 0;
+            if (!value)
+            {
+                _bytesStoredWhileFull = 0;
+            }
         }
     }
 
@@ -49,7 +53,9 @@ public sealed partial class Raft
     public IReadOnlyList<NodeId> WithoutSpace =>
         [.. _followers.Where(static follower => follower.HasNoSpace).Select(static follower => follower.Id)];
 
-    /// <summary>The last entry that a follower with a full disk is sent.</summary>
+    /// <summary>
+    /// The last entry that a follower with a full disk is sent: this leader's no-op, or a later configuration that is not committed yet.
+    /// </summary>
     private LogIndex LastForFullDisks => ConfigurationIndex > CommitIndex ? LogIndex.Max(_termStart, ConfigurationIndex) : _termStart;
 
     /// <summary>While a configuration waits for a majority, full followers are asked again from time to time.</summary>
@@ -63,7 +69,7 @@ public sealed partial class Raft
         _queryFullFollowersAt = _now.PlusMs(ElectionTimeoutMs);
         foreach (var follower in _followers.Where(static follower => follower.HasNoSpace))
         {
-            follower.Stop(makesProgress: true);
+            follower.NoteDiskFull(mayProbe: true);
         }
     }
 
@@ -79,22 +85,26 @@ public sealed partial class Raft
         return votersWithSpace >= Quorum.Majority.Of(voters.Count);
     }
 
-    /// <summary>The entries of a message that are already in this log, and as many new ones as a full disk still accepts.</summary>
+    /// <summary>
+    /// Returns the first entries of a message: those that are already in this log, and as many new ones as a full disk still accepts. The
+    /// new ones are deducted from <see cref="RaftOptions.FullDiskBytes"/>.
+    /// </summary>
     private IReadOnlyList<Entry> FittingOnFullDisk(IReadOnlyList<Entry> entries)
     {
         for (var i = 0; i < entries.Count; i++)
         {
-            if (Log.TermAt(entries[i].Index) == entries[i].Term || entries[i].Kind == EntryKind.Configuration)
+            var isAlreadyStored = Log.TermAt(entries[i].Index) == entries[i].Term;
+            if (isAlreadyStored || entries[i].Kind == EntryKind.Configuration)
             {
                 continue;
             }
 
-            if (_keptWhileFull + entries[i].Payload.Length > _options.FullDiskBytes)
+            if (_bytesStoredWhileFull + entries[i].Payload.Length > _options.FullDiskBytes)
             {
                 return [.. entries.Take(i)];
             }
 
-            _keptWhileFull += entries[i].Payload.Length;
+            _bytesStoredWhileFull += entries[i].Payload.Length;
         }
 
         return entries;

@@ -16,11 +16,11 @@ public sealed partial class Raft
     private const int BytesForNextTerm = 128 << 10;
 
     private readonly List<PersistUnderWay> _underWay = [];
-    private readonly SortedDictionary<NodeId, ulong> _metIn = []; // For each peer, the persist that stores its data directory's id.
+    private readonly SortedDictionary<NodeId, ulong> _persistOfPeer = []; // For each peer, the persist that stores its data directory's id.
     private List<Entry> _unpersisted = [];
     private ulong _sequence; // The number of the last persist that was given to the host.
     private ulong _durableSequence;
-    private ulong _vowSequence; // The last persist that changed the term, the vote or the identity, or reset the log.
+    private ulong _hardStateSequence; // The last persist that changed the term, the vote or the identity, or reset the log.
     private bool _hardStateDirty;
     private bool _identityDirty;
     private bool _commitHintDue;
@@ -34,18 +34,31 @@ public sealed partial class Raft
     /// The persist with this replica's newest term, vote and identity, or 0 if they are durable. Every message that promises
     /// something waits for it.
     /// </summary>
-    internal PersistSequence PendingHardState =>
-        new(_hardStateDirty || _identityDirty || _resetTo is not null ? _sequence + 1 : _vowSequence > _durableSequence ? _vowSequence : 0);
+    internal PersistSequence PendingHardState
+    {
+        get
+        {
+            if (HasUnwrittenHardState)
+            {
+                return new(_sequence + 1);
+            }
+
+            return new(_hardStateSequence > _durableSequence ? _hardStateSequence : 0);
+        }
+    }
+
+    /// <summary>The term, the vote or the identity has changed, or the log was reset, and no persist contains that change yet.</summary>
+    private bool HasUnwrittenHardState => _hardStateDirty || _identityDirty || _resetTo is not null;
 
     private Instant CommitHintDeadline => _commitHintDue ? _now : _commitHintAt;
 
     /// <summary>When the oldest unacknowledged persist was given to the disk; <see cref="Instant.Never"/> if there is none.</summary>
-    private Instant DiskOwesSince => _underWay.Count > 0 ? _underWay[0].Since : Instant.Never;
+    private Instant OldestPersistSince => _underWay.Count > 0 ? _underWay[0].Since : Instant.Never;
 
     /// <summary>The number of persists with entries that the disk has not acknowledged.</summary>
     public int PersistsUnderWay => _underWay.Count;
 
-    private bool DiskIsStalled => _underWay.Count > 0 && _now.MsSince(DiskOwesSince) > _options.DiskStallMs;
+    private bool DiskIsStalled => _underWay.Count > 0 && _now.MsSince(OldestPersistSince) > _options.DiskStallMs;
 
     /// <summary>Every persist up to <paramref name="sequence"/> is durable.</summary>
     public void Persisted(PersistSequence sequence, Instant now)
@@ -56,11 +69,13 @@ public sealed partial class Raft
         var done = 0;
         while (done < _underWay.Count && _underWay[done].Sequence <= sequence.Value)
         {
-            _durableIndex = LogIndex.Max(_durableIndex, _underWay[done++].LastIndex);
+            _durableIndex = LogIndex.Max(_durableIndex, _underWay[done].LastIndex);
+            done++;
         }
 
         _underWay.RemoveRange(0, done);
-        if (CountsVotes && !_hardStateDirty && _vowSequence <= _durableSequence)
+        var isOwnVoteDurable = !_hardStateDirty && _hardStateSequence <= _durableSequence;
+        if (CountsVotes && isOwnVoteDurable)
         {
             CountOwnVote();
         }
@@ -78,7 +93,7 @@ public sealed partial class Raft
         InitialCatchUp.NoteProgress(Log, through);
         Log.Evict(through, _options.LogCacheBytes);
 
-        // Entries that stay in memory are copied by the garbage collector. So those that no follower lacks leave sooner.
+        // The garbage collector copies entries that stay in memory, so entries that every follower already has are evicted sooner.
         foreach (var follower in _followers)
         {
             through = LogIndex.Min(through, follower.Match);
@@ -88,10 +103,16 @@ public sealed partial class Raft
     }
 
     /// <summary>The persist after which the log up to <paramref name="index"/>, the term, the vote and the identity are durable.</summary>
-    private PersistSequence DurableThrough(LogIndex index) =>
-        index <= _durableIndex
-            ? PendingHardState
-            : new(Math.Max(PendingHardState.Value, _unpersisted.Count > 0 ? _sequence + 1 : _sequence));
+    private PersistSequence DurableThrough(LogIndex index)
+    {
+        if (index <= _durableIndex)
+        {
+            return PendingHardState;
+        }
+
+        var persistOfLastEntry = _unpersisted.Count > 0 ? _sequence + 1 : _sequence;
+        return new(Math.Max(PendingHardState.Value, persistOfLastEntry));
+    }
 
     private void AppendToLog(in Entry entry)
     {
@@ -120,18 +141,19 @@ public sealed partial class Raft
 
     private void MarkIdentityDirty() => _identityDirty = true;
 
+    /// <summary>This replica has learned a peer's data directory at first contact, and stores it with the next persist.</summary>
     private void MarkMet(NodeId peer)
     {
-        _metIn[peer] = _sequence + 1;
+        _persistOfPeer[peer] = _sequence + 1;
         MarkIdentityDirty();
     }
 
     /// <summary>Whether the incarnation of <paramref name="peer"/> is durable here.</summary>
-    private bool IsStoredDurably(NodeId peer) => !_metIn.TryGetValue(peer, out var sequence) || sequence <= _durableSequence;
+    private bool IsStoredDurably(NodeId peer) => !_persistOfPeer.TryGetValue(peer, out var sequence) || sequence <= _durableSequence;
 
     private void EmitPersist(List<Effect> into)
     {
-        if (!_hardStateDirty && !_identityDirty && _resetTo is null && _unpersisted.Count == 0)
+        if (!HasUnwrittenHardState && _unpersisted.Count == 0)
         {
             if (_commitHintDue)
             {
@@ -144,11 +166,12 @@ public sealed partial class Raft
 
         _commitHintDue = false;
         _sequence++;
-        var hardState = _hardStateDirty || _resetTo is not null || CommitIndex > _persistedCommit ? TakeHardState() : (HardState?)null;
+        var writesHardState = _hardStateDirty || _resetTo is not null || CommitIndex > _persistedCommit;
+        HardState? hardState = writesHardState ? TakeHardState() : null;
         var identity = _identityDirty ? _admission.State : null;
-        if (_hardStateDirty || _identityDirty || _resetTo is not null)
+        if (HasUnwrittenHardState)
         {
-            _vowSequence = _sequence;
+            _hardStateSequence = _sequence;
         }
 
         _hardStateDirty = _identityDirty = false;

@@ -11,8 +11,10 @@ namespace Flotilla.Raft;
 /// whether it may vote (<c>Identity/Admission.cs</c>).</para>
 /// <list type="number">
 /// <item>A pre-candidate raises no term, so a replica that cannot win does not disturb the others.</item>
-/// <item>Granting a pre-vote promises nothing and changes nothing, including the voter's own timer (hazard 4).</item>
-/// <item>A candidate counts its own vote once it is durable, as it does with all other votes (hazard 2).</item>
+/// <item>Granting a pre-vote promises nothing and changes nothing. If it reset the voter's own timer, a replica that cannot win could keep
+/// the others from starting an election (hazard 4).</item>
+/// <item>A candidate counts its own vote only once it is durable, as it does with all other votes. Otherwise it could forget the vote in a
+/// crash, and vote again in the same term (hazard 2).</item>
 /// <item>A vote is valid for its whole term. So a candidate that has timed out still counts late votes while it asks for pre-votes again,
 /// and raises its term only if a voter has refused. Otherwise no election could succeed with a voter that answers more slowly than
 /// candidates retry.</item>
@@ -35,10 +37,10 @@ public sealed partial class Raft
     private readonly Dictionary<NodeId, Vote> _preVotes = [];
     private readonly Dictionary<NodeId, Vote> _votes = []; // The votes of the current term.
     private bool _hasCampaigned; // Whether this replica has requested votes in the current term, since it started.
-    private readonly bool _leadsFirst;
+    private readonly bool _leadsFirst; // At the group's very first start, this replica requests votes before the others.
     private Instant _electionDeadline;
-    private Instant _lastLeaderContact = new(long.MinValue / 2);
-    private Instant _queryEmptyAt;
+    private Instant _lastLeaderContact = Instant.LongAgo;
+    private Instant _queryEmptyAt; // When this replica next sends an EmptyRequest, to be admitted or to check for a rollback.
 
     private readonly record struct Vote(bool Granted, Incarnation Incarnation, IReadOnlyList<KnownPeer> Known);
 
@@ -183,26 +185,28 @@ public sealed partial class Raft
         CountVotes();
     }
 
-    /// <summary>Grants or refuses a vote. A replica refuses while its log lacks its own earlier removal, or its own addition.</summary>
+    /// <summary>
+    /// Grants or refuses a vote. A replica that was added to the group, or added again, refuses until its log has reached that change of
+    /// members (<see cref="LacksOwnAddition"/>, <see cref="LacksItsPast"/>).
+    /// </summary>
     private void OnRequestVote(NodeId from, RequestVote request)
     {
         // The paper, 5.4.1: the candidate's log must be at least as up-to-date as the voter's.
         var upToDate = request.LastLogTerm > Log.LastTerm
             || (request.LastLogTerm == Log.LastTerm && request.LastLogIndex >= Log.LastIndex);
-        upToDate &= !LacksItsPast && !LacksOwnAddition;
+        var mayVote = !LacksItsPast && !LacksOwnAddition;
+        var isEligible = upToDate && mayVote;
 
         if (request.PreVote)
         {
             // A stalled disk could not make the real vote durable in time.
-            var would = upToDate && request.Term > Term && !LeaderIsAlive && !DiskIsStalled;
-            Send(
-                from,
-                new RequestVoteReply(would ? request.Term : Term, PreVote: true, would, _admission.Known) { Promise = PromiseOf(from) },
-                default);
+            var wouldVote = isEligible && request.Term > Term && !LeaderIsAlive && !DiskIsStalled;
+            var replyTerm = wouldVote ? request.Term : Term;
+            Send(from, new RequestVoteReply(replyTerm, PreVote: true, wouldVote, _admission.Known) { Promise = PromiseOf(from) }, default);
             return;
         }
 
-        var granted = upToDate && (_votedFor.IsNone || _votedFor == from);
+        var granted = isEligible && (_votedFor.IsNone || _votedFor == from);
         if (granted)
         {
             if (_votedFor.IsNone)
@@ -220,14 +224,14 @@ public sealed partial class Raft
     private void OnRequestVoteReply(NodeId from, Incarnation incarnation, RequestVoteReply reply)
     {
         var isExpected = reply.PreVote ? Role == Role.PreCandidate : CountsVotes;
-        var requested = reply.PreVote && reply.Granted ? Term.Next : Term;
+        var expectedTerm = reply.PreVote && reply.Granted ? Term.Next : Term;
+        if (!isExpected || reply.Term != expectedTerm)
+        {
+            return; // The reply is outdated.
+        }
 
-        // Ignore an outdated reply, and a vote from a peer that knows this node under another data directory.
-        if (!isExpected
-            || reply.Term != requested
-            || (reply.Granted
-                && Configuration.Find(_self) is { Incarnation.IsNone: true }
-                && _admission.ContradictsSelf(reply.Known)))
+        // Unless the configuration names this replica's data directory, ignore a vote from a peer that knows this node under another one.
+        if (reply.Granted && Configuration.Find(_self) is { Incarnation.IsNone: true } && _admission.ContradictsSelf(reply.Known))
         {
             return;
         }
@@ -276,13 +280,17 @@ public sealed partial class Raft
     {
         // In a joint configuration the candidate needs a majority of both halves, and loses if either half rejects it.
         var result = Count(votes, Configuration.Voters);
-        if (Configuration.IsJoint)
+        if (!Configuration.IsJoint)
         {
-            var old = Count(votes, Configuration.OldVoters);
-            result = result == VoteResult.Won ? old : old == VoteResult.Lost ? VoteResult.Lost : result;
+            return result;
         }
 
-        return result;
+        return (result, Count(votes, Configuration.OldVoters)) switch
+        {
+            (VoteResult.Won, VoteResult.Won) => VoteResult.Won,
+            (VoteResult.Lost, _) or (_, VoteResult.Lost) => VoteResult.Lost,
+            _ => VoteResult.Pending,
+        };
     }
 
     private VoteResult Count(Dictionary<NodeId, Vote> votes, IReadOnlyList<NodeId> voters)
@@ -290,10 +298,18 @@ public sealed partial class Raft
         int yes = 0, no = 0;
         foreach (var voter in voters)
         {
-            if (votes.TryGetValue(voter, out var vote))
+            if (!votes.TryGetValue(voter, out var vote))
             {
-                yes += vote.Granted && !IsContradicted(votes, voter, vote.Incarnation) ? 1 : 0;
-                no += vote.Granted ? 0 : 1;
+                continue;
+            }
+
+            if (!vote.Granted)
+            {
+                no++;
+            }
+            else if (!IsContradicted(votes, voter, vote.Incarnation))
+            {
+                yes++;
             }
         }
 
@@ -301,8 +317,8 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// Whether a granted vote lists another incarnation of this voter. One of the two may have forgotten something, so the vote
-    /// does not count.
+    /// Whether any granted vote lists a different incarnation for this voter. The voter may then have been wiped, and have
+    /// forgotten an earlier vote, so its vote does not count.
     /// </summary>
     private bool IsContradicted(Dictionary<NodeId, Vote> votes, NodeId voter, Incarnation incarnation)
     {
@@ -344,6 +360,7 @@ public sealed partial class Raft
         }
     }
 
+    /// <summary>Tells a replica which data directory is stored for it here, and whether this replica has state.</summary>
     private void OnEmptyRequest(NodeId from, Incarnation incarnation, EmptyRequest request)
     {
         TellIfRemoved(from, incarnation, LogIndex.Zero, Term.Zero);
@@ -355,13 +372,14 @@ public sealed partial class Raft
         }
         else if (!stored.IsNone)
         {
-            // A directory that joined later has not met the requester's earlier directories, so it can't vouch for an empty latecomer.
-            var begun = !IsEmpty && !(_admission.JoinedLater && request.Term == Term.Zero);
+            // A directory that joined later has not met the requester's earlier directories, so it can't vouch for an empty requester.
+            var cannotVouch = _admission.JoinedLater && request.Term == Term.Zero;
+            var begun = !IsEmpty && !cannotVouch;
             Send(from, new EmptyReply(Term, empty, begun, stored) { Promise = PromiseOf(from) }, PendingHardState);
         }
         else
         {
-            // This member was added later, perhaps by entries that have not arrived here, and has restarted. It learns what it had
+            // The requester was added later, perhaps by entries that have not arrived here, and has restarted. It learns what it had
             // promised, but nothing that could admit it.
             Send(from, new EmptyReply(Term, Empty: false, Begun: false, incarnation) { Promise = PromiseOf(from) }, PendingHardState);
         }
@@ -369,9 +387,12 @@ public sealed partial class Raft
 
     private void OnEmptyReply(NodeId from, EmptyReply reply, bool isKnown)
     {
-        // A replica with state was expelled earlier. It is admitted again once all others say that they have stored its
-        // incarnation. Replies from incarnations that it does not know do not count.
-        if (_admission.Answered(from, reply.Empty && IsEmpty, reply.Begun && (IsEmpty || (isKnown && !LacksRecovery)), reply.Stored))
+        // A replica that has state, but is not admitted, was expelled earlier. It is admitted again once all others say that they have
+        // stored its incarnation. For such a replica, replies from incarnations that it does not know do not count.
+        var bothAreEmpty = reply.Empty && IsEmpty;
+        var trustsSender = IsEmpty || (isKnown && !LacksRecovery);
+        var isAdmittedNow = _admission.Answered(from, bothAreEmpty, begun: reply.Begun && trustsSender, reply.Stored);
+        if (isAdmittedNow)
         {
             MarkIdentityDirty();
             _electionDeadline = _leadsFirst

@@ -20,7 +20,7 @@ public sealed partial class Raft
         }
 
         CompareWithLeader(request.Checksum);
-        if (Conflicts(request))
+        if (DetectConflict(request))
         {
             Refuse(from, request);
             return;
@@ -30,9 +30,10 @@ public sealed partial class Raft
         var entries = request.Entries;
         if (previous < Log.Base.Index)
         {
-            // Entries up to the base are committed, so the leader's log has the same ones. Only the later entries need a check.
-            var known = (int)Math.Min(Log.Base.Index - previous, (ulong)entries.Count);
-            entries = [.. entries.Skip(known)];
+            // Entries up to the base (the last entry that a snapshot has replaced) are committed, so the leader's log has the same ones.
+            // Only the later entries need a check.
+            var compactedCount = (int)Math.Min(Log.Base.Index - previous, (ulong)entries.Count);
+            entries = [.. entries.Skip(compactedCount)];
             previous = Log.Base.Index;
         }
         else if (Log.TermAt(previous) != request.PrevLogTerm)
@@ -43,19 +44,27 @@ public sealed partial class Raft
 
         entries = HasNoSpace ? FittingOnFullDisk(entries) : entries;
         StoreEntries(entries);
-        var verified = previous + (ulong)entries.Count;
+        var verified = previous + (ulong)entries.Count; // This message proves that the log equals the leader's up to this index.
         PassOn(from, request, verified);
         CommitIndex = LogIndex.Max(CommitIndex, LogIndex.Min(request.LeaderCommit, verified));
 
-        // Up to this index, the log equals the leader's.
-        _agreed = (Term, _agreed.Term == Term ? LogIndex.Max(_agreed.Index, verified) : verified);
+        var agreedIndex = _agreed.Term == Term ? LogIndex.Max(_agreed.Index, verified) : verified;
+        _agreed = (Term, agreedIndex);
 
         // A heartbeat is answered at once with what is already durable, because a read round must not wait for the sync of a
         // write.
         var match = entries.Count > 0 ? verified : LogIndex.Min(verified, _durableIndex);
         Send(
             from,
-            new AppendEntriesReply(Term, true, match, default, default, default, request.Round, HasNoSpace)
+            new AppendEntriesReply(
+                Term,
+                Success: true,
+                match,
+                ConflictIndex: default,
+                ConflictTerm: default,
+                RejectedIndex: default,
+                request.Round,
+                HasNoSpace)
             {
                 Registers = Registers,
                 Lease = Grant(request.Lease),
@@ -130,7 +139,8 @@ public sealed partial class Raft
 
         Send(
             from,
-            new AppendEntriesReply(Term, false, default, conflictIndex, conflictTerm, request.PrevLogIndex, request.Round, HasNoSpace)
+            new AppendEntriesReply(
+                Term, Success: false, MatchIndex: default, conflictIndex, conflictTerm, request.PrevLogIndex, request.Round, HasNoSpace)
             {
                 Registers = Registers,
                 Checksum = _checksum,
@@ -148,10 +158,7 @@ public sealed partial class Raft
         var (index, term) = (request.PrevLogIndex, request.PrevLogTerm);
         foreach (var entry in request.Entries)
         {
-            if (entry.Index != index.Next
-                || entry.Term < term
-                || (entry.Kind == EntryKind.Configuration
-                    && !(Membership.ConfigurationCodec.Decode(entry.Payload.Span)?.Level <= _options.NewestLevel)))
+            if (entry.Index != index.Next || entry.Term < term || !CanRead(entry))
             {
                 return false;
             }
@@ -160,5 +167,17 @@ public sealed partial class Raft
         }
 
         return term <= request.Term;
+    }
+
+    /// <summary>False for a configuration entry that is malformed, or whose format level is too new for this release.</summary>
+    private bool CanRead(in Entry entry)
+    {
+        if (entry.Kind != EntryKind.Configuration)
+        {
+            return true;
+        }
+
+        var configuration = Membership.ConfigurationCodec.Decode(entry.Payload.Span);
+        return configuration is not null && configuration.Level <= _options.NewestLevel;
     }
 }

@@ -23,9 +23,9 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     /// <summary>
-    /// The log does not reach the entry that added this data directory, so a voter with this node's name in it is an earlier directory. Two
-    /// such replicas could form a majority of the initial configuration, so they neither campaign nor vote. No election needs them: a
-    /// learner is promoted only once it has that entry.
+    /// The log does not reach the entry that added this data directory. So if the log lists this node as a voter, it means an earlier
+    /// directory. Two such replicas could form a majority of the initial configuration, so they neither campaign nor vote. No election
+    /// needs them, because a learner is promoted only once it has the entry that added it.
     /// </summary>
     private bool LacksOwnAddition => _admission.WasAddedByLeader
         && MemberIncarnation(_self) != _incarnation
@@ -44,15 +44,71 @@ public sealed partial class Raft
     /// </summary>
     private bool NamesAnotherDirectory(AppendEntries request, bool knowsLeader)
     {
-        var isNamed = !request.ReceiverIncarnation.IsNone;
-        var member = isNamed ? request.ReceiverIncarnation : request.Met;
-        var isNewer = isNamed && (Role == Role.Leader ? request.Term > Term : request.Term >= Term);
-        return Admitted && !member.IsNone && member != _incarnation && (isNewer || (!knowsLeader && Role != Role.Leader));
+        var isInConfiguration = !request.ReceiverIncarnation.IsNone;
+        var memberDirectory = isInConfiguration ? request.ReceiverIncarnation : request.Met;
+        if (!Admitted || memberDirectory.IsNone || memberDirectory == _incarnation)
+        {
+            return false;
+        }
+
+        if (Role == Role.Leader)
+        {
+            return isInConfiguration && request.Term > Term;
+        }
+
+        return (isInConfiguration && request.Term >= Term) || !knowsLeader;
     }
 
     /// <summary>Whether this leader may admit the replica. A replica with state needs a leader that it knows (invariant 4).</summary>
-    private bool MayBeAdmitted(NodeId leader, Incarnation incarnation, Term term) =>
-        Admitted || IsEmpty || HasOnlyTombstone || (IncarnationOf(leader) == incarnation && (term >= Term || !LacksRecovery));
+    private bool MayBeAdmitted(NodeId leader, Incarnation incarnation, Term term)
+    {
+        if (Admitted || IsEmpty || HasOnlyTombstone)
+        {
+            return true;
+        }
+
+        // A replica that a recovery has shut out must not return under a leader from before that recovery.
+        var isFromBeforeRecovery = term < Term && LacksRecovery;
+        return IncarnationOf(leader) == incarnation && !isFromBeforeRecovery;
+    }
+
+    /// <summary>
+    /// Returns whether this incarnation may speak for the node. The incarnation in the configuration counts or, for an initial voter
+    /// without one, the first that was met, which this method stores. A node that is unknown here may be a member by entries that have not
+    /// arrived yet, so it is accepted, and its term decides.
+    /// </summary>
+    private bool Recognizes(NodeId from, Incarnation incarnation)
+    {
+        if (Configuration.Find(from) is { Incarnation: { IsNone: false } named })
+        {
+            return named == incarnation;
+        }
+
+        if (!_admission.Others.Contains(from))
+        {
+            return true;
+        }
+
+        var isStoredIncarnation = _admission.Meet(from, incarnation, IsEmpty, out var isFirstContact);
+        if (isFirstContact)
+        {
+            MarkMet(from);
+        }
+
+        return isStoredIncarnation || Configuration.Find(from) is null;
+    }
+
+    /// <summary>Admits this replica, because the leader's configuration names its incarnation.</summary>
+    private void AdmitSelf()
+    {
+        IsRemoved = false;
+        if (!_admission.Admitted)
+        {
+            _admission.Admit();
+            MarkIdentityDirty();
+            RestartElectionTimer();
+        }
+    }
 
     /// <summary>
     /// A leader of <paramref name="term"/> says that another incarnation is the member. If a recovery shut out this

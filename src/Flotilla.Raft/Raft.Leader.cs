@@ -18,7 +18,7 @@ public sealed partial class Raft
     private long _uncommittedBytes;
     private Instant _heartbeatAt;
     private Instant _checkQuorumAt;
-    private Instant _unansweredSince;
+    private Instant _unansweredSince; // Since when no majority has answered, not counting pauses of this process.
     private StepDownCause _stepDownCause;
 
     private Instant LeaderDeadline
@@ -33,7 +33,8 @@ public sealed partial class Raft
             var next = Instant.Min(Instant.Min(_heartbeatAt, _checkQuorumAt), Instant.Min(Files.Deadline, ChainDeadline));
             if (_followers.Count > 0 && _underWay.Count > 0 && !DiskIsStalled)
             {
-                next = Instant.Min(next, DiskOwesSince.PlusMs(_options.DiskStallMs + 1));
+                // Wake just after the moment at which the disk would count as stalled.
+                next = Instant.Min(next, OldestPersistSince.PlusMs(_options.DiskStallMs + 1));
             }
 
             return _transfer is { } transfer ? Instant.Min(next, transfer.Deadline) : next;
@@ -141,7 +142,7 @@ public sealed partial class Raft
         _stepDownCause = _transfer is { BecauseDiskStalls: true } ? StepDownCause.DiskStalls : StepDownCause.None;
         _transfer = null;
         Files.DropUnused();
-        FailLeaderReads();
+        FailAllReads();
     }
 
     private void StepDown(StepDownCause cause)
@@ -163,9 +164,14 @@ public sealed partial class Raft
     private bool CheckQuorum()
     {
         var heard = HeardFrom(Configuration.Voters);
-        heard = Configuration.IsJoint ? Instant.Min(heard, HeardFrom(Configuration.OldVoters)) : heard;
+        if (Configuration.IsJoint)
+        {
+            heard = Instant.Min(heard, HeardFrom(Configuration.OldVoters));
+        }
+
         var pausedMs = _now.MsSince(_checkQuorumAt);
-        _unansweredSince = Instant.Min(_now, Instant.Max(heard, _unansweredSince).PlusMs(pausedMs));
+        var silenceBegan = Instant.Max(heard, _unansweredSince);
+        _unansweredSince = Instant.Min(_now, silenceBegan.PlusMs(pausedMs));
         _checkQuorumAt = _now.PlusMs(_options.HeartbeatMs);
         return _now.MsSince(_unansweredSince) <= ElectionTimeoutMs;
     }
@@ -183,7 +189,8 @@ public sealed partial class Raft
             return;
         }
 
-        if (!TickTransfer())
+        var stillLeads = TickTransfer();
+        if (!stillLeads)
         {
             return;
         }
@@ -200,10 +207,11 @@ public sealed partial class Raft
                 return;
             }
 
-            MarkSides();
+            MarkSides(); // Records in the configuration which replicas have diverged, if any.
             PromoteLearners();
-            TellTheLost();
-            if (RequestQuiet())
+            TellTheLost(); // After a recovery, tells the former members that they are shut out.
+            var sentGoQuiet = RequestQuiet(); // An idle group asks its followers to stop their timers, instead of sending heartbeats.
+            if (sentGoQuiet)
             {
                 return;
             }
@@ -302,9 +310,13 @@ public sealed partial class Raft
     {
         follower.LastSent = _now;
 
-        // If the log no longer reaches back that far, the heartbeat names index 0, at which all logs agree.
-        var previous = follower.Claim(_options, _now);
-        previous = previous >= Log.Base.Index ? previous : LogIndex.Zero;
+        // If the log no longer reaches back to the previous index, the heartbeat names index 0, at which all logs agree.
+        var previous = follower.HeartbeatPrevIndex(_options, _now);
+        if (previous < Log.Base.Index)
+        {
+            previous = LogIndex.Zero;
+        }
+
         var term = previous == LogIndex.Zero ? Term.Zero : Log.TermAt(previous)!.Value;
         Send(
             follower.Id,
@@ -329,10 +341,11 @@ public sealed partial class Raft
 
         // A rejection that names no conflict answers a request of an earlier term. Its round may come from this replica's previous process,
         // whose round counter was higher, so it confirms nothing (hazard 31).
-        follower.Heard(reply.Success || reply.ConflictIndex > LogIndex.Zero ? reply.Round : 0, _now);
+        var answersThisTerm = reply.Success || reply.ConflictIndex > LogIndex.Zero;
+        follower.Heard(answersThisTerm ? reply.Round : 0, _now);
         NoteComparison(follower, reply);
-        var match = follower.Match;
-        var isNews = false;
+        var matchBefore = follower.Match;
+        var isNewRejection = false;
         if (reply.Success)
         {
             Invariant.Require(reply.MatchIndex <= Log.LastIndex, "a follower acknowledges only what its leader sent");
@@ -347,16 +360,17 @@ public sealed partial class Raft
         }
         else
         {
-            isNews = follower.Rejected(reply.RejectedIndex, NextToTry(reply), _now);
+            isNewRejection = follower.Rejected(reply.RejectedIndex, NextToTry(reply), _now);
         }
 
         if (reply.NoSpace)
         {
-            follower.Stop(makesProgress: isNews || follower.Match > match);
+            // Another probe is worthwhile only if this reply shows progress.
+            follower.NoteDiskFull(mayProbe: isNewRejection || follower.Match > matchBefore);
         }
         else if (follower.HasNoSpace)
         {
-            follower.Continue();
+            follower.NoteFreeSpace();
         }
 
         ConfirmReads();
@@ -404,7 +418,7 @@ public sealed partial class Raft
 
     /// <summary>When a member last answered this leader in this term, or joined; a time long ago for other nodes.</summary>
     public Instant LastHeardOf(NodeId member) =>
-        member == _self ? _now : FollowerOf(member)?.LastHeard ?? new Instant(long.MinValue / 2);
+        member == _self ? _now : FollowerOf(member)?.LastHeard ?? Instant.LongAgo;
 
     /// <summary>
     /// Up to which index this leader's log is known to be durable on another voter; 0 if that is unknown, or if this replica does

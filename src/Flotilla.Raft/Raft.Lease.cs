@@ -60,10 +60,15 @@ public sealed partial class Raft
 
     private bool IsGrantedBy(IReadOnlyList<NodeId> voters, Instant now)
     {
-        var (expiredThrough, grants) = (Instant.Max(_leaseEnded, now.PlusMs(-LeaseMs)), 0);
+        // A lease is named by the time of its request. Leases up to this one have expired, or were ended by a transfer.
+        var expiredThrough = Instant.Max(_leaseEnded, now.PlusMs(-LeaseMs));
+        var grants = 0;
         for (var i = 0; i < voters.Count; i++)
         {
-            grants += voters[i] == _self || FollowerOf(voters[i])?.Lease > expiredThrough ? 1 : 0;
+            if (voters[i] == _self || FollowerOf(voters[i])?.Lease > expiredThrough)
+            {
+                grants++;
+            }
         }
 
         return grants >= Quorum.Majority.Of(voters.Count);
@@ -111,10 +116,14 @@ public sealed partial class Raft
         }
 
         _postponed.Clear(); // The leader is alive. Postponed messages must not start an election whenever its reads pause.
-        _grant = (Term, _grant.Term == Term ? Instant.Max(_grant.Lease, lease) : lease, _now.PlusMs(GrantMs));
+        var newestLease = _grant.Term == Term ? Instant.Max(_grant.Lease, lease) : lease;
+        _grant = (Term, newestLease, _now.PlusMs(GrantMs));
         return lease;
     }
 
+    /// <summary>
+    /// At a leader: records a follower's grant, if it is new, was really requested, and the follower holds the configuration (invariant 6).
+    /// </summary>
     private void NoteGrant(Follower follower, Instant lease)
     {
         if (lease > follower.Lease && lease <= _leaseRequested && follower.Match >= ConfigurationIndex)
@@ -132,9 +141,12 @@ public sealed partial class Raft
     /// <summary>Frees this replica of its grant, if the message is part of a transfer that has ended that lease.</summary>
     private void NoteEndOfLease(Message message)
     {
-        var isOfGrantedTerm = message is TimeoutNow
-            ? message.Term == _grant.Term
-            : message is RequestVote { Transfer: true } && message.Term == _grant.Term.Next;
+        var isOfGrantedTerm = message switch
+        {
+            TimeoutNow => message.Term == _grant.Term,
+            RequestVote { Transfer: true } => message.Term == _grant.Term.Next, // The successor campaigns in the next term.
+            _ => false,
+        };
         if (isOfGrantedTerm && message.Lease >= _grant.Lease)
         {
             _grant.Until = default;

@@ -23,8 +23,8 @@ public sealed partial class Raft
     public int Level => Configuration.Level;
 
     /// <summary>
-    /// The members that cannot read a level, according to <paramref name="readers"/>. The level cannot be raised while there are any. This
-    /// replica checks its own process by itself.
+    /// The members that cannot read a level. The level cannot be raised while there are any. <paramref name="readers"/> says whether
+    /// another node's process can read the level; for this replica, <see cref="RaftOptions.NewestLevel"/> decides.
     /// </summary>
     public IReadOnlyList<NodeId> WhoCannotRead(int level, Func<NodeId, bool> readers) =>
         [
@@ -40,9 +40,22 @@ public sealed partial class Raft
     public ChangeOutcome RaiseLevel(int level, Func<NodeId, bool> readers, Instant now)
     {
         _now = now;
-        return MayChange() is not ChangeOutcome.Accepted and var refused ? refused
-            : level <= Configuration.Level ? ChangeOutcome.AlreadyDone
-            : WhoCannotRead(level, readers).Count > 0 ? ChangeOutcome.CannotRead
-            : Change(Configuration.AtLevel(level));
+        var outcome = MayChange();
+        if (outcome != ChangeOutcome.Accepted)
+        {
+            return outcome;
+        }
+
+        if (level <= Configuration.Level)
+        {
+            return ChangeOutcome.AlreadyDone;
+        }
+
+        if (WhoCannotRead(level, readers).Count > 0)
+        {
+            return ChangeOutcome.CannotRead;
+        }
+
+        return Change(Configuration.AtLevel(level));
     }
 }

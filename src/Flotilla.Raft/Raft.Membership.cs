@@ -71,10 +71,12 @@ public sealed partial class Raft
     /// The data directory that counts for a member: the one in the configuration or, for an initial member, the one that was met
     /// first. None for other nodes, and for members that were never met.
     /// </summary>
-    public Incarnation IncarnationOf(NodeId id) =>
-        Configuration.Find(id) is not { } member ? default
-        : !member.Incarnation.IsNone ? member.Incarnation
-        : id == _self ? _incarnation : _admission.Stored(id);
+    public Incarnation IncarnationOf(NodeId id) => Configuration.Find(id) switch
+    {
+        null => default,
+        { Incarnation: { IsNone: false } named } => named,
+        _ => id == _self ? _incarnation : _admission.Stored(id),
+    };
 
     /// <summary>The configuration after the entry at <paramref name="index"/>, which must be in the log or its base.</summary>
     public Configuration ConfigurationAt(LogIndex index) => _configurations.At(index);
@@ -91,9 +93,10 @@ public sealed partial class Raft
         NodeId id, Incarnation incarnation, string address, Instant now, Func<Configuration, Configuration> alsoChange)
     {
         _now = now;
-        if (MayChange() is not ChangeOutcome.Accepted and var refused)
+        var outcome = MayChange();
+        if (outcome != ChangeOutcome.Accepted)
         {
-            return refused;
+            return outcome;
         }
 
         if (Configuration.Find(id) is { } member)
@@ -111,17 +114,19 @@ public sealed partial class Raft
             return ChangeOutcome.TooManyMembers;
         }
 
-        // The new member gets this leader's data, and so belongs to its side.
-        return Change(alsoChange(Configuration.Adding(id, incarnation, address).Marking(other => IsMarked(other == id ? _self : other))));
+        // If replicas have diverged, the new member gets this leader's data, and so also the leader's mark (Raft.Checksums.cs).
+        var withLearner = Configuration.Adding(id, incarnation, address).Marking(other => IsMarked(other == id ? _self : other));
+        return Change(alsoChange(withLearner));
     }
 
     /// <summary>Removes a member. This replica can remove itself, and then hands over leadership.</summary>
     public ChangeOutcome RemoveMember(NodeId id, Instant now)
     {
         _now = now;
-        if (MayChange() is not ChangeOutcome.Accepted and var refused)
+        var outcome = MayChange();
+        if (outcome != ChangeOutcome.Accepted)
         {
-            return refused;
+            return outcome;
         }
 
         if (Configuration.Find(id) is not { } member)
@@ -134,6 +139,7 @@ public sealed partial class Raft
             return ChangeOutcome.LastVoter;
         }
 
+        // If replicas have diverged, the removed one may hold the only correct data, so its node must not delete it.
         var isKept = ReplicasDiffer && Level >= FormatLevel.Placement;
         return Change(Configuration.Removing(id).Keeping(isKept ? [IncarnationOf(id)] : []));
     }
@@ -164,11 +170,21 @@ public sealed partial class Raft
     private bool MayCampaign => !LacksItsPast && !LacksOwnAddition
         && (Configuration.IsVoter(_self) || (ConfigurationIndex > CommitIndex && _configurations.At(CommitIndex).IsVoter(_self)));
 
-    private ChangeOutcome MayChange() =>
-        Role != Role.Leader ? ChangeOutcome.NotLeader
-        : _transfer is not null || CommitIndex < _termStart ? ChangeOutcome.NotReady
-        : Configuration.IsJoint || ConfigurationIndex > CommitIndex ? ChangeOutcome.ChangeUnderWay
-        : ChangeOutcome.Accepted;
+    /// <summary>Accepted if a change of the configuration may start now (invariant 3); otherwise the reason why it may not.</summary>
+    private ChangeOutcome MayChange()
+    {
+        if (Role != Role.Leader)
+        {
+            return ChangeOutcome.NotLeader;
+        }
+
+        if (_transfer is not null || CommitIndex < _termStart)
+        {
+            return ChangeOutcome.NotReady;
+        }
+
+        return Configuration.IsJoint || ConfigurationIndex > CommitIndex ? ChangeOutcome.ChangeUnderWay : ChangeOutcome.Accepted;
+    }
 
     private ChangeOutcome Change(Configuration wished)
     {
@@ -190,8 +206,18 @@ public sealed partial class Raft
         _queryFullFollowersAt = _now;
     }
 
-    private Configuration WithKnownIncarnations(Configuration configuration) =>
-        configuration.WithIncarnations(id => id == _self ? _incarnation : IsStoredDurably(id) ? _admission.Stored(id) : default);
+    private Configuration WithKnownIncarnations(Configuration configuration) => configuration.WithIncarnations(DurableIncarnationOf);
+
+    /// <summary>The data directory that this replica has durably stored for a node; none if there is none.</summary>
+    private Incarnation DurableIncarnationOf(NodeId id)
+    {
+        if (id == _self)
+        {
+            return _incarnation;
+        }
+
+        return IsStoredDurably(id) ? _admission.Stored(id) : default;
+    }
 
     /// <summary>
     /// Whether a member has answered <paramref name="round"/> of <see cref="BeginRound"/>. Always true for this leader itself,
@@ -217,6 +243,7 @@ public sealed partial class Raft
         NoticeMembership();
     }
 
+    /// <summary>A replica that was removed is a member again once the configuration in force lists it.</summary>
     private void NoticeMembership()
     {
         if (Configuration.Find(_self) is not null)
@@ -225,6 +252,7 @@ public sealed partial class Raft
         }
     }
 
+    /// <summary>This replica leads, and has committed both the newest configuration and an entry of its own term.</summary>
     private bool MayAdvance => Role == Role.Leader && ConfigurationIndex <= CommitIndex && CommitIndex >= _termStart;
 
     /// <summary>Acts on a committed configuration: ends a joint one, or steps down if this leader is no member any more.</summary>
@@ -294,7 +322,8 @@ public sealed partial class Raft
     {
         foreach (var member in Configuration.Members)
         {
-            if (_farewells.Remove(member.Id))
+            var wasRemoved = _farewells.Remove(member.Id);
+            if (wasRemoved)
             {
                 // The acknowledgements of the removed member do not count for the new one.
                 _followers.RemoveAll(follower => follower.Id == member.Id);
@@ -324,14 +353,14 @@ public sealed partial class Raft
 
         foreach (var follower in _followers.FindAll(f => _farewells.ContainsKey(f.Id)))
         {
-            var knows = follower.Match >= ConfigurationIndex && CommitIndex >= ConfigurationIndex;
-            if (knows)
+            var holdsCommittedRemoval = follower.Match >= ConfigurationIndex && CommitIndex >= ConfigurationIndex;
+            if (holdsCommittedRemoval)
             {
                 // This last heartbeat tells the follower that the configuration is committed.
                 SendHeartbeat(follower);
             }
 
-            if (knows || _now >= _farewells[follower.Id])
+            if (holdsCommittedRemoval || _now >= _farewells[follower.Id])
             {
                 _farewells.Remove(follower.Id);
                 _followers.Remove(follower);
@@ -362,15 +391,17 @@ public sealed partial class Raft
         var committed = _configurations.At(CommitIndex);
         var committedTerm = Log.TermAt(CommitIndex) ?? Log.Base.Term;
         var isNotNeeded = lastLogTerm < committedTerm || (lastLogTerm == committedTerm && lastLogIndex <= CommitIndex);
-        if (ConfigurationIndex > LogIndex.Zero && ConfigurationIndex <= CommitIndex && isNotNeeded
-            && (committed.Find(from) is not { } member || (!member.Incarnation.IsNone && member.Incarnation != incarnation)))
+        var isChangeCommitted = ConfigurationIndex > LogIndex.Zero && ConfigurationIndex <= CommitIndex;
+        var isMember = committed.Find(from) is { } member && (member.Incarnation.IsNone || member.Incarnation == incarnation);
+        if (isChangeCommitted && isNotNeeded && !isMember)
         {
             Send(from, new NotMember(Term, ConfigurationIndex), default);
         }
     }
 
-    // An uncommitted configuration in this log that is older than the sender's term does not contradict the notice, because it
-    // may have been replaced. If the notice is wrong, the next message from the leader admits it again (AdmitSelf).
+    // Stops this replica from requesting votes, if the notice of its removal is credible. An uncommitted configuration in this log that is
+    // older than the sender's term does not contradict the notice, because that configuration may have been replaced. If the notice is
+    // wrong, the leader's next message admits this replica again (AdmitSelf).
     private void OnNotMember(NotMember notice)
     {
         if (IsListening && !IsEmpty)
@@ -382,10 +413,9 @@ public sealed partial class Raft
 
         // The notice confirms this replica's own configuration if that has the same index and lacks this replica.
         var isConfirmed = notice.ConfigurationIndex == ConfigurationIndex && Configuration.Find(_self) is null;
-        var isNews = isConfirmed
-            || notice.ConfigurationIndex > ConfigurationIndex
-            || (ConfigurationIndex > CommitIndex && Log.LastTerm < notice.Term);
-        if (Role != Role.Leader && isNews)
+        var mayHaveBeenReplaced = ConfigurationIndex > CommitIndex && Log.LastTerm < notice.Term;
+        var isCredible = isConfirmed || notice.ConfigurationIndex > ConfigurationIndex || mayHaveBeenReplaced;
+        if (Role != Role.Leader && isCredible)
         {
             IsRemoved = true;
             if (Role != Role.Follower)
@@ -425,9 +455,8 @@ public sealed partial class Raft
         Span<Instant> heard = stackalloc Instant[voters.Count];
         for (var i = 0; i < heard.Length; i++)
         {
-            var lateMs = TimeoutFor(LoopLag.Of(voters[i])) - ElectionTimeoutMs;
-            heard[i] = voters[i] == _self ? _now
-                : FollowerOf(voters[i])?.LastHeard.PlusMs(Math.Max(lateMs, 0)) ?? new Instant(long.MinValue / 2);
+            var graceMs = Math.Max(TimeoutFor(LoopLag.Of(voters[i])) - ElectionTimeoutMs, 0);
+            heard[i] = voters[i] == _self ? _now : FollowerOf(voters[i])?.LastHeard.PlusMs(graceMs) ?? Instant.LongAgo;
         }
 
         return Quorum.Majority.Reached(heard);
@@ -438,46 +467,12 @@ public sealed partial class Raft
         var confirmed = 0;
         foreach (var voter in voters)
         {
-            confirmed += voter == _self || FollowerOf(voter)?.Round >= round ? 1 : 0;
+            if (voter == _self || FollowerOf(voter)?.Round >= round)
+            {
+                confirmed++;
+            }
         }
 
         return confirmed >= Quorum.Majority.Of(voters.Count);
     }
-}
-
-/// <summary>The result of a request to change the configuration.</summary>
-public enum ChangeOutcome
-{
-    /// <summary>Appended. This leader or the next one completes the change.</summary>
-    Accepted = 0,
-
-    /// <summary>The configuration is already as requested.</summary>
-    AlreadyDone = 1,
-
-    /// <summary>This replica does not lead.</summary>
-    NotLeader = 2,
-
-    /// <summary>This leader has not committed an entry of its term yet, or is handing over: retry shortly.</summary>
-    NotReady = 3,
-
-    /// <summary>The previous change is not complete: retry after it.</summary>
-    ChangeUnderWay = 4,
-
-    /// <summary>Another data directory is the member with this node id: remove it first.</summary>
-    MembershipIsTaken = 5,
-
-    /// <summary>The last voter can't be removed.</summary>
-    LastVoter = 6,
-
-    /// <summary>The group already has the maximum number of members.</summary>
-    TooManyMembers = 7,
-
-    /// <summary>The members are frozen (<see cref="Raft.HoldsMembers"/>), and nothing has changed: retry.</summary>
-    HeldBack = 8,
-
-    /// <summary>A member cannot read the format level (<see cref="Raft.WhoCannotRead"/>).</summary>
-    CannotRead = 9,
-
-    /// <summary>A recovery has shut out this data directory. The node can join with an empty one.</summary>
-    ShutOut = 10,
 }

@@ -96,7 +96,8 @@ public sealed partial class Raft
             EndCheck();
         }
 
-        if (_witnesses.Note(node, presence) && presence == Presence.Present)
+        var isAnswerNeeded = _witnesses.Note(node, presence);
+        if (isAnswerNeeded && presence == Presence.Present)
         {
             _queryEmptyAt = now;
         }
@@ -117,11 +118,12 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Compares what the sender remembers of this replica with the replica's state.</summary>
-    private void Compare(NodeId from, Message message)
+    /// <summary>Compares what the sender remembers of this replica with the replica's state, and reacts if that state is older.</summary>
+    private void CheckForRollback(NodeId from, Message message)
     {
         // A node without a replica of this group remembers nothing, and says so with a notice that has no term.
-        if (message is EmptyReply or NotMember { Term.Value: 0 } || message.Promise.Incarnation == _incarnation)
+        var answersTheCheck = message is EmptyReply or NotMember { Term.Value: 0 };
+        if (answersTheCheck || message.Promise.Incarnation == _incarnation)
         {
             _witnesses.Heard(from);
         }
@@ -145,7 +147,8 @@ public sealed partial class Raft
         // The replica may have voted in that term, so it must not vote there again: it records a vote for itself and does not
         // campaign. A leader also never resends entries that were acknowledged in its term, so a leader of a newer term is
         // needed.
-        var termWithoutVote = promise.Index > Log.LastIndex && message.Term >= promise.Term ? message.Term.Next : promise.Term;
+        var lostAcknowledgedEntries = promise.Index > Log.LastIndex && message.Term >= promise.Term;
+        var termWithoutVote = lostAcknowledgedEntries ? message.Term.Next : promise.Term;
         if (termWithoutVote > Term)
         {
             BecomeFollower(termWithoutVote, default);
@@ -159,10 +162,12 @@ public sealed partial class Raft
     /// </summary>
     private bool Holds(Promise promise, Term term)
     {
-        var accepted = _promises.GetValueOrDefault(_self);
-        return promise.Term <= Term
-            && (promise.Index <= LogIndex.Max(Log.LastIndex, accepted.Index) || promise.Index <= Tombstone.Index || term < Term)
-            && promise.Registers <= Math.Max(Registers, accepted.Registers);
+        var accepted = _promises.GetValueOrDefault(_self); // The loss that an operator has accepted, if any.
+        var holdsTerm = promise.Term <= Term;
+        var holdsEntries = promise.Index <= LogIndex.Max(Log.LastIndex, accepted.Index) || promise.Index <= Tombstone.Index;
+        var isIndexOutdated = term < Term; // Invariant 2: a newer leader may have replaced those entries.
+        var holdsRegisters = promise.Registers <= Math.Max(Registers, accepted.Registers);
+        return holdsTerm && (holdsEntries || isIndexOutdated) && holdsRegisters;
     }
 
     private void StepAside()
@@ -209,10 +214,15 @@ public sealed partial class Raft
     }
 
     /// <summary>What this replica remembers of a member, to be repeated to it.</summary>
-    private Promise PromiseOf(NodeId member) =>
-        !_promises.TryGetValue(member, out var known) ? default
-        : FollowerOf(member) is { } follower ? known with { Index = LogIndex.Max(known.Index, follower.Match) }
-        : known;
+    private Promise PromiseOf(NodeId member)
+    {
+        if (!_promises.TryGetValue(member, out var known))
+        {
+            return default;
+        }
+
+        return FollowerOf(member) is { } follower ? known with { Index = LogIndex.Max(known.Index, follower.Match) } : known;
+    }
 
     /// <summary>The highest committed index that is durable on this leader's own disk.</summary>
     private LogIndex Held => LogIndex.Min(_durableIndex, CommitIndex);

@@ -39,8 +39,8 @@ public sealed partial class Raft
 {
     private LogIndex _applied;
     private Instant _busyAt;
-    private Instant _wokeAt = new(long.MinValue / 2);
-    private ulong _questions; // The number of the latest GoQuiet request, which the replies repeat.
+    private Instant _wokeAt = Instant.LongAgo;
+    private ulong _quietRequestNumber; // The number of the latest GoQuiet request, which the replies repeat.
     private Instant _quietRequestedAt = Instant.Never;
     private bool _hasToWake;
 
@@ -77,7 +77,7 @@ public sealed partial class Raft
     {
         if (IsQuiet && Role == Role.Follower)
         {
-            _lastLeaderContact = at >= _lastLeaderContact ? at : _lastLeaderContact;
+            _lastLeaderContact = Instant.Max(at, _lastLeaderContact);
         }
     }
 
@@ -91,7 +91,7 @@ public sealed partial class Raft
         _now = now;
         if (IsQuiet && Role == Role.Follower)
         {
-            WakeAndSay(default);
+            WakeAndTellLeader(default);
             _electionDeadline = now.PlusMs(RandomMs(ElectionTimeoutMs) + AvoidanceDelayMs);
         }
     }
@@ -111,12 +111,18 @@ public sealed partial class Raft
     }
 
     /// <summary>This replica has nothing to do, as far as it can tell alone.</summary>
-    private bool IsAtRest =>
-        !Pulse.IsNone && _options.QuietAfterMs > 0 && !StaysAwake && !HasNoSpace && !_hasToWake
-        && CommitIndex == Log.LastIndex && _applied >= CommitIndex && _durableIndex == Log.LastIndex
-        && _underWay.Count == 0 && _unpersisted.Count == 0 && !_hardStateDirty && !_identityDirty && _resetTo is null
-        && _waitingReads.Count == 0 && _roundReads.Count == 0 && !Files.IsStoring
-        && Configuration.IsVoter(_self) && !Configuration.IsJoint && Configuration.Learners.Count == 0;
+    private bool IsAtRest => IsQuietAllowed && IsLogSettled && !HasDiskWork && !HasWaitingReads && IsVoterOfStableGroup;
+
+    private bool IsQuietAllowed => !Pulse.IsNone && _options.QuietAfterMs > 0 && !StaysAwake && !HasNoSpace && !_hasToWake;
+
+    /// <summary>The whole log is committed, applied and durable.</summary>
+    private bool IsLogSettled => CommitIndex == Log.LastIndex && _applied >= CommitIndex && _durableIndex == Log.LastIndex;
+
+    private bool HasDiskWork => _underWay.Count > 0 || _unpersisted.Count > 0 || HasUnwrittenHardState || Files.IsStoring;
+
+    private bool HasWaitingReads => _waitingReads.Count > 0 || _roundReads.Count > 0;
+
+    private bool IsVoterOfStableGroup => Configuration.IsVoter(_self) && !Configuration.IsJoint && Configuration.Learners.Count == 0;
 
     private bool MayRequestQuiet =>
         IsAtRest && AcceptsProposals && !SearchesForLost && !ReplicasDiffer && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
@@ -140,7 +146,7 @@ public sealed partial class Raft
         if (!IsRequestingQuiet)
         {
             _quietRequestedAt = _now;
-            _questions++;
+            _quietRequestNumber++;
         }
         else if (_now.MsSince(_quietRequestedAt) > ElectionTimeoutMs)
         {
@@ -154,7 +160,11 @@ public sealed partial class Raft
             follower.LastSent = _now;
             Send(
                 follower.Id,
-                new GoQuiet(Term, Log.LastIndex, Pulse.Boot, Pulse.Loop, _questions) { Registers = Registers, Checksum = _checksum },
+                new GoQuiet(Term, Log.LastIndex, Pulse.Boot, Pulse.Loop, _quietRequestNumber)
+                {
+                    Registers = Registers,
+                    Checksum = _checksum
+                },
                 default);
         }
 
@@ -204,7 +214,7 @@ public sealed partial class Raft
             // The next heartbeats wake the followers that agreed.
             NoteActivity();
         }
-        else if (IsRequestingQuiet && reply.Question == _questions)
+        else if (IsRequestingQuiet && reply.Question == _quietRequestNumber)
         {
             follower.AgreedToBeQuiet = reply.Question;
             GoQuietIfAllAgree();
@@ -213,7 +223,7 @@ public sealed partial class Raft
 
     private void GoQuietIfAllAgree()
     {
-        if (MayRequestQuiet && _followers.TrueForAll(follower => follower.AgreedToBeQuiet == _questions))
+        if (MayRequestQuiet && _followers.TrueForAll(follower => follower.AgreedToBeQuiet == _quietRequestNumber))
         {
             BeQuiet();
         }
@@ -251,11 +261,11 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Wakes this replica. A follower tells its leader, unless the leader woke it.</summary>
-    private void WakeAndSay(NodeId because)
+    /// <summary>Wakes this replica. A follower tells its leader, unless <paramref name="wokenBy"/> is that leader.</summary>
+    private void WakeAndTellLeader(NodeId wokenBy)
     {
         Wake();
-        if (Role != Role.Leader && !Leader.IsNone && Leader != because)
+        if (Role != Role.Leader && !Leader.IsNone && Leader != wokenBy)
         {
             Send(Leader, new GoQuietReply(Term, 0, false) { Registers = Registers }, PendingHardState);
         }
@@ -267,13 +277,18 @@ public sealed partial class Raft
     /// </summary>
     private void WakeFor(NodeId from, Message message)
     {
-        if (IsQuiet && message is not (GoQuiet or GoQuietReply { Agrees: true })
-            && !(message is AppendEntriesReply { Success: true, NoSpace: false } reply
-                && Role == Role.Leader
-                && reply.Term == Term
-                && reply.MatchIndex == Log.LastIndex))
+        if (!IsQuiet || message is GoQuiet or GoQuietReply { Agrees: true })
         {
-            WakeAndSay(from);
+            return;
+        }
+
+        var confirmsWholeLog = Role == Role.Leader
+            && message is AppendEntriesReply { Success: true, NoSpace: false } reply
+            && reply.Term == Term
+            && reply.MatchIndex == Log.LastIndex;
+        if (!confirmsWholeLog)
+        {
+            WakeAndTellLeader(from);
         }
     }
 
@@ -285,7 +300,7 @@ public sealed partial class Raft
             _hasToWake = false;
             if (IsQuiet)
             {
-                WakeAndSay(default);
+                WakeAndTellLeader(default);
             }
             else
             {

@@ -8,7 +8,7 @@ namespace Flotilla.Raft;
 /// <item>A read gets the leader's commit index from after the read arrived.</item>
 /// <item>Before that, a majority must answer a round of heartbeats that began after the read arrived. This confirms that the
 /// leader still leads. Only answers to requests of this term count, since a restart begins the rounds anew.</item>
-/// <item>The leader must have committed an entry of its own term (hazard 30).</item>
+/// <item>The leader must have committed an entry of its own term. Until then its commit index may be too low (hazard 30).</item>
 /// <item>One round runs at a time. Reads that arrive meanwhile share the next one.</item>
 /// <item>A follower asks the leader for one read index for all its waiting reads. It repeats the request until the reply comes, a
 /// new leader appears, or the time runs out (hazard 31).</item>
@@ -24,6 +24,7 @@ namespace Flotilla.Raft;
 /// </remarks>
 public sealed partial class Raft
 {
+    /// <summary>How long a round waits for the one follower that was asked first, before it asks all. Milliseconds.</summary>
     private const double QueryAllAfterMs = 3;
 
     private readonly List<WaitingRead> _waitingReads = []; // Reads that wait for the next round or, at a follower, for the leader.
@@ -32,8 +33,8 @@ public sealed partial class Raft
     private readonly List<ulong> _failedReads = [];
     private ulong _round;
     private LogIndex _roundIndex; // The commit index when the round in progress began.
-    private ulong _question; // At a follower: the id of its last ReadIndexRequest.
-    private int _requested; // At a follower: how many of the first waiting reads that request covers; 0 without a request.
+    private ulong _readRequestId; // At a follower: the id of its last ReadIndexRequest.
+    private int _forwardedReadCount; // At a follower: how many of the first waiting reads that request covers; 0 without a request.
     private Instant _retryAt = Instant.Never;
     private Instant _queryAllAt = Instant.Never;
 
@@ -88,8 +89,10 @@ public sealed partial class Raft
         Follower? last = null;
         foreach (var follower in _followers)
         {
-            // The negated comparison is also true while `last` is null.
-            last = MakesMajority(follower.Id) && !(follower.LastHeard <= last?.LastHeard) ? follower : last;
+            if (MakesMajority(follower.Id) && (last is null || follower.LastHeard > last.LastHeard))
+            {
+                last = follower;
+            }
         }
 
         return last;
@@ -182,23 +185,23 @@ public sealed partial class Raft
     /// <summary>On a follower: asks the leader for a read index, unless a request is in progress.</summary>
     private void ForwardReads()
     {
-        if (_requested > 0 || _waitingReads.Count == 0 || Leader.IsNone)
+        if (_forwardedReadCount > 0 || _waitingReads.Count == 0 || Leader.IsNone)
         {
             return;
         }
 
-        _requested = _waitingReads.Count;
-        _question++;
+        _forwardedReadCount = _waitingReads.Count;
+        _readRequestId++;
         QueryLeader();
     }
 
     private void QueryLeader()
     {
         _retryAt = _now.PlusMs(2 * _options.HeartbeatMs);
-        Send(Leader, new ReadIndexRequest(Term, _question), default);
+        Send(Leader, new ReadIndexRequest(Term, _readRequestId), default);
     }
 
-    private void OnReadIndexRequest(NodeId from, ReadIndexRequest request, bool counts)
+    private void OnReadIndexRequest(NodeId from, ReadIndexRequest request, bool countsForMajority)
     {
         if (Role != Role.Leader)
         {
@@ -206,7 +209,8 @@ public sealed partial class Raft
             return;
         }
 
-        if (counts && CommitIndex >= _termStart && MakesMajority(from))
+        // The request itself confirms this leader if its sender and the leader are a majority (see the remarks).
+        if (countsForMajority && CommitIndex >= _termStart && MakesMajority(from))
         {
             Send(from, new ReadIndexReply(Term, request.Id, true, CommitIndex), default);
             return;
@@ -222,7 +226,7 @@ public sealed partial class Raft
 
     private void OnReadIndexReply(ReadIndexReply reply)
     {
-        if (Role == Role.Leader || _requested == 0 || reply.Id != _question)
+        if (Role == Role.Leader || _forwardedReadCount == 0 || reply.Id != _readRequestId)
         {
             return;
         }
@@ -232,7 +236,7 @@ public sealed partial class Raft
             LeaderCommitted(reply.Index); // Committing now saves the reads from waiting for a heartbeat with this commit index.
         }
 
-        for (var i = 0; i < _requested; i++)
+        for (var i = 0; i < _forwardedReadCount; i++)
         {
             if (reply.Ok)
             {
@@ -244,8 +248,8 @@ public sealed partial class Raft
             }
         }
 
-        _waitingReads.RemoveRange(0, _requested);
-        _requested = 0;
+        _waitingReads.RemoveRange(0, _forwardedReadCount);
+        _forwardedReadCount = 0;
         _retryAt = Instant.Never;
     }
 
@@ -258,8 +262,8 @@ public sealed partial class Raft
         }
 
         var overdue = DropOverdue(_waitingReads);
-        _requested = Math.Max(0, _requested - overdue);
-        if (_requested == 0)
+        _forwardedReadCount = Math.Max(0, _forwardedReadCount - overdue);
+        if (_forwardedReadCount == 0)
         {
             _retryAt = Instant.Never;
         }
@@ -274,14 +278,15 @@ public sealed partial class Raft
         var overdue = 0;
         while (overdue < reads.Count && reads[overdue].Deadline <= _now)
         {
-            Fail(reads[overdue++]);
+            Fail(reads[overdue]);
+            overdue++;
         }
 
         reads.RemoveRange(0, overdue);
         return overdue;
     }
 
-    private void FailLeaderReads()
+    private void FailAllReads()
     {
         _roundReads.ForEach(Fail);
         _roundReads.Clear();
@@ -289,12 +294,13 @@ public sealed partial class Raft
         _waitingReads.Clear();
     }
 
+    /// <summary>At a replica that does not lead: fails the reads that wait for the leader, which has changed or is unknown now.</summary>
     private void FailForwardedReads()
     {
         if (Role != Role.Leader)
         {
-            FailLeaderReads();
-            _requested = 0;
+            FailAllReads();
+            _forwardedReadCount = 0;
             _retryAt = Instant.Never;
         }
     }

@@ -70,13 +70,12 @@ public sealed partial class Raft
             return false;
         }
 
-        BecomeFollower(new Term(Math.Max((ulong)Math.Max(wallMs, 0) << TermsPerMsBits, Term.Value + (2 * RecoveryTerms))), default);
+        var termFromClock = (ulong)Math.Max(wallMs, 0) << TermsPerMsBits;
+        var recoveryTerm = new Term(Math.Max(termFromClock, Term.Value + (2 * RecoveryTerms)));
+        BecomeFollower(recoveryTerm, default);
         _votedFor = _self;
-        AppendToLog(new Entry(
-            Log.LastIndex.Next,
-            Term,
-            EntryKind.Configuration,
-            ConfigurationCodec.Encode(WithKnownIncarnations(Configuration).WithIncarnations(known).Recovering(_self, CommitIndex))));
+        var survivorAlone = WithKnownIncarnations(Configuration).WithIncarnations(known).Recovering(_self, CommitIndex);
+        AppendToLog(new Entry(Log.LastIndex.Next, Term, EntryKind.Configuration, ConfigurationCodec.Encode(survivorAlone)));
         IsRemoved = false;
         StartPreVote();
         return true;
@@ -90,6 +89,7 @@ public sealed partial class Raft
     public static long? RecoveredAtMs(Term before, Term term) =>
         term.Value > before.Value + RecoveryTerms ? (long)(term.Value >> TermsPerMsBits) : null;
 
+    /// <summary>Whether a term is so far above this log's last entry that a recovery must lie between them (invariant 2).</summary>
     private bool IsBeyondRecovery(Term term) => term.Value > Log.LastTerm.Value + RecoveryTerms;
 
     /// <summary>
@@ -110,6 +110,7 @@ public sealed partial class Raft
             return;
         }
 
+        // The sender leads or campaigns in a term that is not older than this one, so the members must continue above that term.
         if (message.Term >= Term && message is AppendEntries or RequestVote { PreVote: false })
         {
             BecomeFollower(message.Term.Next, default);
@@ -133,16 +134,22 @@ public sealed partial class Raft
         }
     }
 
-    // The message carries no entries. An earlier release ignores the incarnation, but at least follows, and requests no votes.
+    // Sends a heartbeat that names this replica's own data directory as the receiver's. That is never the lost replica's directory, so
+    // the lost replica expels itself. An earlier release ignores the directory, but at least follows, and requests no votes.
     private void TellThatItIsShutOut(NodeId lost)
     {
         if (!Leader.IsNone)
         {
-            Send(
-                lost,
-                new AppendEntries(
-                    Term, LogIndex.Zero, Term.Zero, [], LogIndex.Zero, 0, _incarnation, Leader == _self ? default : Leader),
-                PendingHardState);
+            var heartbeat = new AppendEntries(
+                Term,
+                PrevLogIndex: LogIndex.Zero,
+                PrevLogTerm: Term.Zero,
+                Entries: [],
+                LeaderCommit: LogIndex.Zero,
+                Round: 0,
+                ReceiverIncarnation: _incarnation,
+                Leader: Leader == _self ? default : Leader);
+            Send(lost, heartbeat, PendingHardState);
         }
     }
 }

@@ -23,8 +23,8 @@ namespace Flotilla.Raft;
 /// </content>
 public sealed partial class Raft
 {
-    private LogBase? _resetTo;
-    private LogIndex _unwanted; // The disk needs the space of the entries up to this index (LetGo).
+    private LogBase? _resetTo; // The log was reset to this base, and the next persist must do the same on the disk.
+    private LogIndex _releasedThrough; // The disk needs the space of the entries up to this index (LetGo).
 
     /// <summary>The streams that this replica sends as the leader.</summary>
     public StreamSender StreamSender { get; }
@@ -82,7 +82,7 @@ public sealed partial class Raft
     public void LetGo(LogIndex through, Instant now)
     {
         _now = now;
-        _unwanted = LogIndex.Max(_unwanted, through);
+        _releasedThrough = LogIndex.Max(_releasedThrough, through);
         Compact();
     }
 
@@ -199,32 +199,23 @@ public sealed partial class Raft
         Files.DropUnused();
 
         // The limit for truncation: the saved state, but not beyond a file that followers may get, even one that is still being written.
-        var saved = LogIndex.Min(Files.Sendable?.Index ?? SavedIndex, _followers.Count > 0 ? Files.UnderWay ?? SavedIndex : SavedIndex);
+        var sendableIndex = Files.Sendable?.Index ?? SavedIndex;
+        var beingWrittenIndex = _followers.Count > 0 && Files.UnderWay is { } underWay ? underWay : SavedIndex;
+        var saved = LogIndex.Min(sendableIndex, beingWrittenIndex);
         if (saved <= Log.Base.Index)
         {
             return;
         }
 
-        var through = LogIndex.Min(saved, LogIndex.Max(_unwanted, Log.BeforeLast(_options.LogTailBytes)));
+        var through = LogIndex.Min(saved, LogIndex.Max(_releasedThrough, Log.BeforeLast(_options.LogTailBytes)));
         if (_followers.Count > 0)
         {
-            var tooFar = Log.BeforeLast(_options.MaxLagBytes);
+            var lowestMatchInReach = Log.BeforeLast(_options.MaxLagBytes);
             foreach (var follower in _followers)
             {
-                if (follower.Transfer is { } transfer)
+                if (TruncationLimitFor(follower, lowestMatchInReach) is { } limit)
                 {
-                    through = LogIndex.Min(through, transfer.Snapshot.Index);
-                }
-                else if (_now.MsSince(follower.LastHeard) < ElectionTimeoutMs)
-                {
-                    var catchesUp = follower.CatchUp is not null && _now.MsSince(follower.LastProgress) <= _options.SnapshotTimeoutMs;
-                    through = catchesUp ? LogIndex.Min(through, follower.Match)
-                        : follower.Match >= tooFar ? LogIndex.Min(through, LogIndex.Max(_unwanted, follower.Match))
-                        : through;
-                }
-                else if (IsLogWorthKeepingFor(follower))
-                {
-                    through = LogIndex.Min(through, LogIndex.Max(_unwanted, follower.Match));
+                    through = LogIndex.Min(through, limit);
                 }
             }
         }
@@ -235,6 +226,28 @@ public sealed partial class Raft
             _configurations.CompactedThrough(through);
             _effects.Add(new Effect.DropEntries(through));
         }
+    }
+
+    /// <summary>
+    /// The last entry that may be truncated without harming a follower; null if no log is kept for it. A follower whose match index is
+    /// below <paramref name="lowestMatchInReach"/> is too far behind.
+    /// </summary>
+    private LogIndex? TruncationLimitFor(Follower follower, LogIndex lowestMatchInReach)
+    {
+        if (follower.Transfer is { } transfer)
+        {
+            return transfer.Snapshot.Index;
+        }
+
+        var answers = _now.MsSince(follower.LastHeard) < ElectionTimeoutMs;
+        var catchesUpAfterSnapshot = follower.CatchUp is not null && _now.MsSince(follower.LastProgress) <= _options.SnapshotTimeoutMs;
+        if (answers && catchesUpAfterSnapshot)
+        {
+            return follower.Match;
+        }
+
+        var isWorthKeeping = answers ? follower.Match >= lowestMatchInReach : IsLogWorthKeepingFor(follower);
+        return isWorthKeeping ? LogIndex.Max(_releasedThrough, follower.Match) : null;
     }
 
     /// <summary>
@@ -274,7 +287,11 @@ public sealed partial class Raft
         if (reply.MatchIndex > LogIndex.Zero)
         {
             Invariant.Require(reply.MatchIndex <= Log.LastIndex, "a follower acknowledges only what its leader sent");
-            follower.CatchUp = follower.Transfer is null ? follower.CatchUp : new CatchUp(Log, reply.MatchIndex);
+            if (follower.Transfer is not null)
+            {
+                follower.CatchUp = new CatchUp(Log, reply.MatchIndex);
+            }
+
             follower.Acknowledged(reply.MatchIndex);
             Files.DropUnused();
             MaybeCommit();

@@ -33,16 +33,16 @@ public sealed partial class Raft
     }
 
     /// <summary>Gives up the copy under way. The voter that it would have replaced stays.</summary>
-    public ChangeOutcome DropCopy(Instant now) => ChangeMarks(static present => present.WithoutCopy(), now);
+    public ChangeOutcome DropCopy(Instant now) => ChangeMarks(static current => current.WithoutCopy(), now);
 
     /// <summary>Notes that an operator removes a voter, which needs a successor first.</summary>
-    public ChangeOutcome Drain(NodeId voter, Instant now) => ChangeMarks(present => present.Draining(voter), now);
+    public ChangeOutcome Drain(NodeId voter, Instant now) => ChangeMarks(current => current.Draining(voter), now);
 
     /// <summary>Records that an operator wants to use a drained or removed node again.</summary>
-    public ChangeOutcome Welcome(NodeId id, Instant now) => ChangeMarks(present => present.Welcoming(id), now);
+    public ChangeOutcome Welcome(NodeId id, Instant now) => ChangeMarks(current => current.Welcoming(id), now);
 
     /// <summary>Notes that an operator removes a node that is no member, so that it does not become one.</summary>
-    public ChangeOutcome Exclude(RemovedMember directory, Instant now) => ChangeMarks(present => present.Excluding(directory), now);
+    public ChangeOutcome Exclude(RemovedMember directory, Instant now) => ChangeMarks(current => current.Excluding(directory), now);
 
     /// <summary>How far this leader has replicated to a member. The result changes as long as the member makes progress.</summary>
     public (LogIndex Stored, long StreamedBytes, LogIndex Compared) ProgressOf(NodeId member) =>
@@ -52,9 +52,10 @@ public sealed partial class Raft
     {
         _now = now;
         Invariant.Require(Level >= FormatLevel.Placement, "earlier releases can't read these marks");
-        if (MayChange() is not ChangeOutcome.Accepted and var refused)
+        var outcome = MayChange();
+        if (outcome != ChangeOutcome.Accepted)
         {
-            return refused;
+            return outcome;
         }
 
         var wished = change(Configuration);

@@ -37,7 +37,10 @@ public sealed partial class Raft
     /// </summary>
     public RemovalVerdict Judge(NodeId id, Incarnation incarnation)
     {
-        if (!MayAdvance || Configuration.IsJoint || Level < FormatLevel.Placement || id == _self || FollowerOf(id) is not null)
+        // The leader still sends the log to a removed member for a while, so a follower of this id is a member, or has only just left.
+        var isConfigurationFinal = MayAdvance && !Configuration.IsJoint;
+        var isInUse = id == _self || FollowerOf(id) is not null;
+        if (!isConfigurationFinal || isInUse || Level < FormatLevel.Placement)
         {
             return RemovalVerdict.Wait;
         }
@@ -54,8 +57,13 @@ public sealed partial class Raft
     }
 
     /// <summary>Whether this removed replica may hold writes that the leader of a term lacks, as far as it knows by itself.</summary>
-    public bool MustStay(Term leaderTerm) =>
-        Log.LastIndex > LogIndex.Zero && (!Admitted || ReplicasDiffer || IsBeyondRecovery(leaderTerm) || Log.LastTerm > leaderTerm);
+    public bool MustStay(Term leaderTerm)
+    {
+        var hasEntries = Log.LastIndex > LogIndex.Zero;
+        var mayHaveDiverged = !Admitted || ReplicasDiffer || IsBeyondRecovery(leaderTerm);
+        var isAheadOfLeader = Log.LastTerm > leaderTerm;
+        return hasEntries && (mayHaveDiverged || isAheadOfLeader);
+    }
 
     /// <summary>
     /// The tombstone that must remain of this replica after a leader's <see cref="RemovalVerdict.Delete"/>; null if the replica must not be
@@ -66,7 +74,8 @@ public sealed partial class Raft
     /// <param name="requestedAt">When this node requested the verdict.</param>
     public Tombstone? TombstoneAfter(Term leaderTerm, LogIndex committed, Instant requestedAt)
     {
-        if (MustStay(leaderTerm) || _lastLeaderContact >= requestedAt || Role == Role.Leader || CommitIndex > committed)
+        var isVerdictOutdated = _lastLeaderContact >= requestedAt || Role == Role.Leader || CommitIndex > committed;
+        if (MustStay(leaderTerm) || isVerdictOutdated)
         {
             return null;
         }

@@ -16,6 +16,12 @@ public sealed partial class Raft
 
     private LeadershipTransfer? _transfer;
 
+    /// <summary>A transfer in progress.</summary>
+    /// <param name="Target">The voter that should lead next.</param>
+    /// <param name="Deadline">When this attempt has failed.</param>
+    /// <param name="Anyone">Any voter will do, so another one is tried after the deadline.</param>
+    /// <param name="BecauseDiskStalls">This leader began the transfer by itself, because its disk stalls.</param>
+    /// <param name="Tried">The targets of the earlier attempts.</param>
     private sealed record LeadershipTransfer(
         NodeId Target,
         Instant Deadline,
@@ -43,9 +49,18 @@ public sealed partial class Raft
     public bool TransferLeadership(NodeId target, Instant now)
     {
         _now = now;
-        if (Role != Role.Leader
-            || _transfer is not null
-            || (target.IsNone ? MostUpToDate([]) : MayLead(target) ? FollowerOf(target) : null) is not { } follower)
+        if (Role != Role.Leader || _transfer is not null)
+        {
+            return false;
+        }
+
+        if (!target.IsNone && !MayLead(target))
+        {
+            return false;
+        }
+
+        var follower = target.IsNone ? MostUpToDate([]) : FollowerOf(target);
+        if (follower is null)
         {
             return false;
         }
@@ -71,14 +86,17 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Returns false if this replica stepped down.</summary>
+    /// <summary>
+    /// Handles a transfer that has timed out, and starts one if this leader's disk stalls. Returns false if this replica stepped down.
+    /// </summary>
     private bool TickTransfer()
     {
         if (_transfer is { } transfer && _now >= transfer.Deadline)
         {
             _transfer = null;
             IReadOnlyList<NodeId> tried = [.. transfer.Tried, transfer.Target];
-            if (transfer.Anyone && (!transfer.BecauseDiskStalls || DiskIsStalled) && MostUpToDate(tried) is { } next)
+            var isStillNeeded = !transfer.BecauseDiskStalls || DiskIsStalled;
+            if (transfer.Anyone && isStillNeeded && MostUpToDate(tried) is { } next)
             {
                 BeginTransfer(next, anyone: true, transfer.BecauseDiskStalls, tried);
             }
@@ -104,14 +122,12 @@ public sealed partial class Raft
     private Follower? MostUpToDate(IReadOnlyList<NodeId> tried)
     {
         Follower? best = null;
+        var allCountAsAnswering = IsQuiet || _now.MsSince(_wokeAt) < ElectionTimeoutMs;
         foreach (var follower in _followers)
         {
-            if ((_now.MsSince(follower.LastHeard) < ElectionTimeoutMs
-                    || IsQuiet
-                    || _now.MsSince(_wokeAt) < ElectionTimeoutMs)
-                && !tried.Contains(follower.Id)
-                && MayLead(follower.Id)
-                && (best is null || follower.Match > best.Match))
+            var answers = allCountAsAnswering || _now.MsSince(follower.LastHeard) < ElectionTimeoutMs;
+            var isCandidate = answers && !tried.Contains(follower.Id) && MayLead(follower.Id);
+            if (isCandidate && (best is null || follower.Match > best.Match))
             {
                 best = follower;
             }
@@ -120,7 +136,8 @@ public sealed partial class Raft
         return best;
     }
 
-    // If replicas differ, reads return the data of the leader's side. So only a removed leader hands over to the other side.
+    // If the data of the replicas has diverged, reads return the leader's version. So a leader hands over to a voter with other data only
+    // if the leader itself was removed.
     private bool MayLead(NodeId id) =>
         Configuration.Find(id) is { Suffrage: Membership.Suffrage.Voter or Membership.Suffrage.Incoming }
         && !(IsOnOtherSide(id) && Configuration.IsVoter(_self));

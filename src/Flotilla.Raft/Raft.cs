@@ -39,9 +39,9 @@ public sealed partial class Raft
     private NodeId _votedFor;
     private Instant _now;
 
-    private List<Effect> _effects = [];
-    private List<Effect> _taken = [];
-    private LogIndex _announcedCommit;
+    private readonly List<Effect> _effects = []; // The effects since the last TakeEffects.
+    private readonly List<Effect> _taken = []; // The list that TakeEffects returns.
+    private LogIndex _announcedCommit; // The "announced" fields hold what the host was last told by an effect.
     private (Role Role, Term Term, NodeId Leader) _announced;
 
     /// <summary>Starts a replica with the state on its disk.</summary>
@@ -75,6 +75,8 @@ public sealed partial class Raft
         StreamSender = new StreamSender(this, options);
         StreamReceiver = new StreamReceiver(this, options);
         Tombstone = recovered.Tombstone;
+
+        // A replica that was deleted and added again must not fall back behind the term and vote that its tombstone records.
         (Term, _votedFor) = recovered.HardState.Term < Tombstone.Term
             ? (Tombstone.Term, Tombstone.VotedFor)
             : (recovered.HardState.Term, recovered.HardState.VotedFor);
@@ -113,6 +115,7 @@ public sealed partial class Raft
         _witnesses = new Witnesses(options);
         BeginCheck();
 
+        // Granted leases are not on the disk, so a restarted replica must assume that it has just granted one (Raft.Lease.cs).
         _startBindsUntil = IsEmpty || Level < FormatLevel.Leases ? default : now.PlusMs(GrantMs);
         _leadsFirst = IsEmpty && voters.Count > 0 && (options.LowestLeadsFirst ? voters.Min() : voters[0]) == self;
         _announced = (Role.Follower, Term, default);
@@ -122,7 +125,7 @@ public sealed partial class Raft
         _queryEmptyAt = now;
 
         // A random start value: a late answer to a question from before a restart must not match a new question (hazard 31).
-        _question = _random.Next();
+        _readRequestId = _random.Next();
         Tick(now);
     }
 
@@ -166,12 +169,31 @@ public sealed partial class Raft
                 return _now;
             }
 
-            var next = IsRolledBack ? Instant.Never
-                : !Admitted || IsListening ? _queryEmptyAt
-                : Role == Role.Leader ? LeaderDeadline
-                : IsQuiet ? Instant.Never
-                : _electionDeadline;
-            return Instant.Earliest(next, ReadDeadline, CommitHintDeadline, PostponedDeadline, StreamReceiver.Deadline);
+            return Instant.Earliest(RoleDeadline, ReadDeadline, CommitHintDeadline, PostponedDeadline, StreamReceiver.Deadline);
+        }
+    }
+
+    /// <summary>The next timer of this replica's role: for its queries after a start, its heartbeats, or its election.</summary>
+    private Instant RoleDeadline
+    {
+        get
+        {
+            if (IsRolledBack)
+            {
+                return Instant.Never;
+            }
+
+            if (!Admitted || IsListening)
+            {
+                return _queryEmptyAt;
+            }
+
+            if (Role == Role.Leader)
+            {
+                return LeaderDeadline;
+            }
+
+            return IsQuiet ? Instant.Never : _electionDeadline;
         }
     }
 
@@ -212,7 +234,7 @@ public sealed partial class Raft
     public void Receive(NodeId from, Incarnation incarnation, Message message, Instant now)
     {
         _now = now;
-        var speaker = SpeakerOf(from, message);
+        var speaker = SpeakerOf(from, message); // The leader, if a follower has only relayed the message.
         if (from == _self || speaker == _self)
         {
             return;
@@ -225,9 +247,11 @@ public sealed partial class Raft
         }
 
         WakeFor(speaker, message);
-        Compare(from, message);
+        CheckForRollback(from, message);
         var known = Recognizes(from, incarnation);
         from = speaker;
+
+        // First, the messages that decide whether this replica or the sender is a member at all.
         switch (message)
         {
             case EmptyRequest request:
@@ -259,16 +283,21 @@ public sealed partial class Raft
         // A replica that may have forgotten its vote takes no part. Replies count only from the right incarnation of a peer, once
         // that is stored durably. Requests and a leader's messages are judged by their term and log, because this log may not yet
         // name the peer's current incarnation. Peers retry, so nothing is lost.
-        // `counts` is true for the replies that count towards a majority.
-        var counts = message is RequestVoteReply or AppendEntriesReply or InstallSnapshotReply or GoQuietReply;
-        if (!Admitted || (counts && !known) || (counts && message is not RequestVoteReply { PreVote: true } && !IsStoredDurably(from)))
+        var isReply = message is RequestVoteReply or AppendEntriesReply or InstallSnapshotReply or GoQuietReply;
+        if (!Admitted || (isReply && !known))
+        {
+            return;
+        }
+
+        var countsForMajority = isReply && message is not RequestVoteReply { PreVote: true };
+        if (countsForMajority && !IsStoredDurably(from))
         {
             return;
         }
 
         if (IsListening)
         {
-            return;
+            return; // After a start, the replica takes no part until it has checked that its disk was not rolled back.
         }
 
         if (known)
@@ -279,7 +308,7 @@ public sealed partial class Raft
         NoteEndOfLease(message);
         if (TryPostpone(from, incarnation, message))
         {
-            return;
+            return; // A lease that this replica has granted forbids voting for the moment.
         }
 
         if (message.Term > Term && !HandleNewerTerm(from, message))
@@ -289,7 +318,7 @@ public sealed partial class Raft
 
         if (LacksRecovery && (message.Term < Term || message is not (AppendEntries or InstallSnapshot)))
         {
-            return;
+            return; // A replica that has missed a recovery listens only to a leader of that recovery (Raft.Recovery.cs).
         }
 
         if (message.Term < Term)
@@ -328,49 +357,11 @@ public sealed partial class Raft
                 OnGoQuietReply(from, reply);
                 break;
             case ReadIndexRequest request:
-                OnReadIndexRequest(from, request, counts: known && IsStoredDurably(from));
+                OnReadIndexRequest(from, request, countsForMajority: known && IsStoredDurably(from));
                 break;
             case ReadIndexReply reply:
                 OnReadIndexReply(reply);
                 break;
-        }
-    }
-
-    /// <summary>
-    /// Whether this incarnation may speak for the node. The incarnation in the configuration counts or, for an initial voter
-    /// without one, the first that was met. A node that is unknown here may be a member by entries that have not arrived yet, so
-    /// it is accepted, and its term decides.
-    /// </summary>
-    private bool Recognizes(NodeId from, Incarnation incarnation)
-    {
-        if (Configuration.Find(from) is { Incarnation: { IsNone: false } named })
-        {
-            return named == incarnation;
-        }
-
-        if (!_admission.Others.Contains(from))
-        {
-            return true;
-        }
-
-        var known = _admission.Meet(from, incarnation, IsEmpty, out var met);
-        if (met)
-        {
-            MarkMet(from);
-        }
-
-        return known || Configuration.Find(from) is null;
-    }
-
-    /// <summary>The leader's configuration names this replica's incarnation.</summary>
-    private void AdmitSelf()
-    {
-        IsRemoved = false;
-        if (!_admission.Admitted)
-        {
-            _admission.Admit();
-            MarkIdentityDirty();
-            RestartElectionTimer();
         }
     }
 
@@ -396,7 +387,7 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// The effects since the last call, in order. A persist comes first. The returned list is reused by the call after next.
+    /// The effects since the last call, in order. A persist comes first. The next call reuses the returned list.
     /// </summary>
     public IReadOnlyList<Effect> TakeEffects()
     {
@@ -407,14 +398,14 @@ public sealed partial class Raft
             ReadByLease();
             StartReadRound();
             SendAppends();
-            Files.Send(_unwanted, _now);
+            Files.Send(_releasedThrough, _now);
         }
         else
         {
             ForwardReads();
         }
 
-        StreamSender.Advance(_unwanted, _now);
+        StreamSender.Advance(_releasedThrough, _now);
         StreamReceiver.EndIfUseless(_now);
         EmitPersist(_taken);
         _taken.AddRange(_effects);

@@ -16,11 +16,14 @@ namespace Flotilla.Raft;
 /// </remarks>
 public sealed class RaftLog
 {
-    /// <summary>The distance between the indexes at which the log's size in bytes is known.</summary>
+    /// <summary>
+    /// The distance between two size marks. A <i>size mark</i> records how many bytes were appended up to an index, so that the size of a
+    /// part of the log can be estimated without its entries.
+    /// </summary>
     private const long MarkBytes = 1 << 20;
 
-    private readonly List<(LogIndex First, Term Term)> _runs; // The first index of each term.
-    private readonly List<(LogIndex Index, long Bytes)> _marks = []; // (i, b): b bytes were appended up to index i.
+    private readonly List<(LogIndex First, Term Term)> _runs; // A run is a sequence of entries of one term.
+    private readonly List<(LogIndex Index, long Bytes)> _marks = []; // The size marks, oldest first.
     private readonly List<Entry> _window = []; // The entries in memory, from _head on. Earlier places are evicted and unused.
     private int _head;
     private readonly long _recoveredCost; // The size of the uncommitted entries that were on the disk at the start.
@@ -36,10 +39,15 @@ public sealed class RaftLog
         Base = recovered.Base;
         if (Base.Index > LogIndex.Zero && Base.Term == Term.Zero)
         {
-            // The log does not know the term of its base. The base is then the snapshot's last entry.
-            var term = _runs.Count > 0 && _runs[0].First <= Base.Index ? _runs[0].Term
-                : recovered.Snapshot is { } snapshot && snapshot.Index == Base.Index ? snapshot.Term : Term.Zero;
-            Base = Base with { Term = term };
+            // The disk did not record the term of the base. It is that of the run that contains the base, or else that of the snapshot.
+            if (_runs.Count > 0 && _runs[0].First <= Base.Index)
+            {
+                Base = Base with { Term = _runs[0].Term };
+            }
+            else if (recovered.Snapshot is { } snapshot && snapshot.Index == Base.Index)
+            {
+                Base = Base with { Term = snapshot.Term };
+            }
         }
     }
 
@@ -68,10 +76,15 @@ public sealed class RaftLog
     /// The term of the entry at <paramref name="index"/> (0 for index 0); null after the end of the log and below
     /// <see cref="Base"/>.
     /// </summary>
-    public Term? TermAt(LogIndex index) =>
-        index > LastIndex || index < Base.Index ? null
-        : index == Base.Index ? Base.Term
-        : _runs[RunOf(index)].Term;
+    public Term? TermAt(LogIndex index)
+    {
+        if (index > LastIndex || index < Base.Index)
+        {
+            return null;
+        }
+
+        return index == Base.Index ? Base.Term : _runs[RunOf(index)].Term;
+    }
 
     /// <summary>
     /// Adds entries that are in memory to <paramref name="into"/>, from <paramref name="from"/> through
@@ -85,15 +98,13 @@ public sealed class RaftLog
             return false;
         }
 
-        var at = _head + (int)(from - FirstInMemory);
-        var end = _head + (int)(LogIndex.Min(through, LastIndex) - FirstInMemory);
+        var first = _head + (int)(from - FirstInMemory);
+        var last = _head + (int)(LogIndex.Min(through, LastIndex) - FirstInMemory);
         var bytes = 0L;
-        for (; at <= end; at++)
+        for (var at = first; at <= last; at++)
         {
             bytes += _window[at].Cost;
-
-            // The second condition exempts the first entry, which is read even if it exceeds the limit alone.
-            if (bytes > maxBytes && bytes > _window[at].Cost)
+            if (at > first && bytes > maxBytes)
             {
                 break;
             }
@@ -117,8 +128,7 @@ public sealed class RaftLog
         {
             if (_runs[run].Term <= term && _runs[run].First <= limit)
             {
-                var last = run + 1 < _runs.Count ? _runs[run + 1].First.Previous : LastIndex;
-                return LogIndex.Min(last, limit);
+                return LogIndex.Min(LastIndexOfRun(run), limit);
             }
         }
 
@@ -194,7 +204,7 @@ public sealed class RaftLog
         Evict(through, 0);
 
         // Drop each run whose last entry is compacted.
-        while (_runs.Count > 0 && (_runs.Count > 1 ? _runs[1].First.Previous : LastIndex) <= through)
+        while (_runs.Count > 0 && LastIndexOfRun(0) <= through)
         {
             _runs.RemoveAt(0);
         }
@@ -271,6 +281,8 @@ public sealed class RaftLog
 
         return cost;
     }
+
+    private LogIndex LastIndexOfRun(int run) => run + 1 < _runs.Count ? _runs[run + 1].First.Previous : LastIndex;
 
     /// <summary>Finds the run that contains an index, by binary search.</summary>
     private int RunOf(LogIndex index)

@@ -67,7 +67,10 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
         set
         {
             field = value;
-            _bytesStoredWhileFull = value ? _bytesStoredWhileFull : 0;
+            if (!value)
+            {
+                _bytesStoredWhileFull = 0;
+            }
         }
     }
 
@@ -107,12 +110,20 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             // then.
             Invariant.Require(
                 !needsNewOverlay || milestones.Ended >= milestones.Opened, "an epoch begins after the one before it has ended here");
-            Overlay = needsNewOverlay ? new Overlay() : Overlay;
-            var number = context.Record(new RegisterRecord.Milestone(MilestoneKind.Opened, terms.Epoch, terms.Epoch.Value, terms.Origin));
+            if (needsNewOverlay)
+            {
+                Overlay = new Overlay();
+            }
+
+            var persist = context.Record(new RegisterRecord.Milestone(MilestoneKind.Opened, terms.Epoch, terms.Epoch.Value, terms.Origin));
             Standing = EpochStanding.Opening;
-            context.When(
-                number,
-                () => Standing = Standing == EpochStanding.Opening && Terms?.Epoch == terms.Epoch ? EpochStanding.Open : Standing);
+            context.When(persist, () =>
+            {
+                if (Standing == EpochStanding.Opening && Terms?.Epoch == terms.Epoch)
+                {
+                    Standing = EpochStanding.Open;
+                }
+            });
         }
         else if (milestones.Opened > terms.Epoch || milestones.Sealed >= terms.Epoch)
         {
@@ -170,7 +181,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     public Stamp StampOf(ReadOnlyMemory<byte> key)
     {
         var held = Overlay.StampOf(key.Span);
-        return TryState(key, out var record) && record.Version.CompareTo(held.Version) > 0
+        return TryGetFrozenRecord(key, out var record) && record.Version.CompareTo(held.Version) > 0
             ? new Stamp(record.Version, Expired: false)
             : held;
     }
@@ -179,7 +190,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     public Item ItemOf(ReadOnlyMemory<byte> key)
     {
         var held = Overlay.TryGet(key, out var item) ? item : Item.Gone(key, Stamp.None);
-        return TryState(key, out var record) && record.Version.CompareTo(held.Stamp.Version) > 0
+        return TryGetFrozenRecord(key, out var record) && record.Version.CompareTo(held.Stamp.Version) > 0
             ? Item.Of(key, new Stamp(record.Version, Expired: false), record.Value.ToArray(), record.ExpiresAtMs)
             : held;
     }
@@ -189,17 +200,18 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     /// if it is. Items that are older than the state below are also stored. Reads ignore them, but overlays become equal whatever
     /// the state below is.
     /// </summary>
-    public ulong Hold(in Item item) =>
-        Overlay.Put(in item, context.NextPersist)
-            ? context.Record(new RegisterRecord.Held(Terms!.Epoch, item))
-            : Overlay.UnsyncedIn(item.Key);
+    public ulong Hold(in Item item)
+    {
+        var isNewer = Overlay.Put(in item, context.NextPersist);
+        return isNewer ? context.Record(new RegisterRecord.Held(Terms!.Epoch, item)) : Overlay.UnsyncedIn(item.Key);
+    }
 
     /// <summary>
     /// Whether an item may be stored. A replica with a full disk accepts no new writes, since it could not make them durable (hazard 16).
     /// But a write may then be on too few disks, and reads cannot return it until a majority has it. So the replica still accepts a few
     /// bytes for reads (<paramref name="forRead"/>), and this method deducts the item from that allowance.
     /// </summary>
-    public bool Takes(in Item item, bool forRead)
+    public bool TryReserveSpace(in Item item, bool forRead)
     {
         if (!HasNoSpace || item.Stamp <= Overlay.StampOf(item.Key.Span))
         {
@@ -221,11 +233,13 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     /// </summary>
     public bool HasSpaceFor(ReadOnlyMemory<byte> key, int valueBytes)
     {
-        var stamp = Overlay.StampOf(key.Span);
-        return Overlay.Bytes + valueBytes + (stamp.IsNone ? key.Length : 0) <= context.Options.MaxOverlayBytes
-            && (!stamp.IsNone || Overlay.Count < context.Options.MaxOverlayKeys);
+        var isNewKey = Overlay.StampOf(key.Span).IsNone;
+        var bytesAfterWrite = Overlay.Bytes + valueBytes + (isNewKey ? key.Length : 0);
+        var exceedsKeyLimit = isNewKey && Overlay.Count >= context.Options.MaxOverlayKeys;
+        return bytesAfterWrite <= context.Options.MaxOverlayBytes && !exceedsKeyLimit;
     }
 
+    // Each Receive passes its reply to `reply`, together with the persist that must be durable before the reply is sent.
     public void Receive(Query query, Action<RegisterMessage, ulong> reply)
     {
         if (!Terms!.State.Fetch(query.Key.Span))
@@ -248,13 +262,13 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             Math.Clamp(query.Limit, 1, context.Options.MaxItems),
             context.Options.MaxBytes,
             items,
-            out var durable);
-        reply(new RangeReply(query.Epoch, query.Question, items, isLast), durable);
+            out var persist);
+        reply(new RangeReply(query.Epoch, query.Question, items, isLast), persist);
     }
 
     public void Receive(Store store, Action<RegisterMessage, ulong> reply)
     {
-        if (Takes(store.Item, store.ForRead))
+        if (TryReserveSpace(store.Item, store.ForRead))
         {
             reply(new Stored(store.Epoch, store.Question), Hold(store.Item));
         }
@@ -288,6 +302,6 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     /// <summary>
     /// Looks a key up in the frozen state below the overlay. A record that had expired when the epoch began is not found.
     /// </summary>
-    private bool TryState(ReadOnlyMemory<byte> key, out Record record) =>
+    private bool TryGetFrozenRecord(ReadOnlyMemory<byte> key, out Record record) =>
         Terms!.State.TryGet(key.Span, out record) && (record.ExpiresAtMs == 0 || record.ExpiresAtMs > Terms.StateTimeMs);
 }

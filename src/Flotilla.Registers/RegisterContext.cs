@@ -58,15 +58,15 @@ internal sealed class RegisterContext(RegisterOptions options, ulong boot, Epoch
     public void Emit(RegisterEffect effect) => _effects.Add(effect);
 
     /// <summary>Runs an action once a persist is durable, but never before the caller has returned.</summary>
-    public void When(ulong durable, Action then)
+    public void When(ulong persist, Action then)
     {
-        if (IsDurable(durable))
+        if (IsDurable(persist))
         {
             _ready.Enqueue(then);
         }
         else
         {
-            _waiting.Add((durable, ++_order), then);
+            _waiting.Add((persist, ++_order), then);
         }
     }
 

@@ -72,7 +72,7 @@ public sealed class RegisterReplica
         || Overlay.Bytes > Math.Min(_context.Options.RenewAboveBytes, _context.Options.MaxOverlayBytes / 2);
 
     /// <summary>
-    /// This replica's disk is full (see <c>RegisterAcceptor.Takes</c>). The host sets this; it takes effect with the next input.
+    /// This replica's disk is full (see <c>RegisterAcceptor.TryReserveSpace</c>). The host sets this; it takes effect with the next input.
     /// </summary>
     public bool HasNoSpace
     {
@@ -138,9 +138,9 @@ public sealed class RegisterReplica
 
                 break;
             case RegisterInput.Scan scan:
-                if (Refusal() is { } unable)
+                if (Refusal() is { } scanRefusal)
                 {
-                    _context.Answer(scan.Call, unable);
+                    _context.Answer(scan.Call, scanRefusal);
                 }
                 else
                 {
@@ -189,15 +189,17 @@ public sealed class RegisterReplica
 
         var previousEpoch = Terms?.Epoch;
         var isAnotherEpoch = _acceptor.Open(terms);
-        _merge = Terms?.Epoch == _merge?.Epoch ? _merge : null; // A merge of another epoch is dropped.
+        if (Terms?.Epoch != _merge?.Epoch)
+        {
+            _merge = null; // A merge of another epoch is dropped.
+        }
+
         if (Terms is null || isAnotherEpoch)
         {
             // If a coordinator is left, this replica has missed the end of its epoch, and cannot learn the results of its calls. The new
             // epoch gets a coordinator for its mode, unless this replica takes no part in it.
             _coordinator?.Ended(null);
-            _coordinator = Terms is null ? null
-                : terms.Kind == RegisterKind.Quorum ? new QuorumCoordinator(_context, _acceptor)
-                : new AsyncCoordinator(_context, _acceptor);
+            _coordinator = Terms is null ? null : CreateCoordinator(terms.Kind);
             _coordinator?.Saw(Overlay.HighestCounter);
         }
         else if (previousEpoch != terms.Epoch)
@@ -206,12 +208,16 @@ public sealed class RegisterReplica
         }
     }
 
+    private Coordinator CreateCoordinator(RegisterKind kind) =>
+        kind == RegisterKind.Quorum ? new QuorumCoordinator(_context, _acceptor) : new AsyncCoordinator(_context, _acceptor);
+
     private void End(RegisterInput.End end)
     {
         if (Terms is null || end.Epoch >= Terms.Epoch)
         {
             _coordinator?.Ended(end.Merged);
-            (_coordinator, _merge) = (null, null);
+            _coordinator = null;
+            _merge = null;
         }
 
         _acceptor.End(end.Epoch, end.Index);
@@ -236,7 +242,7 @@ public sealed class RegisterReplica
                 _coordinator!.Receive(from, reply); // Valid even after the seal, because the sender was not sealed yet.
                 break;
             case var any when !_acceptor.Serves(any.Epoch):
-                break;
+                break; // The epoch is not open here, so the remaining kinds of messages are ignored.
             case Query query:
                 _acceptor.Receive(query, ReplyTo(from));
                 break;
@@ -260,15 +266,26 @@ public sealed class RegisterReplica
     /// <summary>
     /// Why a call for this key cannot be served now; null if it can. A slot epoch of 0 means that the shard does not own the slot.
     /// </summary>
-    private RegisterAnswer? Refusal(ReadOnlyMemory<byte> key) =>
-        Standing != EpochStanding.Open ? new RegisterAnswer.NotOpen()
-        : Terms!.Slots[Topology.Slot.Of(key.Span)].Value == 0 ? new RegisterAnswer.NotOwner()
-        : Refusal();
+    private RegisterAnswer? Refusal(ReadOnlyMemory<byte> key)
+    {
+        if (Standing == EpochStanding.Open && Terms!.Slots[Topology.Slot.Of(key.Span)].Value == 0)
+        {
+            return new RegisterAnswer.NotOwner();
+        }
 
-    private RegisterAnswer? Refusal() =>
-        Standing != EpochStanding.Open ? new RegisterAnswer.NotOpen()
-        : Calls >= _context.Options.MaxCalls ? new RegisterAnswer.Overloaded { IsBusy = true }
-        : null;
+        return Refusal();
+    }
+
+    /// <summary>Why no call can be served now; null if calls can be served.</summary>
+    private RegisterAnswer? Refusal()
+    {
+        if (Standing != EpochStanding.Open)
+        {
+            return new RegisterAnswer.NotOpen();
+        }
+
+        return Calls >= _context.Options.MaxCalls ? new RegisterAnswer.Overloaded { IsBusy = true } : null;
+    }
 
     // An earlier attempt of a retry may have been stored, so the answer must not say that nothing happened.
     private void Write(RegisterInput.Write write)

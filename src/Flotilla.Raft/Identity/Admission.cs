@@ -32,8 +32,8 @@ internal sealed class Admission
     private readonly Incarnation _incarnation;
     private readonly NodeId[] _others;
     private readonly SortedDictionary<NodeId, KnownPeer> _known = [];
-    private readonly HashSet<NodeId> _saidEmpty = [];
-    private readonly HashSet<NodeId> _storedThis = [];
+    private readonly HashSet<NodeId> _saidEmpty = []; // Peers that have answered "empty" (rule 1).
+    private readonly HashSet<NodeId> _storedThis = []; // Peers that have state, and have stored this replica's incarnation (rule 3).
 
     /// <param name="self">This node.</param>
     /// <param name="incarnation">Its data directory.</param>
@@ -134,6 +134,10 @@ internal sealed class Admission
     }
 
     /// <summary>Processes a peer's answer. Returns true if it admits this replica.</summary>
+    /// <param name="peer">The peer.</param>
+    /// <param name="empty">The peer is empty, or was when it first met this replica.</param>
+    /// <param name="begun">The peer has state: it has voted or stored an entry.</param>
+    /// <param name="stored">The incarnation that the peer has stored for this node.</param>
     public bool Answered(NodeId peer, bool empty, bool begun, Incarnation stored)
     {
         if (JoinedLater && !begun && stored == _incarnation)
@@ -158,7 +162,9 @@ internal sealed class Admission
         }
 
         var voters = _others.Length + 1;
-        Admitted = _saidEmpty.Count >= voters - Quorum.Majority.Of(voters) + 1 || _storedThis.Count == _others.Length;
+        var groupNeverHadState = _saidEmpty.Count >= voters - Quorum.Majority.Of(voters) + 1; // Rule 1.
+        var allKnowThisIncarnation = _storedThis.Count == _others.Length; // Rule 3.
+        Admitted = groupNeverHadState || allKnowThisIncarnation;
         return Admitted;
     }
 

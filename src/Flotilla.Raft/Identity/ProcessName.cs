@@ -39,8 +39,14 @@ public enum Newcomer
 public readonly record struct ProcessName(Incarnation Incarnation, ulong Process)
 {
     /// <summary>Whether <paramref name="newcomer"/> may take over the stream that this process has.</summary>
-    public Newcomer Judge(ProcessName newcomer) =>
-        newcomer.Incarnation != Incarnation ? Newcomer.Refuse
-        : newcomer.Process == Process || newcomer.Process == 0 || Process == 0 ? Newcomer.LetIn
-        : Newcomer.CheckTheOther;
+    public Newcomer Judge(ProcessName newcomer)
+    {
+        if (newcomer.Incarnation != Incarnation)
+        {
+            return Newcomer.Refuse;
+        }
+
+        var eitherHasNoId = newcomer.Process == 0 || Process == 0;
+        return newcomer.Process == Process || eitherHasNoId ? Newcomer.LetIn : Newcomer.CheckTheOther;
+    }
 }

@@ -37,9 +37,20 @@ public readonly record struct KnownPromise(NodeId Member, Promise Promise);
 public sealed record Rollback(NodeId Witness, Promise Promise, Term Term, LogIndex LastIndex, ulong Registers)
 {
     /// <inheritdoc/>
-    public override string ToString() => "was rolled back to an older state: " + (Promise.Term > Term
-        ? $"it had taken part in term {Promise.Term} according to {Witness}, and knows of none beyond {Term}"
-        : Promise.Registers > Registers
-            ? $"it had acknowledged register record {Promise.Registers} according to {Witness}, and its last one is {Registers}"
-        : $"it had acknowledged entries up to {Promise.Index} according to {Witness}, and its log ends with {LastIndex}");
+    public override string ToString() => "was rolled back to an older state: " + DescribeLoss();
+
+    private string DescribeLoss()
+    {
+        if (Promise.Term > Term)
+        {
+            return $"it had taken part in term {Promise.Term} according to {Witness}, and knows of none beyond {Term}";
+        }
+
+        if (Promise.Registers > Registers)
+        {
+            return $"it had acknowledged register record {Promise.Registers} according to {Witness}, and its last one is {Registers}";
+        }
+
+        return $"it had acknowledged entries up to {Promise.Index} according to {Witness}, and its log ends with {LastIndex}";
+    }
 }

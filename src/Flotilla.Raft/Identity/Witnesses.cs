@@ -29,7 +29,7 @@ internal sealed class Witnesses(RaftOptions options)
     public const int QueryIntervalMs = 50;
 
     private readonly SortedDictionary<NodeId, double> _leftMs = []; // For each voter that has not answered, the remaining wait.
-    private int _requested; // The number of voters that were asked.
+    private int _askedCount; // The number of voters that were asked.
     private Instant _countedUntil;
 
     /// <summary>The voters that have not answered, ordered.</summary>
@@ -49,14 +49,21 @@ internal sealed class Witnesses(RaftOptions options)
             _leftMs[voter] = options.ListenMs;
         }
 
-        (_requested, _countedUntil) = (_leftMs.Count, now);
+        _askedCount = _leftMs.Count;
+        _countedUntil = now;
         Update();
     }
 
     /// <summary>A voter has answered.</summary>
     public void Heard(NodeId voter)
     {
-        if (_leftMs.Count > 0 && _leftMs.Remove(voter))
+        if (_leftMs.Count == 0)
+        {
+            return;
+        }
+
+        var wasUnheard = _leftMs.Remove(voter);
+        if (wasUnheard)
         {
             Update();
         }
@@ -111,7 +118,8 @@ internal sealed class Witnesses(RaftOptions options)
         AreAwaited = Awaited.Any();
 
         // Once half of the other voters have answered, they form a majority with this replica. The check may then end.
-        if (2 * _leftMs.Count <= _requested)
+        var halfHaveAnswered = 2 * _leftMs.Count <= _askedCount;
+        if (halfHaveAnswered)
         {
             End();
         }

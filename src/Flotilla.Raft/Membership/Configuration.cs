@@ -107,14 +107,7 @@ public sealed class Configuration : IEquatable<Configuration>
         ArgumentOutOfRangeException.ThrowIfGreaterThan(level, FormatLevel.Max);
         Level = level;
 
-        // Besides removed nodes, the list holds notes that a data directory is kept or shut out. If the list is too long, these notes take
-        // priority, but kept directories get at most a quarter of it. The newest removed nodes fill the rest.
-        RemovedMember[] gone = [.. removed ?? []];
-        var kept = gone.Where(static member => member.Id == KeptName).TakeLast(MaxRemoved / 4);
-        RemovedMember[] notes = [.. kept.Concat(gone.Where(static member => member.Id == ShutOutName)).TakeLast(MaxRemoved)];
-        Removed = gone.Length <= MaxRemoved
-            ? gone
-            : [.. gone.Where(static member => !NamesNoNode(member)).TakeLast(MaxRemoved - notes.Length), .. notes];
+        Removed = Trimmed([.. removed ?? []]);
         Member[] ordered = [.. members.OrderBy(member => member.Id)];
         if (Array.TrueForAll(ordered, static member => member.IsMarked))
         {
@@ -124,9 +117,9 @@ public sealed class Configuration : IEquatable<Configuration>
         Members = ordered;
         HasMarks = Array.Exists(ordered, static member => member.IsMarked);
         IsJoint = Array.Exists(ordered, member => member.Suffrage is Suffrage.Incoming or Suffrage.Outgoing);
-        Voters = Of(ordered, Suffrage.Voter, Suffrage.Incoming);
-        OldVoters = IsJoint ? Of(ordered, Suffrage.Voter, Suffrage.Outgoing) : [];
-        Learners = Of(ordered, Suffrage.Learner, Suffrage.Learner);
+        Voters = IdsWith(ordered, Suffrage.Voter, Suffrage.Incoming);
+        OldVoters = IsJoint ? IdsWith(ordered, Suffrage.Voter, Suffrage.Outgoing) : [];
+        Learners = IdsWith(ordered, Suffrage.Learner, Suffrage.Learner);
         for (var i = 1; i < ordered.Length; i++)
         {
             if (ordered[i].Id == ordered[i - 1].Id)
@@ -135,7 +128,8 @@ public sealed class Configuration : IEquatable<Configuration>
             }
         }
 
-        if (ordered.Length > MaxMembers || (ordered.Length > 0 && (Voters.Count == 0 || (IsJoint && OldVoters.Count == 0))))
+        var halfLacksVoter = Voters.Count == 0 || (IsJoint && OldVoters.Count == 0);
+        if (ordered.Length > MaxMembers || (ordered.Length > 0 && halfLacksVoter))
         {
             throw new ArgumentException(
                 $"A configuration has 1 to {MaxMembers} members and a voter in each half, not [{string.Join(' ', ordered)}].",
@@ -228,12 +222,18 @@ public sealed class Configuration : IEquatable<Configuration>
     /// This configuration without a node's marks as drained, removed or kept. A data directory that is shut out stays so.
     /// </summary>
     /// <remarks>If the node was being replaced because it was drained, that replacement is cancelled too.</remarks>
-    public Configuration Welcoming(NodeId id) => new(
-        (Find(id) is { IsDrained: true, IsMoving: true } ? WithoutCopy() : this).Members
-            .Select(m => m.Id == id ? m with { IsDrained = false } : m),
-        Removed.Where(member => IsShutOut(member.Incarnation)
-            || (member.Id != id && !(member.Id == KeptName && Removed.Contains(member with { Id = id })))),
-        Level);
+    public Configuration Welcoming(NodeId id)
+    {
+        var isBeingReplaced = Find(id) is { IsDrained: true, IsMoving: true };
+        var members = isBeingReplaced ? WithoutCopy().Members : Members;
+        return new(
+            members.Select(m => m.Id == id ? m with { IsDrained = false } : m),
+            Removed.Where(entry => IsShutOut(entry.Incarnation) || !IsAboutNode(entry)),
+            Level);
+
+        // The entry names the node itself, or notes that one of the node's data directories is kept.
+        bool IsAboutNode(RemovedMember entry) => entry.Id == id || (entry.Id == KeptName && Removed.Contains(entry with { Id = id }));
+    }
 
     /// <summary>This configuration in which a data directory counts as removed, although it was no member.</summary>
     public Configuration Excluding(RemovedMember directory) => new(Members, Removed.Union([directory]), Level);
@@ -252,14 +252,22 @@ public sealed class Configuration : IEquatable<Configuration>
         Level);
 
     /// <summary>This configuration without a member. For a voter it is a joint configuration.</summary>
-    public Configuration Removing(NodeId id) => IsVoter(id)
-        ? new(Members.Select(m => m.Id == id ? m with { Suffrage = Suffrage.Outgoing, IsMoving = false } : m), Removed, Level)
-        : new(
-            id == Copy ? WithoutCopy().Members : Members.Where(m => m.Id != id),
-            Removed.Concat(Members.Where(m => m.Id == id).Select(m => new RemovedMember(m.Id, m.Incarnation))),
-            Level);
+    public Configuration Removing(NodeId id)
+    {
+        if (IsVoter(id))
+        {
+            return new(Members.Select(m => m.Id == id ? m with { Suffrage = Suffrage.Outgoing, IsMoving = false } : m), Removed, Level);
+        }
 
-    /// <summary>C-new: the end of a joint configuration.</summary>
+        var remaining = id == Copy ? WithoutCopy().Members : Members.Where(m => m.Id != id);
+        var removedLearner = Members.Where(m => m.Id == id).Select(m => new RemovedMember(m.Id, m.Incarnation));
+        return new(remaining, Removed.Concat(removedLearner), Level);
+    }
+
+    /// <summary>
+    /// C-new: the end of a joint configuration. A voter that leaves is listed in <see cref="Removed"/>, unless the cluster has moved its
+    /// replica by itself, without an operator's request.
+    /// </summary>
     public Configuration LeavingJoint() =>
         new(
             Members.Where(m => m.Suffrage != Suffrage.Outgoing)
@@ -272,7 +280,9 @@ public sealed class Configuration : IEquatable<Configuration>
     /// <summary>This configuration in which the replicas of some data directories are kept (<see cref="IsKept"/>).</summary>
     public Configuration Keeping(IEnumerable<Incarnation> directories) => new(
         Members,
-        Removed.Concat(directories.Where(one => !one.IsNone && !IsKept(one)).Select(static one => new RemovedMember(KeptName, one))),
+        Removed.Concat(directories
+            .Where(directory => !directory.IsNone && !IsKept(directory))
+            .Select(static directory => new RemovedMember(KeptName, directory))),
         Level);
 
     /// <summary>
@@ -337,8 +347,12 @@ public sealed class Configuration : IEquatable<Configuration>
 
     /// <summary>Returns this configuration at another format level.</summary>
     /// <remarks>Lower levels do not record which removed replicas must be kept. So on reaching the level that does, all are kept.</remarks>
-    public Configuration AtLevel(int level) => new Configuration(Members, Removed, level).Keeping(
-        Level < FormatLevel.Placement && level >= FormatLevel.Placement ? Removed.Select(static member => member.Incarnation) : []);
+    public Configuration AtLevel(int level)
+    {
+        var beginsToRecordKept = Level < FormatLevel.Placement && level >= FormatLevel.Placement;
+        var kept = beginsToRecordKept ? Removed.Select(static member => member.Incarnation) : [];
+        return new Configuration(Members, Removed, level).Keeping(kept);
+    }
 
     /// <inheritdoc/>
     public bool Equals(Configuration? other) =>
@@ -354,6 +368,25 @@ public sealed class Configuration : IEquatable<Configuration>
     /// <inheritdoc/>
     public override string ToString() => string.Join(' ', Members) + (Level > FormatLevel.First ? $" level {Level}" : "");
 
-    private static NodeId[] Of(Member[] members, Suffrage one, Suffrage other) =>
+    /// <summary>
+    /// Limits the list of removed members to <see cref="MaxRemoved"/>. Besides removed nodes, the list holds notes that a data directory is
+    /// kept or shut out. These notes take priority, but kept directories get at most a quarter of the list. The newest removed nodes fill
+    /// the remaining places.
+    /// </summary>
+    private static RemovedMember[] Trimmed(RemovedMember[] removed)
+    {
+        if (removed.Length <= MaxRemoved)
+        {
+            return removed;
+        }
+
+        var kept = removed.Where(static member => member.Id == KeptName).TakeLast(MaxRemoved / 4);
+        var shutOut = removed.Where(static member => member.Id == ShutOutName);
+        RemovedMember[] notes = [.. kept.Concat(shutOut).TakeLast(MaxRemoved)];
+        var nodes = removed.Where(static member => !NamesNoNode(member)).TakeLast(MaxRemoved - notes.Length);
+        return [.. nodes, .. notes];
+    }
+
+    private static NodeId[] IdsWith(Member[] members, Suffrage one, Suffrage other) =>
         [.. members.Where(member => member.Suffrage == one || member.Suffrage == other).Select(member => member.Id)];
 }

@@ -86,27 +86,16 @@ public static class ConfigurationCodec
         bytes = bytes[1..];
         for (var i = 0; i < members.Length; i++)
         {
-            if (bytes.IsEmpty)
+            if (!TryTakeMember(ref bytes, level, out members[i]))
             {
                 return null;
             }
 
-            var flags = bytes[0] & FlagsOf(level);
-            var suffrage = (Suffrage)(bytes[0] - flags);
-            bytes = bytes[1..];
-            if (suffrage > Suffrage.Outgoing || !TryTakeNumber(ref bytes, out var incarnation)
-                || !TryTakeText(ref bytes, out var id) || id.Length == 0
-                || !TryTakeText(ref bytes, out var address) || (i > 0 && new NodeId(id).CompareTo(members[i - 1].Id) <= 0))
+            var isInOrder = i == 0 || members[i].Id.CompareTo(members[i - 1].Id) > 0;
+            if (!isInOrder)
             {
                 return null;
             }
-
-            members[i] = new Member(new NodeId(id), suffrage, new Incarnation(incarnation), address)
-            {
-                IsMarked = (flags & Marked) != 0,
-                IsMoving = (flags & Moving) != 0,
-                IsDrained = (flags & Drained) != 0,
-            };
         }
 
         if (bytes.IsEmpty || bytes[0] > Configuration.MaxRemoved)
@@ -136,6 +125,39 @@ public static class ConfigurationCodec
         }
     }
 
+    private static bool TryTakeMember(ref ReadOnlySpan<byte> from, int level, out Member member)
+    {
+        member = default;
+        if (from.IsEmpty)
+        {
+            return false;
+        }
+
+        // A flag that this level does not know stays in the suffrage, and so makes it invalid.
+        var role = from[0];
+        var flags = role & FlagsOf(level);
+        var suffrage = (Suffrage)(role - flags);
+        from = from[1..];
+        if (suffrage > Suffrage.Outgoing || !TryTakeNumber(ref from, out var incarnation))
+        {
+            return false;
+        }
+
+        if (!TryTakeText(ref from, out var id) || id.Length == 0 || !TryTakeText(ref from, out var address))
+        {
+            return false;
+        }
+
+        member = new Member(new NodeId(id), suffrage, new Incarnation(incarnation), address)
+        {
+            IsMarked = (flags & Marked) != 0,
+            IsMoving = (flags & Moving) != 0,
+            IsDrained = (flags & Drained) != 0,
+        };
+        return true;
+    }
+
+    /// <summary>The flags that a member's role byte may have at a format level.</summary>
     private static int FlagsOf(int level) =>
         (level >= FormatLevel.Checksums ? Marked : 0) | (level >= FormatLevel.Placement ? Moving | Drained : 0);
 

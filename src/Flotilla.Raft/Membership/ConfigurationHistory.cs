@@ -7,6 +7,7 @@ namespace Flotilla.Raft.Membership;
 /// </summary>
 internal sealed class ConfigurationHistory
 {
+    // Ordered by index, and never empty. The first item is the configuration at the start of the log.
     private readonly List<(LogIndex Index, Configuration Configuration)> _history;
 
     public ConfigurationHistory(LogIndex index, Configuration first) => _history = [(index, first)];

@@ -103,7 +103,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         _inflight.TryPeek(out var oldest) && oldest.IsRelayed ? (oldest.Last, oldest.SentAt) : null;
 
     /// <summary>The last entry of the newest relayed message whose arrival the leader has checked with a heartbeat.</summary>
-    public LogIndex Requested { get; set; }
+    public LogIndex RelayCheckedThrough { get; set; }
 
     /// <summary>Begins to send a snapshot.</summary>
     public void BeginSnapshot(SnapshotTransfer transfer)
@@ -139,10 +139,10 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
 
     /// <summary>
     /// The follower's disk is full. It did not store what was sent after <see cref="Match"/>, so the leader resends those entries once
-    /// there is free space. As long as the follower makes progress, it gets what <see cref="MaySend"/> allows. After that it gets
+    /// there is free space. With <paramref name="mayProbe"/>, the follower gets what <see cref="MaySend"/> allows; otherwise it gets
     /// heartbeats only. A snapshot transfer that has started continues.
     /// </summary>
-    public void Stop(bool makesProgress)
+    public void NoteDiskFull(bool mayProbe)
     {
         HasNoSpace = true;
         if (Flow == Flow.Replicate)
@@ -152,16 +152,19 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
             ForgetInflight();
         }
 
-        ProbeSent = !makesProgress;
+        ProbeSent = !mayProbe; // No entries are sent while a probe counts as unanswered.
     }
 
     /// <summary>The follower's disk has free space again.</summary>
-    public void Continue()
+    public void NoteFreeSpace()
     {
         HasNoSpace = false;
         ProbeSent = false;
     }
 
+    /// <summary>
+    /// Whether more entries may be sent now. <paramref name="lastIfFull"/> is the last entry that a follower with a full disk gets.
+    /// </summary>
     public bool MaySend(RaftOptions options, LogIndex lastIfFull) => Flow switch
     {
         _ when (HasNoSpace && Next > lastIfFull) || Comparison.Agreement == Agreement.Conflicts => false,
@@ -202,16 +205,26 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// the leader detects lost entries. Entries that the leader sent directly arrive before the heartbeat, so they count at once. Relayed
     /// entries may arrive after it, so they count only once they are overdue.
     /// </summary>
-    public LogIndex Claim(RaftOptions options, Instant now) =>
-        // Without relayed messages: all that was sent. Otherwise the oldest message if it is direct or late, or else only what is durable.
-        _inflightRelayed == 0 ? Next.Previous
-        : _inflight.Peek() is var oldest && (!oldest.IsRelayed || now.MsSince(oldest.SentAt) >= options.RelayStallMs) ? oldest.Last
-        : Match;
+    public LogIndex HeartbeatPrevIndex(RaftOptions options, Instant now)
+    {
+        if (_inflightRelayed == 0)
+        {
+            return Next.Previous;
+        }
+
+        var oldest = _inflight.Peek();
+        var shouldHaveArrived = !oldest.IsRelayed || now.MsSince(oldest.SentAt) >= options.RelayStallMs;
+        return shouldHaveArrived ? oldest.Last : Match;
+    }
 
     /// <summary>Everything through <paramref name="match"/> is durable at the follower.</summary>
     public void Acknowledged(LogIndex match)
     {
-        LastProgress = match > Match ? LastHeard : LastProgress;
+        if (match > Match)
+        {
+            LastProgress = LastHeard;
+        }
+
         Match = LogIndex.Max(Match, match);
         Next = LogIndex.Max(Next, Match.Next);
         while (_inflight.TryPeek(out var oldest) && oldest.Last <= Match)

@@ -54,7 +54,10 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
             for (var i = 0; i < _peers.Count; i++)
             {
                 var peer = _peers.GetValueAtIndex(i);
-                next = peer.Led > 0 && !peer.IsSilent ? Instant.Min(next, peer.LastHeard.PlusMs(ElectionTimeoutMs)) : next;
+                if (peer.Led > 0 && !peer.IsSilent)
+                {
+                    next = Instant.Min(next, peer.LastHeard.PlusMs(ElectionTimeoutMs));
+                }
             }
 
             return next;
@@ -72,22 +75,17 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
             return;
         }
 
-        var leads = raft.Role == Role.Leader;
-
-        // Register the group again if it has just become quiet, or if its term, role, members or leader have changed.
-        if (known is null
-            || known.Term != raft.Term
-            || (known.Source is null) != leads
-            || !ReferenceEquals(known.Configuration, raft.Configuration)
-            || (known.Source is { } old && !old.Is(raft.Leader, raft.LeaderPulse)))
+        if (known is null || known.IsOutdatedBy(raft))
         {
             Forget(group, known);
+            var leads = raft.Role == Role.Leader;
             known = new GroupState(raft.Term, raft.Configuration, leads ? null : SourceOf(raft.Leader, raft.LeaderPulse));
             _states.Add(group, known);
-            (known.Source?.Groups ?? _led).Add(group);
+            var groups = known.Source?.Groups ?? _led;
+            groups.Add(group);
             foreach (var node in PeersOf(known))
             {
-                AddSharedGroup(node, leads ? 1 : 0, now);
+                AddSharedGroup(node, leads, now);
             }
         }
 
@@ -203,18 +201,17 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
             ? [source.Node]
             : state.Configuration.Members.Select(static member => member.Id).Where(id => id != self);
 
-    /// <summary>
-    /// Counts one more quiet group in common with a node. <paramref name="led"/> is 1 if the group is led here, otherwise 0.
-    /// </summary>
-    private void AddSharedGroup(NodeId node, int led, Instant now)
+    /// <summary>Counts one more quiet group in common with a node.</summary>
+    private void AddSharedGroup(NodeId node, bool isLedHere, Instant now)
     {
         if (!_peers.TryGetValue(node, out var peer))
         {
-            _peers.Add(node, peer = new Peer());
+            peer = new Peer();
+            _peers.Add(node, peer);
         }
 
         peer.Shared++;
-        peer.Led += led;
+        peer.Led += isLedHere ? 1 : 0;
         peer.Hear(now); // The peer has just sent or accepted a request to become quiet.
         _nextBeat = Instant.Min(_nextBeat, now);
     }
@@ -244,13 +241,17 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         {
             var peer = _peers[node];
             peer.Led -= state.Source is null ? 1 : 0;
-            if (--peer.Shared == 0)
+            peer.Shared--;
+            if (peer.Shared == 0)
             {
                 _peers.Remove(node);
             }
         }
 
-        _nextBeat = _peers.Count == 0 ? Instant.Never : _nextBeat;
+        if (_peers.Count == 0)
+        {
+            _nextBeat = Instant.Never;
+        }
     }
 
     private Source SourceOf(NodeId node, Pulse pulse)
@@ -273,6 +274,18 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         public Configuration Configuration => configuration;
 
         public Source? Source => source;
+
+        /// <summary>Whether the replica's term, members, role or leader have changed since this state was noted.</summary>
+        public bool IsOutdatedBy(Raft raft)
+        {
+            if (term != raft.Term || !ReferenceEquals(configuration, raft.Configuration))
+            {
+                return true;
+            }
+
+            var leads = raft.Role == Role.Leader;
+            return source is null ? !leads : leads || !source.Is(raft.Leader, raft.LeaderPulse);
+        }
     }
 
     /// <summary>One series of heartbeats, and the groups that depend on it.</summary>
@@ -282,13 +295,13 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
 
         public Pulse Pulse => pulse;
 
-        public Instant LastHeard { get; private set; } = new(long.MinValue / 2);
+        public Instant LastHeard { get; private set; } = Instant.LongAgo;
 
         public List<T> Groups { get; } = [];
 
         public bool Is(NodeId otherNode, Pulse otherPulse) => node == otherNode && pulse == otherPulse;
 
-        public void Hear(Instant at) => LastHeard = at >= LastHeard ? at : LastHeard;
+        public void Hear(Instant at) => LastHeard = Instant.Max(at, LastHeard);
     }
 
     /// <summary>A node that shares quiet groups with this loop.</summary>
@@ -300,7 +313,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         /// <summary>The number of quiet groups that are led here, and of which the node is a member.</summary>
         public int Led { get; set; }
 
-        public Instant LastHeard { get; private set; } = new(long.MinValue / 2);
+        public Instant LastHeard { get; private set; } = Instant.LongAgo;
 
         /// <summary>The node had been silent for too long at the last check.</summary>
         public bool IsSilent { get; set; }

@@ -23,10 +23,16 @@ public static class Majority
     public static int Of(int voters) => voters / 2 + 1;
 
     /// <summary>The count of a vote among <paramref name="voters"/>.</summary>
-    public static VoteResult Count(int voters, int yes, int no) =>
-        yes >= Of(voters) ? VoteResult.Won
-        : no > voters - Of(voters) ? VoteResult.Lost
-        : VoteResult.Pending;
+    public static VoteResult Count(int voters, int yes, int no)
+    {
+        if (yes >= Of(voters))
+        {
+            return VoteResult.Won;
+        }
+
+        var possibleYes = voters - no;
+        return possibleYes < Of(voters) ? VoteResult.Lost : VoteResult.Pending;
+    }
 
     /// <summary>
     /// The highest value that a majority has reached, given the value of each voter. Sorts <paramref name="values"/> in place.

@@ -44,6 +44,7 @@ public sealed class SnapshotFiles
     /// <summary>The host is storing a chunk.</summary>
     internal bool IsStoring { get; private set; }
 
+    /// <summary>The newest file, if a follower can continue with the log after it and it is not suspect; otherwise null.</summary>
     internal SnapshotMeta? Sendable => Newest is { } newest && newest.Index >= _raft.Log.Base.Index && !IsSuspect ? newest : null;
 
     internal Instant Deadline
@@ -130,8 +131,10 @@ public sealed class SnapshotFiles
     /// </summary>
     internal void DropUnused()
     {
-        var keepsNewest = _raft.SavedIndex > _raft.CheckpointIndex || (Sendable is not null && IsAwaited(_options.SnapshotTimeoutMs));
-        for (var i = _files.Count - (keepsNewest ? 2 : 1); i >= 0; i--)
+        var isNewerThanCheckpoint = _raft.SavedIndex > _raft.CheckpointIndex;
+        var keepsNewest = isNewerThanCheckpoint || (Sendable is not null && IsAwaited(_options.SnapshotTimeoutMs));
+        var droppableCount = keepsNewest ? _files.Count - 1 : _files.Count;
+        for (var i = droppableCount - 1; i >= 0; i--)
         {
             var snapshot = _files[i];
             if (!_raft.Followers.Exists(follower => follower.Transfer?.Snapshot == snapshot))
@@ -153,9 +156,9 @@ public sealed class SnapshotFiles
     }
 
     /// <summary>Sends the next chunk to each follower that needs a file, if it is due.</summary>
-    /// <param name="unwanted">The disk needs the space of the entries up to this one.</param>
+    /// <param name="releasedThrough">The disk needs the space of the entries up to this one.</param>
     /// <param name="now">The time.</param>
-    internal void Send(LogIndex unwanted, Instant now)
+    internal void Send(LogIndex releasedThrough, Instant now)
     {
         foreach (var follower in _raft.Followers)
         {
@@ -170,8 +173,9 @@ public sealed class SnapshotFiles
             }
 
             // A follower without space for the file must not block log truncation for ever. It is offered a later file.
-            var isRefused = transfer.Offset == 0 && unwanted > transfer.Snapshot.Index && _raft.CheckpointIndex > transfer.Snapshot.Index
-                && now.MsSince(transfer.Began) > _options.SnapshotTimeoutMs;
+            var hasNotStarted = transfer.Offset == 0 && now.MsSince(transfer.Began) > _options.SnapshotTimeoutMs;
+            var blocksTruncation = releasedThrough > transfer.Snapshot.Index && _raft.CheckpointIndex > transfer.Snapshot.Index;
+            var isRefused = hasNotStarted && blocksTruncation;
             if (isRefused || transfer.IsSilent(_options, now))
             {
                 IsSuspect |= isRefused && transfer.Snapshot == Newest;
@@ -180,10 +184,11 @@ public sealed class SnapshotFiles
             }
             else if (transfer.SentAt is { } sent && now.MsSince(sent) < 2 * _raft.ElectionTimeoutMs)
             {
-                continue;
+                continue; // The last chunk may still be answered.
             }
             else if (transfer.Offset == transfer.Snapshot.Bytes)
             {
+                // The follower has the whole file. An empty chunk asks whether it has installed it.
                 transfer.Sent(0, _options, now);
                 SendChunk(follower.Id, transfer, default, 0);
             }

@@ -40,7 +40,7 @@ public sealed class StreamReceiver
     /// <summary>The host has imported the chunks before an offset. They need not be durable.</summary>
     public void Stored(StreamId id, long offset)
     {
-        if (IsPresent(id))
+        if (IsCurrent(id))
         {
             _storedBytes = offset;
             Reply(_sender, id);
@@ -50,7 +50,7 @@ public sealed class StreamReceiver
     /// <summary>The host can't import a stream.</summary>
     public void Failed(StreamId id)
     {
-        if (IsPresent(id))
+        if (IsCurrent(id))
         {
             End();
             Reply(_sender, id);
@@ -62,14 +62,15 @@ public sealed class StreamReceiver
     /// </summary>
     public bool TryBeginInstall(StreamId id)
     {
-        _isInstalling = IsPresent(id) && _snapshot!.Index > _raft.CommitIndex;
+        _isInstalling = IsCurrent(id) && _snapshot!.Index > _raft.CommitIndex;
         return _isInstalling;
     }
 
     internal void OnChunk(NodeId from, InstallSnapshot chunk, Instant now)
     {
         var id = new StreamId(chunk.Term, chunk.Snapshot.Id);
-        if (chunk.Offset == 0 && id.IsAfter(_id) && !_isInstalling && !_raft.HasNoSpace)
+        var beginsNewerStream = chunk.Offset == 0 && id.IsAfter(_id);
+        if (beginsNewerStream && !_isInstalling && !_raft.HasNoSpace)
         {
             End();
             _snapshot = chunk.Snapshot;
@@ -77,7 +78,7 @@ public sealed class StreamReceiver
             _sender = from;
         }
 
-        if (!IsPresent(id))
+        if (!IsCurrent(id))
         {
             Reply(from, id);
             return;
@@ -86,7 +87,12 @@ public sealed class StreamReceiver
         _heardAt = now;
 
         // An empty chunk asks for the progress, and a duplicate gets the same reply. New chunks are acknowledged once stored.
-        if (chunk.Data.IsEmpty || chunk.Offset < _receivedBytes || !_early.TryAdd(chunk.Offset, chunk.Data))
+        var isNewChunk = !chunk.Data.IsEmpty && chunk.Offset >= _receivedBytes && !_early.ContainsKey(chunk.Offset);
+        if (isNewChunk)
+        {
+            _early.Add(chunk.Offset, chunk.Data);
+        }
+        else
         {
             Reply(from, id, lacksChunks: chunk.Offset > _receivedBytes);
         }
@@ -100,7 +106,14 @@ public sealed class StreamReceiver
 
     internal void EndIfUseless(Instant now)
     {
-        if (_snapshot is not null && !_isInstalling && (_id.Term < _raft.Term || _snapshot.Index <= _raft.CommitIndex || now >= Deadline))
+        if (_snapshot is null || _isInstalling)
+        {
+            return;
+        }
+
+        var isOfEarlierTerm = _id.Term < _raft.Term;
+        var isOvertakenByLog = _snapshot.Index <= _raft.CommitIndex;
+        if (isOfEarlierTerm || isOvertakenByLog || now >= Deadline)
         {
             End();
         }
@@ -120,7 +133,7 @@ public sealed class StreamReceiver
         _isInstalling = false;
     }
 
-    private bool IsPresent(StreamId id) => _snapshot is not null && id == _id;
+    private bool IsCurrent(StreamId id) => _snapshot is not null && id == _id;
 
     private void Reply(NodeId to, StreamId id, bool lacksChunks = false)
     {
@@ -128,7 +141,7 @@ public sealed class StreamReceiver
         {
             var reply = new InstallSnapshotReply(id.Term, id.Number, _storedBytes, default)
             {
-                IsRefused = !IsPresent(id),
+                IsRefused = !IsCurrent(id),
                 LacksChunks = lacksChunks,
             };
             _raft.Send(to, reply, _raft.PendingHardState);

@@ -29,7 +29,7 @@ public sealed class StreamSender
     /// <summary>
     /// Multiplies the timeout of a stalled stream that retains little log, so that it survives a large compaction, for example.
     /// </summary>
-    private const int TimeoutWithLittleLog = 12;
+    private const int TimeoutFactorWithLittleLog = 12;
 
     private readonly Raft _raft;
     private readonly RaftOptions _options;
@@ -76,7 +76,7 @@ public sealed class StreamSender
         }
 
         stream.Reading = false;
-        stream.IsRead = data.IsEmpty;
+        stream.IsFullyRead = data.IsEmpty;
         if (!data.IsEmpty)
         {
             var chunk = NextChunk(follower, stream, data, crc);
@@ -97,9 +97,9 @@ public sealed class StreamSender
         }
 
         stream.Answered(reply.NextOffset, now);
-        if (reply.LacksChunks && stream.HasRequested)
+        if (reply.LacksChunks && stream.HasAskedForProgress)
         {
-            stream.HasRequested = false;
+            stream.HasAskedForProgress = false;
             foreach (var chunk in stream.Window)
             {
                 _raft.Send(follower.Id, chunk, default);
@@ -108,15 +108,15 @@ public sealed class StreamSender
     }
 
     /// <summary>Continues each stream, or closes it. Heartbeats make this happen often enough.</summary>
-    /// <param name="unwanted">The disk needs the space of the entries up to this one.</param>
+    /// <param name="releasedThrough">The disk needs the space of the entries up to this one.</param>
     /// <param name="now">The time.</param>
-    internal void Advance(LogIndex unwanted, Instant now)
+    internal void Advance(LogIndex releasedThrough, Instant now)
     {
         HoldsWrites = false;
         for (var i = _open.Count - 1; i >= 0; i--)
         {
             var (follower, stream) = _open[i];
-            stream.IsUrgent = unwanted > stream.Snapshot.Index || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes / 2;
+            stream.IsUrgent = releasedThrough > stream.Snapshot.Index || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes / 2;
             if (stream.ReadBytes == 0)
             {
                 stream.AwaitView(now);
@@ -146,6 +146,7 @@ public sealed class StreamSender
         }
     }
 
+    /// <summary>Ends a catch-up that is done, or holds back writes that outrun it. Writes never wait for a stalled follower.</summary>
     private void Continue(Follower follower, CatchUp catchUp, Instant now)
     {
         if (catchUp.IsDoneAt(follower.Match, _options.LogTailBytes))
@@ -162,9 +163,11 @@ public sealed class StreamSender
         }
     }
 
+    /// <summary>Holds back writes that outrun a stream, reads its next chunk, and asks a follower that does not answer.</summary>
     private void Continue(Follower follower, StreamTransfer stream, Instant now)
     {
-        if (stream.Offset > 0 && now.MsSince(stream.AdvancedAt) < MaxHoldMs)
+        var makesProgress = stream.Offset > 0 && now.MsSince(stream.AdvancedAt) < MaxHoldMs;
+        if (makesProgress)
         {
             HoldsWrites |= stream.LeadOf(_raft.Log) > Math.Max(_options.StreamLeadBytes, stream.LeadAtStandstill);
         }
@@ -184,8 +187,9 @@ public sealed class StreamSender
             // The chunks may only be slow, so an empty chunk asks whether they have arrived. The first chunk is short enough to be resent
             // instead.
             stream.WaitsSince = now;
-            stream.HasRequested = true;
-            _raft.Send(follower.Id, stream.Offset == 0 ? stream.Window.First() : NextChunk(follower, stream, default, 0), default);
+            stream.HasAskedForProgress = true;
+            var probe = stream.Offset == 0 ? stream.Window.First() : NextChunk(follower, stream, data: default, crc: 0);
+            _raft.Send(follower.Id, probe, default);
         }
     }
 
@@ -193,7 +197,7 @@ public sealed class StreamSender
     {
         // A stream that waits for its turn at the follower is replaced from time to time, so that it keeps no old log.
         var isCostly = stream.Offset == 0 || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes;
-        var timeoutMs = SnapshotTransfer.TimeoutMs(_options, stream.Offset) * (isCostly ? 1 : TimeoutWithLittleLog);
+        var timeoutMs = SnapshotTransfer.TimeoutMs(_options, stream.Offset) * (isCostly ? 1 : TimeoutFactorWithLittleLog);
         return now.MsSince(stream.AdvancedAt) > timeoutMs || stream.IsSilent(_options, now);
     }
 

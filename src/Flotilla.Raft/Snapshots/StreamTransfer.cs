@@ -19,7 +19,7 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     public long ReadBytes { get; private set; }
 
     /// <summary>The last chunk has been read.</summary>
-    public bool IsRead { get; set; }
+    public bool IsFullyRead { get; set; }
 
     /// <summary>When <see cref="SnapshotTransfer.Offset"/> last rose, or the stream began.</summary>
     public Instant AdvancedAt { get; private set; } = now;
@@ -31,7 +31,7 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     public Instant WaitsSince { get; set; } = now;
 
     /// <summary>The leader has asked for the follower's progress since it last repeated chunks.</summary>
-    public bool HasRequested { get; set; }
+    public bool HasAskedForProgress { get; set; }
 
     /// <inheritdoc cref="InstallSnapshot.IsUrgent"/>
     public bool IsUrgent { get; set; }
@@ -40,8 +40,17 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     public long LeadOf(RaftLog log) => log.AppendedBytes - appendedBytes - Offset;
 
     /// <summary>Whether to read another chunk. The first one travels alone, since the follower may have other streams to finish.</summary>
-    public bool WantsChunk(long windowBytes) =>
-        !Reading && !IsRead && (_window.Count == 0 || (Offset > 0 && ReadBytes - Offset < windowBytes));
+    public bool WantsChunk(long windowBytes)
+    {
+        if (Reading || IsFullyRead)
+        {
+            return false;
+        }
+
+        var isFirstChunkStored = Offset > 0;
+        var unacknowledgedBytes = ReadBytes - Offset;
+        return _window.Count == 0 || (isFirstChunkStored && unacknowledgedBytes < windowBytes);
+    }
 
     /// <summary>The host is still opening the read view. That time does not count towards the follower's timeout.</summary>
     public void AwaitView(Instant now)
@@ -61,7 +70,8 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     {
         if (storedBytes < Offset)
         {
-            return; // The reply is late, or the follower has begun again. Then the stream must time out.
+            // The reply is late, or the follower has lost its chunks. In the second case the stream must time out, so this is no answer.
+            return;
         }
 
         LastAnswer = now;

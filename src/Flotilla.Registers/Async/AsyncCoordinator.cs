@@ -94,8 +94,9 @@ internal sealed class AsyncCoordinator : Coordinator
         }
 
         var item = ItemOf(write, name);
-        if (!Acceptor.Takes(in item, forRead: false))
+        if (!Acceptor.TryReserveSpace(in item, forRead: false))
         {
+            // An earlier attempt of a retried write may have been stored, so a retry must not be told that nothing happened.
             Context.Answer(write.Call, write.Retry is null ? new RegisterAnswer.NoSpace([Self]) : new RegisterAnswer.Indeterminate(name));
         }
         else if (write.NamesOnly)
@@ -129,7 +130,8 @@ internal sealed class AsyncCoordinator : Coordinator
                 Context.Send(from, new SpreadReply(spread.Epoch, spread.Question), persist);
                 break;
             case SpreadReply reply:
-                if (_outboxes[from].Answered(reply.Question))
+                var hasDroppedKeys = _outboxes[from].Answered(reply.Question);
+                if (hasDroppedKeys)
                 {
                     _comparison.Hurry(from);
                 }
@@ -209,7 +211,7 @@ internal sealed class AsyncCoordinator : Coordinator
     /// not stored: the next read will find the value expired too. The read then waits until the value itself is durable.
     /// </summary>
     private ulong StoreExpired(Item item) =>
-        Acceptor.Takes(in item, forRead: true) ? StoreAndReplicate(item) : Acceptor.Overlay.UnsyncedIn(item.Key);
+        Acceptor.TryReserveSpace(in item, forRead: true) ? StoreAndReplicate(item) : Acceptor.Overlay.UnsyncedIn(item.Key);
 
     /// <summary>Stores an item, and queues its key for all peers once it is durable. Returns the persist that makes it durable.</summary>
     private ulong StoreAndReplicate(Item item)

@@ -15,7 +15,7 @@ namespace Flotilla.Registers.Async;
 /// <item>The reply to a page contains the peer's newer items. This side's newer items go through the peer's
 /// <see cref="Outbox"/>.</item>
 /// <item>A comparison without replies is cancelled, and starts again at the peer's next turn.</item>
-/// <item>While overlays are equal and there are no writes, the pauses between comparisons grow up to <see cref="LongestPause"/>
+/// <item>While overlays are equal and there are no writes, the pauses between comparisons grow up to <see cref="MaxPauseFactor"/>
 /// times the usual one. Most of hundreds of shards are idle. A replica that sends or receives a change returns to the usual
 /// pause.</item>
 /// <item>A replica whose memory is overfull takes no part, because a comparison would send it the items that it lacks, and so use even more
@@ -25,7 +25,7 @@ namespace Flotilla.Registers.Async;
 internal sealed class Comparison
 {
     private const int MaxTries = 6;
-    private const int LongestPause = 16;
+    private const int MaxPauseFactor = 16;
 
     private readonly RegisterContext _context;
     private readonly RegisterAcceptor _acceptor;
@@ -45,7 +45,10 @@ internal sealed class Comparison
 
     public Comparison(RegisterContext context, RegisterAcceptor acceptor, SortedDictionary<Voter, Outbox> outboxes, Func<Item, ulong> store)
     {
-        (_context, _acceptor, _outboxes, _store) = (context, acceptor, outboxes, store);
+        _context = context;
+        _acceptor = acceptor;
+        _outboxes = outboxes;
+        _store = store;
         _peers = [.. outboxes.Keys];
         _nextAtUs = context.Now.NowUs + (long)(context.Options.CompareMs * 1000);
     }
@@ -63,7 +66,8 @@ internal sealed class Comparison
     {
         if (_pendingRequest is null)
         {
-            (_turn, _nextAtUs) = (Array.IndexOf(_peers, peer), _context.Now.NowUs);
+            _turn = Array.IndexOf(_peers, peer);
+            _nextAtUs = _context.Now.NowUs;
         }
     }
 
@@ -82,30 +86,32 @@ internal sealed class Comparison
 
         if (IsEitherOverfull(_pendingRequest?.With ?? _peers[_turn]))
         {
-            if (_pendingRequest is not null || _nextAtUs <= _context.Now.NowUs)
+            var isDue = _pendingRequest is not null || _nextAtUs <= _context.Now.NowUs;
+            if (isDue)
             {
-                Finish(keepsPeer: false);
-                ResetPause(); // There may be differences, so compare soon after there is memory again.
+                GiveUpOnPeer();
             }
         }
         else if (_pendingRequest is { } request)
         {
-            if (request.AgainAtUs <= _context.Now.NowUs)
+            if (request.AgainAtUs > _context.Now.NowUs)
             {
-                if (request.Tries >= MaxTries)
-                {
-                    Finish(keepsPeer: false);
-                    ResetPause(); // There may be differences, so compare soon after the peer is reachable again.
-                }
-                else
-                {
-                    Send(request.With, request.Question, request.Tries + 1);
-                }
+                return;
+            }
+
+            if (request.Tries >= MaxTries)
+            {
+                GiveUpOnPeer();
+            }
+            else
+            {
+                Send(request.With, request.Question, request.Tries + 1);
             }
         }
         else if (_nextAtUs <= _context.Now.NowUs)
         {
-            (_comparesKeys, _hasMoreGroups) = (false, false);
+            _comparesKeys = false;
+            _hasMoreGroups = false;
             _slots.Clear();
             Send(_peers[_turn], _context.NextQuestion(), tries: 0);
         }
@@ -139,6 +145,13 @@ internal sealed class Comparison
         }
     }
 
+    /// <summary>Goes on to the next peer. Differences may remain, so the next comparison follows after the usual pause at most.</summary>
+    private void GiveUpOnPeer()
+    {
+        Finish(keepsPeer: false);
+        ResetPause();
+    }
+
     private bool IsAwaited(Voter from, QuestionId question) =>
         _pendingRequest is { } request && request.With == from && request.Question == question;
 
@@ -153,7 +166,7 @@ internal sealed class Comparison
     {
         if (_slots.Count == 0)
         {
-            Finish(_hasMoreGroups);
+            Finish(keepsPeer: _hasMoreGroups);
         }
         else
         {
@@ -172,7 +185,8 @@ internal sealed class Comparison
         _equalInARow++;
         if (_equalInARow > _peers.Length)
         {
-            (_equalInARow, _pauseFactor) = (0, Math.Min(LongestPause, _pauseFactor * 2));
+            _equalInARow = 0;
+            _pauseFactor = Math.Min(MaxPauseFactor, _pauseFactor * 2);
         }
 
         if (!keepsPeer)
@@ -187,7 +201,8 @@ internal sealed class Comparison
     // There was a write or a difference, so return to the usual pause.
     private void ResetPause()
     {
-        (_equalInARow, _pauseFactor) = (0, 1);
+        _equalInARow = 0;
+        _pauseFactor = 1;
         _nextAtUs = Math.Min(_nextAtUs, _context.Now.NowUs + (long)(_context.Options.CompareMs * 1000));
     }
 
@@ -232,6 +247,7 @@ internal sealed class Comparison
             isLast);
     }
 
+    /// <summary>Stores the peer's newer items, queues this replica's newer items for the peer, and moves on to the next page.</summary>
     private void Repair(Voter from, PageReply reply)
     {
         foreach (var item in reply.Newer)
@@ -251,6 +267,7 @@ internal sealed class Comparison
         }
     }
 
+    /// <summary>Replies with the groups whose digests differ, and the digests of their non-empty slots.</summary>
     private void Answer(Voter from, Compare compare)
     {
         var groups = new List<int>();
@@ -266,7 +283,8 @@ internal sealed class Comparison
             groups.Add(group);
             for (var slot = group * SlotDigests.GroupSlots; slot < (group + 1) * SlotDigests.GroupSlots; slot++)
             {
-                if (Digests.OfSlot(slot) is var digest and not 0)
+                var digest = Digests.OfSlot(slot);
+                if (digest != 0)
                 {
                     slots.Add(new SlotDigest((ushort)slot, digest));
                 }
@@ -294,24 +312,27 @@ internal sealed class Comparison
         var through = page.After;
         var isLast = mineIsComplete && page.IsLast;
         var persist = 0UL;
-        var (i, j, bytes) = (0, 0, 0);
-        while (i < mine.Count || j < page.Keys.Count)
+        var myIndex = 0;
+        var theirIndex = 0;
+        var bytes = 0;
+        while (myIndex < mine.Count || theirIndex < page.Keys.Count)
         {
-            var mineEnded = i == mine.Count;
-            var theirsEnded = j == page.Keys.Count;
-            if ((mineEnded && !mineIsComplete) || (theirsEnded && !page.IsLast) || bytes >= _context.Options.MaxBytes)
+            var mineEnded = myIndex == mine.Count;
+            var theirsEnded = theirIndex == page.Keys.Count;
+            var incompleteListEnded = (mineEnded && !mineIsComplete) || (theirsEnded && !page.IsLast);
+            if (incompleteListEnded || bytes >= _context.Options.MaxBytes)
             {
                 isLast = false;
                 break;
             }
 
             // The lowest remaining key is in one of the lists, or in both.
-            var order = mineEnded || theirsEnded ? 0 : KeyOrder.Instance.Compare(mine[i], page.Keys[j].Key);
+            var order = mineEnded || theirsEnded ? 0 : KeyOrder.Instance.Compare(mine[myIndex], page.Keys[theirIndex].Key);
             var isInMine = !mineEnded && order <= 0;
             var isInTheirs = !theirsEnded && order >= 0;
-            through = isInMine ? mine[i] : page.Keys[j].Key;
+            through = isInMine ? mine[myIndex] : page.Keys[theirIndex].Key;
             var myStamp = isInMine ? _acceptor.Overlay.StampOf(through.Span) : Stamp.None;
-            var theirStamp = isInTheirs ? page.Keys[j].Stamp : Stamp.None;
+            var theirStamp = isInTheirs ? page.Keys[theirIndex].Stamp : Stamp.None;
             if (myStamp > theirStamp)
             {
                 _ = _acceptor.Overlay.TryGet(through, out var item);
@@ -324,8 +345,8 @@ internal sealed class Comparison
                 wanted.Add(through);
             }
 
-            i += isInMine ? 1 : 0;
-            j += isInTheirs ? 1 : 0;
+            myIndex += isInMine ? 1 : 0;
+            theirIndex += isInTheirs ? 1 : 0;
         }
 
         _context.Send(from, new PageReply(page.Epoch, page.Question, newer, wanted, through, isLast), persist);

@@ -22,7 +22,7 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
     private readonly Queue<ReadOnlyMemory<byte>> _queue = new();
     private readonly SortedSet<ReadOnlyMemory<byte>> _queued = new(KeyOrder.Instance);
     private readonly List<Batch> _underWay = [];
-    private bool _droppedSome; // The queue was full and has dropped a key since the peer's last reply.
+    private bool _hasDroppedKeys; // The queue was full and has dropped a key since the peer's last reply.
 
     /// <summary>The number of keys that wait or were sent without a reply.</summary>
     public int Count => _queue.Count + _underWay.Sum(static b => b.Keys.Count);
@@ -50,7 +50,7 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
     {
         if (_queue.Count >= context.Options.MaxQueuedKeys)
         {
-            _droppedSome |= !_queued.Contains(key);
+            _hasDroppedKeys |= !_queued.Contains(key);
         }
         else if (_queued.Add(key))
         {
@@ -75,19 +75,19 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
         {
             foreach (var batch in _underWay)
             {
-                (batch.Tries, batch.AgainAtUs) = (0, context.Now.NowUs);
+                batch.Tries = 0;
+                batch.AgainAtUs = context.Now.NowUs;
             }
         }
 
-        var dropped = _droppedSome;
-        _droppedSome = false;
+        var dropped = _hasDroppedKeys;
+        _hasDroppedKeys = false;
         return dropped;
     }
 
     public void Tick()
     {
-        var isSilent = IsSilent;
-        var repeatable = isSilent ? 1 : _underWay.Count; // A silent peer gets only the oldest batch.
+        var repeatable = IsSilent ? 1 : _underWay.Count; // A silent peer gets only the oldest batch.
         for (var i = 0; i < repeatable; i++)
         {
             if (_underWay[i].AgainAtUs <= context.Now.NowUs)
@@ -129,8 +129,9 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
     {
         var persist = 0UL;
         var items = new List<Item>(batch.Keys.Count);
-        var taken = 0;
-        for (var bytes = 0; taken < batch.Keys.Count && bytes < context.Options.MaxBytes; taken++)
+        var taken = 0; // The number of the batch's keys that this message covers.
+        var bytes = 0;
+        for (; taken < batch.Keys.Count && bytes < context.Options.MaxBytes; taken++)
         {
             var key = batch.Keys[taken];
             if (acceptor.Overlay.TryGet(key, out var item) && (item.IsGone || !acceptor.IsOverfull(to)))

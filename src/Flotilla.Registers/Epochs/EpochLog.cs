@@ -179,7 +179,9 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
         hash.Add(State.Origin.Value);
 
         // The kind, the sealed flag and the next mode are packed into one word, a byte for each.
-        hash.Add(((ulong)State.Kind << 16) | ((State.IsSealed ? 1UL : 0) << 8) | (State.Next is { } next ? (ulong)next : 0));
+        var sealedByte = State.IsSealed ? 1UL : 0;
+        var nextModeByte = State.Next is { } next ? (ulong)next : 0;
+        hash.Add(((ulong)State.Kind << 16) | (sealedByte << 8) | nextModeByte);
         hash.Add((ulong)State.Voters.Count);
         foreach (var voter in State.Voters)
         {
@@ -254,9 +256,9 @@ public sealed class EpochLog(IMergeTarget records, EpochState state) : IMergedSt
     {
         IsMerging = true;
         var version = records.VersionOf(item.Key.Span);
-        var current = _tombstones.TryGetValue(item.Key, out var tombstone) && tombstone.Version.CompareTo(version) >= 0
-            ? tombstone
-            : new Stamp(version, Expired: false);
+        // The key's newest write is its record or the tombstone that this merge has left, whichever has the higher version.
+        var isDeleted = _tombstones.TryGetValue(item.Key, out var tombstone) && tombstone.Version.CompareTo(version) >= 0;
+        var current = isDeleted ? tombstone : new Stamp(version, Expired: false);
         if (item.Stamp <= current)
         {
             return;

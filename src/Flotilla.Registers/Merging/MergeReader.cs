@@ -47,7 +47,9 @@ internal sealed class MergeReader
 
     public MergeReader(RegisterContext context, RegisterAcceptor acceptor, int needed, IReadOnlyList<Voter>? among)
     {
-        (_context, _acceptor, _terms) = (context, acceptor, acceptor.Terms!);
+        _context = context;
+        _acceptor = acceptor;
+        _terms = acceptor.Terms!;
         _sources = [.. Enumerable.Range(0, _terms.Voters).Select(static i => new Source(new Voter((ushort)i)))];
         _own = _sources[_terms.Self!.Value.Number];
         Require(needed, among);
@@ -83,22 +85,37 @@ internal sealed class MergeReader
 
     public void Receive(Voter from, MergeReply reply)
     {
-        // A reply is used only if it answers the pending request, and its items do not go beyond the requested range.
         var source = _sources[from.Number];
-        if (!_isCancelled
-            && source.Requested is { } requested
-            && requested.Question == reply.Question
-            && (reply.Items.Count == 0 || requested.Known?.EndsBefore(reply.Items[^1].Key.Span) != true))
+        if (_isCancelled || source.Requested is not { } request || request.Question != reply.Question)
         {
-            source.Add(reply.Items, Later(source.Through, _handedOut));
-
-            // A partial reply covers the keys up to its last item. A complete reply covers the whole requested range, which ends where the
-            // leader's digests end, or else at the end of the overlay.
-            source.Through = !reply.IsLast ? new Position(reply.Items[^1].Key)
-                : requested.Known is { Through: { IsEmpty: false } end } ? new Position(end)
-                : Position.End;
-            (source.Requested, source.Tries, source.RetryAtUs) = (null, 0, Clocks.Never);
+            return;
         }
+
+        var exceedsRange = reply.Items.Count > 0 && request.Known is { } range && range.EndsBefore(reply.Items[^1].Key.Span);
+        if (exceedsRange)
+        {
+            return;
+        }
+
+        source.Add(reply.Items, Later(source.Through, _handedOut));
+        source.Through = EndOf(request, reply);
+        source.Requested = null;
+        source.Tries = 0;
+        source.RetryAtUs = Clocks.Never;
+    }
+
+    /// <summary>
+    /// How far a reply covers the voter's overlay. A partial reply covers the keys up to its last item. A complete reply covers the whole
+    /// requested range, which ends where the leader's digests end, or else at the end of the overlay.
+    /// </summary>
+    private static Position EndOf(MergeQuery request, MergeReply reply)
+    {
+        if (!reply.IsLast)
+        {
+            return new Position(reply.Items[^1].Key);
+        }
+
+        return request.Known is { Through: { IsEmpty: false } lastKey } ? new Position(lastKey) : Position.End;
     }
 
     /// <summary>Returns the next part if it is complete, and sends requests that are due.</summary>
@@ -108,7 +125,8 @@ internal sealed class MergeReader
         foreach (var source in _sources)
         {
             // A pending request is repeated after its timeout. Otherwise a new one is sent if the voter may be read further.
-            if (source.Requested is not null ? source.RetryAtUs <= _context.Now.NowUs : MayQuery(source))
+            var isRequestDue = source.Requested is not null ? source.RetryAtUs <= _context.Now.NowUs : MayQuery(source);
+            if (isRequestDue)
             {
                 Request(source);
             }
@@ -117,12 +135,16 @@ internal sealed class MergeReader
 
     // A voter is read further if less than one part of its items is buffered. Another voter is read only where this replica's own overlay
     // has already been read, because the request carries digests of that range.
-    private bool MayQuery(Source source) =>
-        !_isCancelled
-        && !source.IsDone
-        && source.Count < _context.Options.MaxMergeItems
-        && source.Cost < _context.Options.MaxBytes
-        && (source == _own || _own.Through > Later(source.Through, _handedOut));
+    private bool MayQuery(Source source)
+    {
+        if (_isCancelled || source.IsDone)
+        {
+            return false;
+        }
+
+        var hasBufferSpace = source.Count < _context.Options.MaxMergeItems && source.Cost < _context.Options.MaxBytes;
+        return hasBufferSpace && (source == _own || _own.Through > Later(source.Through, _handedOut));
+    }
 
     private void Request(Source source)
     {
@@ -153,7 +175,8 @@ internal sealed class MergeReader
     {
         // The furthest position that the required number of voters have reached.
         var readThrough = _counted.Select(static s => s.Through).OrderDescending().ElementAt(_needed - 1);
-        if (_isCancelled || !_leaderWantsPart || (readThrough <= _handedOut && !readThrough.IsEnd))
+        var hasNothingNew = readThrough <= _handedOut && !readThrough.IsEnd;
+        if (_isCancelled || !_leaderWantsPart || hasNothingNew)
         {
             return;
         }
@@ -163,7 +186,8 @@ internal sealed class MergeReader
         var isPartFull = false;
         while (Newest(readThrough) is { } item)
         {
-            if (part.Count >= _context.Options.MaxMergeItems || (bytes > 0 && bytes + item.Cost > _context.Options.MaxBytes))
+            var exceedsBytes = bytes > 0 && bytes + item.Cost > _context.Options.MaxBytes; // The first item may have any size.
+            if (part.Count >= _context.Options.MaxMergeItems || exceedsBytes)
             {
                 isPartFull = true;
                 break;
@@ -174,8 +198,8 @@ internal sealed class MergeReader
             Drop(new Position(item.Key));
         }
 
-        // Keys below this position that remain came late from a slow voter. The required voters already had them, or they are not
-        // needed.
+        // Buffered items up to the new position came late from a slow voter, and are dropped. The required voters had already been read
+        // for those keys.
         _handedOut = isPartFull ? new Position(part[^1].Key) : readThrough;
         Drop(_handedOut);
         if (part.Count > 0 || _handedOut.IsEnd)

@@ -15,8 +15,8 @@ namespace Flotilla.Registers.Overlays;
 /// </remarks>
 public sealed class Overlay
 {
-    private const byte Gone = 1;
-    private const byte Expired = 2;
+    private const byte GoneFlag = 1;
+    private const byte ExpiredFlag = 2;
     private const int MaxDigestedReplies = 4; // Digests cover at most this many times the items of one reply.
 
     private readonly BTree _items = new();
@@ -61,13 +61,13 @@ public sealed class Overlay
             return false;
         }
 
-        var length = item.Value.Length + 1;
+        var length = 1 + item.Value.Length; // The byte of flags, and then the value.
         if (_scratch.Length < length)
         {
             _scratch = new byte[Math.Max(256, length)];
         }
 
-        _scratch[0] = (byte)((item.IsGone ? Gone : 0) | (item.Stamp.Expired ? Expired : 0));
+        _scratch[0] = (byte)((item.IsGone ? GoneFlag : 0) | (item.Stamp.Expired ? ExpiredFlag : 0));
         item.Value.Span.CopyTo(_scratch.AsSpan(1));
         _items.Put(key, _scratch.AsSpan(0, length), item.Stamp.Version, item.ExpiresAtMs);
         HighestCounter = Math.Max(HighestCounter, item.Stamp.Version.Counter);
@@ -190,12 +190,12 @@ public sealed class Overlay
         snapshot.Visit([], ref visitor);
     }
 
-    private static Stamp StampOf(in Record record) => new(record.Version, (record.Value.Span[0] & Expired) != 0);
+    private static Stamp StampOf(in Record record) => new(record.Version, (record.Value.Span[0] & ExpiredFlag) != 0);
 
     private static Item ItemOf(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
     {
         var flags = value[0];
-        return new Item(key, new Stamp(version, (flags & Expired) != 0), (flags & Gone) != 0, value[1..].ToArray(), expiresAtMs);
+        return new Item(key, new Stamp(version, (flags & ExpiredFlag) != 0), (flags & GoneFlag) != 0, value[1..].ToArray(), expiresAtMs);
     }
 
     /// <summary>Adds every visited item to the slot digests.</summary>
@@ -203,7 +203,7 @@ public sealed class Overlay
     {
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Data.Version version, long expiresAtMs)
         {
-            digests.Changed(key, Stamp.None, new Stamp(version, (value[0] & Expired) != 0));
+            digests.Changed(key, Stamp.None, new Stamp(version, (value[0] & ExpiredFlag) != 0));
             return true;
         }
     }
@@ -234,13 +234,18 @@ public sealed class Overlay
                 return true;
             }
 
-            if (digests.EndsBefore(key) || _items >= maxItems)
+            if (digests.EndsBefore(key))
             {
-                HasGivenUp = !digests.EndsBefore(key);
                 return false;
             }
 
-            digests.Add(key, new Stamp(version, (value[0] & Expired) != 0));
+            if (_items >= maxItems)
+            {
+                HasGivenUp = true;
+                return false;
+            }
+
+            digests.Add(key, new Stamp(version, (value[0] & ExpiredFlag) != 0));
             _items++;
             return true;
         }

@@ -34,7 +34,8 @@ public sealed class StretchDigests
     {
         ArgumentNullException.ThrowIfNull(sums);
         Invariant.Require(sums.Length == Groups, "a stretch has one sum for each group");
-        (Through, _sums) = (through, sums);
+        Through = through;
+        _sums = sums;
     }
 
     /// <summary>The last key of the range; empty if it has no end.</summary>

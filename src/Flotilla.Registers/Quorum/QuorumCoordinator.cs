@@ -107,16 +107,10 @@ internal sealed class QuorumCoordinator : Coordinator
 
         switch (message)
         {
-            case QueryReply reply
-                when _operations.TryGetValue(reply.Question.Number, out var operation)
-                && operation.Question == reply.Question
-                && IsOfThisEpoch(operation, reply):
+            case QueryReply reply when OperationOf(reply.Question) is { } operation && IsValidReply(operation, reply):
                 HandleQueryReply(operation, from, reply);
                 break;
-            case Stored reply
-                when _operations.TryGetValue(reply.Question.Number, out var operation)
-                && operation.Question == reply.Question
-                && operation.IsStoring:
+            case Stored reply when OperationOf(reply.Question) is { IsStoring: true } operation:
                 operation.Holders |= Bit(from);
                 FinishIfHeld(operation);
                 break;
@@ -142,7 +136,7 @@ internal sealed class QuorumCoordinator : Coordinator
             {
                 Finish(
                     operation,
-                    operation is { IsStoring: true, Write: not null }
+                    operation.MayHaveWritten
                         ? new RegisterAnswer.Indeterminate(operation.Name)
                         : new RegisterAnswer.NoQuorum());
             }
@@ -166,7 +160,7 @@ internal sealed class QuorumCoordinator : Coordinator
     public override void Sealed()
     {
         _scans.Stop();
-        foreach (var operation in _operations.Values.Where(static o => !o.IsStoring || o.Write is null).ToArray())
+        foreach (var operation in _operations.Values.Where(static o => !o.MayHaveWritten).ToArray())
         {
             Finish(operation, new RegisterAnswer.NotOpen());
         }
@@ -189,17 +183,33 @@ internal sealed class QuorumCoordinator : Coordinator
         _scans.Stop();
         foreach (var operation in _operations.Values.ToArray())
         {
-            Finish(
-                operation,
-                // Only a write in its second phase may have had an effect. If the merged version of its key is not at hand, the outcome is
-                // unknown. Otherwise the write took effect if that version is at least its own (see the remarks).
-                operation is not { IsStoring: true, Write: not null } ? new RegisterAnswer.NotOpen()
-                : merged is null || !Terms.State.Fetch(operation.Key.Span) ? new RegisterAnswer.Indeterminate(operation.Name)
-                : merged.VersionOf(operation.Key.Span).CompareTo(operation.Name.Version) >= 0
-                    ? new RegisterAnswer.Written(operation.Name.Version)
-                : new RegisterAnswer.NotOpen());
+            Finish(operation, AnswerAfterEpoch(operation, merged));
         }
     }
+
+    /// <summary>The answer to an operation that was still in progress when the epoch ended (see the remarks).</summary>
+    private RegisterAnswer AnswerAfterEpoch(Operation operation, IMergedState? merged)
+    {
+        if (!operation.MayHaveWritten)
+        {
+            return new RegisterAnswer.NotOpen();
+        }
+
+        if (merged is null || !Terms.State.Fetch(operation.Key.Span))
+        {
+            return new RegisterAnswer.Indeterminate(operation.Name); // The merged version of the key is not at hand.
+        }
+
+        var tookEffect = merged.VersionOf(operation.Key.Span).CompareTo(operation.Name.Version) >= 0;
+        return tookEffect ? new RegisterAnswer.Written(operation.Name.Version) : new RegisterAnswer.NotOpen();
+    }
+
+    /// <summary>The operation that sent this request; null if it has finished, or belonged to an earlier process.</summary>
+    private Operation? OperationOf(QuestionId question) =>
+        _operations.TryGetValue(question.Number, out var operation) && operation.Question == question ? operation : null;
+
+    private IReadOnlyList<Voter> VotersIn(ulong mask) =>
+        [.. Enumerable.Range(0, Terms.Voters).Select(static i => new Voter((ushort)i)).Where(voter => (mask & Bit(voter)) != 0)];
 
     private static ulong Bit(Voter voter) => 1UL << voter.Number;
 
@@ -217,7 +227,8 @@ internal sealed class QuorumCoordinator : Coordinator
         var skipped = operation.IsStoring ? operation.Holders : operation.Heard;
 
         // The first attempt of a read's write-back also skips the voters with full disks, if the others still form a majority.
-        if (operation is { IsStoring: true, Write: null, Tries: 0 } && Terms.Voters - BitOperations.PopCount(_fullVoters) >= Majority)
+        var isFirstWriteBack = operation is { IsStoring: true, Write: null, Tries: 0 };
+        if (isFirstWriteBack && Terms.Voters - BitOperations.PopCount(_fullVoters) >= Majority)
         {
             skipped |= _fullVoters; // The space that full disks keep for reads is used only if the other voters do not answer.
         }
@@ -270,14 +281,19 @@ internal sealed class QuorumCoordinator : Coordinator
         });
     }
 
-    // No write could be above a stamp with a later slot epoch or mode epoch. Correct replicas never send one, or an item that was
-    // not requested.
-    private bool IsOfThisEpoch(Operation operation, QueryReply reply)
+    // Rejects replies that a correct replica never sends: a stamp of a later slot epoch or mode epoch, which no write could exceed, or an
+    // item other than the requested one.
+    private bool IsValidReply(Operation operation, QueryReply reply)
     {
         var version = reply.Stamp.Version;
         var slotEpoch = Terms.Slots[Topology.Slot.Of(operation.Key.Span)].Value;
-        return (version.SlotEpoch, version.ModeEpoch).CompareTo((slotEpoch, Terms.ModeEpoch)) <= 0
-            && (reply.Item is not { } item || (item.Stamp == reply.Stamp && KeyOrder.Instance.Compare(item.Key, operation.Key) == 0));
+        var isOfLaterEpoch = (version.SlotEpoch, version.ModeEpoch).CompareTo((slotEpoch, Terms.ModeEpoch)) > 0;
+        if (isOfLaterEpoch)
+        {
+            return false;
+        }
+
+        return reply.Item is not { } item || (item.Stamp == reply.Stamp && KeyOrder.Instance.Compare(item.Key, operation.Key) == 0);
     }
 
     /// <summary>Handles a voter's reply to the first phase, and begins the second phase once a majority has replied.</summary>
@@ -286,8 +302,12 @@ internal sealed class QuorumCoordinator : Coordinator
         Saw(reply.Stamp);
         if (operation.IsStoring)
         {
-            // A late reply to the first phase also shows whether its sender has the item that is being stored.
-            operation.Holders |= operation.Write is null && reply.Stamp >= operation.Best.Stamp ? Bit(from) : 0;
+            // For a read, a late reply to the first phase also shows whether its sender has the item that is being stored.
+            if (operation.Write is null && reply.Stamp >= operation.Best.Stamp)
+            {
+                operation.Holders |= Bit(from);
+            }
+
             FinishIfHeld(operation);
             return;
         }
@@ -302,14 +322,7 @@ internal sealed class QuorumCoordinator : Coordinator
             operation.Full |= Bit(from);
             if (Terms.Voters - BitOperations.PopCount(operation.Full) < Majority)
             {
-                Finish(
-                    operation,
-                    new RegisterAnswer.NoSpace(
-                    [
-                        .. Enumerable.Range(0, Terms.Voters)
-                            .Select(static i => new Voter((ushort)i))
-                            .Where(voter => (operation.Full & Bit(voter)) != 0)
-                    ]));
+                Finish(operation, new RegisterAnswer.NoSpace(VotersIn(operation.Full)));
             }
 
             return; // The voter is asked again with the others, and may have free space by then.
@@ -324,11 +337,15 @@ internal sealed class QuorumCoordinator : Coordinator
         }
 
         operation.Holders |= reply.Stamp == operation.Best.Stamp ? Bit(from) : 0;
-        if (BitOperations.PopCount(operation.Heard) < Majority)
+        if (BitOperations.PopCount(operation.Heard) >= Majority)
         {
-            return;
+            EndFirstPhase(operation);
         }
+    }
 
+    /// <summary>A majority has answered. A write now gets its version, and a read writes back the newest item or its expiry.</summary>
+    private void EndFirstPhase(Operation operation)
+    {
         if (operation.Write is { } write)
         {
             var name = NameOf(write, wallMs: 0)!.Value;
@@ -361,7 +378,8 @@ internal sealed class QuorumCoordinator : Coordinator
         operation.Best = item;
         operation.Holders = holders;
         operation.Tries = 0;
-        if (!FinishIfHeld(operation))
+        var isFinished = FinishIfHeld(operation);
+        if (!isFinished)
         {
             Request(operation);
         }
@@ -422,6 +440,9 @@ internal sealed class QuorumCoordinator : Coordinator
 
         /// <summary>The operation is in the second phase.</summary>
         public bool IsStoring { get; set; }
+
+        /// <summary>The operation is a write in its second phase, so some replicas may have stored it.</summary>
+        public bool MayHaveWritten => IsStoring && Write is not null;
 
         /// <summary>In the first phase the newest item so far. In the second phase the item that is being stored.</summary>
         public Item Best { get; set; }

@@ -21,7 +21,7 @@ internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor accep
         var passedLimit = page.Passed + Context.Options.MaxKeysPassed;
         while (!page.IsDone && page.Passed < passedLimit)
         {
-            if (Waits(scan))
+            if (WaitIfNotInMemory(scan))
             {
                 return;
             }
@@ -33,8 +33,8 @@ internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor accep
                 Math.Min(page.Wanted, Context.Options.MaxItems),
                 Context.Options.MaxBytes,
                 items,
-                out var durable);
-            scan.Durable = Math.Max(scan.Durable, durable);
+                out var persist);
+            scan.AwaitedPersist = Math.Max(scan.AwaitedPersist, persist);
 
             // In this mode one replica is enough, so each item counts as held by a "majority" of this voter alone.
             var selfBit = 1UL << Terms.Self!.Value.Number;
@@ -42,13 +42,13 @@ internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor accep
             var lastKeyRead = isLast ? default(ReadOnlyMemory<byte>?) : items[^1].Key;
             foreach (var expired in page.Extend(Terms, newest, lastKeyRead, majority: 1, Context.Now.WallMs))
             {
-                scan.Durable = Math.Max(scan.Durable, storeExpired(expired.Item));
+                scan.AwaitedPersist = Math.Max(scan.AwaitedPersist, storeExpired(expired.Item));
             }
         }
 
         if (page.IsDone)
         {
-            Context.When(scan.Durable, () => Finish(scan, page.Answer));
+            Context.When(scan.AwaitedPersist, () => Finish(scan, page.Answer));
         }
         else
         {

@@ -54,8 +54,8 @@ internal sealed class QuorumScans(
             return;
         }
 
-        scan.Unsettled--;
-        if (scan.Unsettled == 0 && !scan.IsOver)
+        scan.PendingWriteBacks--;
+        if (scan.PendingWriteBacks == 0 && !scan.IsOver)
         {
             FinishOrRequest(scan);
         }
@@ -66,7 +66,7 @@ internal sealed class QuorumScans(
     /// </summary>
     public void Reopened()
     {
-        foreach (var scan in Running.Where(static s => s.Unsettled == 0))
+        foreach (var scan in Running.Where(static s => s.PendingWriteBacks == 0))
         {
             scan.Question = default;
             RequestAt(scan, Context.Now.NowUs);
@@ -133,15 +133,17 @@ internal sealed class QuorumScans(
     /// <summary>Extends the page with the range that a majority has answered, and writes back the items that too few voters hold.</summary>
     private void Decide(Scan scan)
     {
-        if (Waits(scan))
+        if (WaitIfNotInMemory(scan))
         {
             return;
         }
 
         var newest = Merge(scan, out var through);
         var toWriteBack = scan.Page.Extend(Terms, newest, through, Majority, Context.Now.WallMs);
-        (scan.Question, scan.Replies, scan.RequestAtUs) = (default, [], Clocks.Never);
-        scan.Unsettled = toWriteBack.Count;
+        scan.Question = default;
+        scan.Replies = [];
+        scan.RequestAtUs = Clocks.Never;
+        scan.PendingWriteBacks = toWriteBack.Count;
         if (toWriteBack.Count == 0)
         {
             FinishOrRequest(scan);
@@ -159,58 +161,82 @@ internal sealed class QuorumScans(
     /// </summary>
     private static List<Newest> Merge(Scan scan, out ReadOnlyMemory<byte>? through)
     {
-        through = null;
-        foreach (var reply in scan.Replies)
+        through = LastCoveredKey(scan.Replies);
+        var newest = new List<Newest>();
+        var cursors = new int[scan.Replies.Length]; // For each voter, the index of its next item.
+        while (NewestOfLowestKey(scan.Replies, cursors) is { } item)
+        {
+            if (through is { } lastKey && KeyOrder.Instance.Compare(item.Key, lastKey) > 0)
+            {
+                break;
+            }
+
+            var holders = AdvancePast(item, scan.Replies, cursors);
+            newest.Add(new Newest(item, holders));
+        }
+
+        return newest;
+    }
+
+    /// <summary>The lowest key at which a partial reply ends; null if all replies are complete.</summary>
+    private static ReadOnlyMemory<byte>? LastCoveredKey(RangeReply?[] replies)
+    {
+        ReadOnlyMemory<byte>? lowestEnd = null;
+        foreach (var reply in replies)
         {
             if (reply is { IsLast: false })
             {
                 var end = reply.Items[^1].Key;
-                if (through is not { } nearest || KeyOrder.Instance.Compare(end, nearest) < 0)
+                if (lowestEnd is not { } lowest || KeyOrder.Instance.Compare(end, lowest) < 0)
                 {
-                    through = end;
+                    lowestEnd = end;
                 }
             }
         }
 
-        var newest = new List<Newest>();
-        var at = new int[scan.Replies.Length]; // For each voter, the index of its next item.
-        while (true)
+        return lowestEnd;
+    }
+
+    /// <summary>The newest item of the lowest key at the cursors; null if no reply has items left.</summary>
+    private static Item? NewestOfLowestKey(RangeReply?[] replies, int[] cursors)
+    {
+        Item? best = null;
+        for (var voter = 0; voter < replies.Length; voter++)
         {
-            // Find the lowest remaining key, and its newest item.
-            Item? best = null;
-            foreach (var (reply, i) in scan.Replies.Select(static (r, i) => (r, i)))
+            if (replies[voter] is { } reply && cursors[voter] < reply.Items.Count)
             {
-                if (reply is not null && at[i] < reply.Items.Count)
+                var item = reply.Items[cursors[voter]];
+                var order = best is { } other ? KeyOrder.Instance.Compare(item.Key, other.Key) : -1;
+                var isNewerOfSameKey = order == 0 && item.Stamp > best!.Value.Stamp;
+                if (order < 0 || isNewerOfSameKey)
                 {
-                    var item = reply.Items[at[i]];
-                    var order = best is { } other ? KeyOrder.Instance.Compare(item.Key, other.Key) : -1;
-                    var isNewerOfSameKey = order == 0 && item.Stamp > best!.Value.Stamp;
-                    if (order < 0 || isNewerOfSameKey)
-                    {
-                        best = item;
-                    }
+                    best = item;
                 }
             }
-
-            if (best is not { } found || (through is { } end && KeyOrder.Instance.Compare(found.Key, end) > 0))
-            {
-                return newest;
-            }
-
-            // Advance all replies past that key, and note which voters have the newest item.
-            var holders = 0UL;
-            for (var i = 0; i < at.Length; i++)
-            {
-                if (scan.Replies[i] is { } reply
-                    && at[i] < reply.Items.Count
-                    && KeyOrder.Instance.Compare(reply.Items[at[i]].Key, found.Key) == 0)
-                {
-                    holders |= reply.Items[at[i]].Stamp == found.Stamp ? 1UL << i : 0;
-                    at[i]++;
-                }
-            }
-
-            newest.Add(new Newest(found, holders));
         }
+
+        return best;
+    }
+
+    /// <summary>Advances all cursors past an item's key. Returns the voters that have exactly this item, one bit each.</summary>
+    private static ulong AdvancePast(in Item newest, RangeReply?[] replies, int[] cursors)
+    {
+        var holders = 0UL;
+        for (var voter = 0; voter < replies.Length; voter++)
+        {
+            if (replies[voter] is not { } reply || cursors[voter] >= reply.Items.Count)
+            {
+                continue;
+            }
+
+            var item = reply.Items[cursors[voter]];
+            if (KeyOrder.Instance.Compare(item.Key, newest.Key) == 0)
+            {
+                holders |= item.Stamp == newest.Stamp ? 1UL << voter : 0;
+                cursors[voter]++;
+            }
+        }
+
+        return holders;
     }
 }

@@ -28,10 +28,12 @@ internal sealed class RangePage
     private readonly int _maxBytes;
     private readonly List<Item> _items = [];
     private long _bytes;
+    private bool _more; // The page is full, so more keys may follow.
 
     public RangePage(RegisterOptions options, ReadOnlyMemory<byte> from, ReadOnlyMemory<byte> prefix, int limit, int maxBytes)
     {
-        (_options, _prefix) = (options, prefix);
+        _options = options;
+        _prefix = prefix;
         _limit = Math.Clamp(limit, 1, options.MaxPageItems);
         _maxBytes = Math.Min(maxBytes, options.MaxPageBytes);
         Next = KeyOrder.Instance.Compare(from, prefix) > 0 ? from : prefix;
@@ -55,16 +57,15 @@ internal sealed class RangePage
     /// <summary>The answer, once the page is complete.</summary>
     public RegisterAnswer.Page Answer => new(_items, _more);
 
-    private bool _more;
-
     /// <summary>
     /// Whether the next record of the state is in memory, or there is none, so that <see cref="Extend"/> can make progress. Otherwise this
     /// starts reading the next records from the disk.
     /// </summary>
     public bool Fetch(EpochTerms terms)
     {
-        var first = new KeysOf(1);
-        return terms.State.VisitVisible(_prefix.Span, Next.Span, ref first) is null;
+        var visitor = new KeysOf(1);
+        var firstKeyOnDisk = terms.State.VisitVisible(_prefix.Span, Next.Span, ref visitor);
+        return firstKeyOnDisk is null;
     }
 
     /// <summary>Continues the page with items of the overlays.</summary>
@@ -80,14 +81,16 @@ internal sealed class RangePage
     {
         var walk = new Walk(this, terms, overlay, through, majority, wallMs);
         var visitor = new Visitor(walk);
-        walk.Finish(terms.State.VisitVisible(_prefix.Span, Next.Span, ref visitor));
+        var firstKeyOnDisk = terms.State.VisitVisible(_prefix.Span, Next.Span, ref visitor);
+        walk.Finish(firstKeyOnDisk);
         return walk.ToWriteBack;
     }
 
     /// <summary>Ends the page because it is full. More keys may follow.</summary>
     private void EndAsFull()
     {
-        (_more, IsDone) = (true, true);
+        _more = true;
+        IsDone = true;
     }
 
     private readonly struct Visitor(Walk walk) : IRecordVisitor
@@ -180,7 +183,8 @@ internal sealed class RangePage
                 return;
             }
 
-            if (firstOnDisk is not null && (through is not { } last || !IsInMemory(last)))
+            var rangeEndsInMemory = through is { } lastKeyRead && IsInMemory(lastKeyRead);
+            if (firstOnDisk is not null && !rangeEndsInMemory)
             {
                 page.Next = firstOnDisk; // The state in memory ends before the range that was read from the overlays.
             }

@@ -27,10 +27,10 @@ internal sealed class Scan(RegisterInput.Scan call, RangePage page)
     public int Tries { get; set; }
 
     /// <summary>In mode quorum: the number of keys that must still be stored on a majority.</summary>
-    public int Unsettled { get; set; }
+    public int PendingWriteBacks { get; set; }
 
     /// <summary>In mode async: the persist after which everything on the page is durable.</summary>
-    public ulong Durable { get; set; }
+    public ulong AwaitedPersist { get; set; }
 }
 
 /// <summary>
@@ -112,7 +112,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
     /// Returns true if the next records of the shard's state are not in memory. In that case it starts reading them, and schedules the scan
     /// to continue when records arrive, or after a timeout.
     /// </summary>
-    protected bool Waits(Scan scan)
+    protected bool WaitIfNotInMemory(Scan scan)
     {
         scan.IsFetching = !scan.Page.Fetch(Terms);
         if (!scan.IsFetching)
@@ -138,6 +138,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
         TickNoLaterThan(us);
     }
 
+    /// <summary>Answers a scan, unless it already has its answer, and starts the next queued one.</summary>
     protected void Finish(Scan scan, RegisterAnswer answer)
     {
         if (!scan.IsOver)
@@ -152,13 +153,14 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
 
     private IEnumerable<Scan> Unanswered() => _running.Concat(_queued.Where(static s => !s.IsOver));
 
+    private bool MayStartScan => _running.Count < context.Options.MaxScans && acceptor.Standing == EpochStanding.Open;
+
     private void TickNoLaterThan(long us) => _dueUs = Math.Min(_dueUs, us);
 
     /// <summary>Starts queued scans while there is capacity, and discards those that have timed out in the queue.</summary>
     private void StartQueued()
     {
-        while (_queued.TryPeek(out var next)
-            && (next.IsOver || (_running.Count < context.Options.MaxScans && acceptor.Standing == EpochStanding.Open)))
+        while (_queued.TryPeek(out var next) && (next.IsOver || MayStartScan))
         {
             _ = _queued.Dequeue();
             if (!next.IsOver)

@@ -13,6 +13,11 @@ public static class Answers
     /// <summary>
     /// How the shard would recognize a retry of this request: for example by a session, an idempotency key, or a version.
     /// </summary>
+    /// <remarks>
+    /// <see cref="Naming.Own"/> is a sequence number of this process, and <see cref="Naming.Given"/> the client's idempotency key. A
+    /// <see cref="Naming.Drawing"/> stores nothing: it only requests a version, or is a write that the leaderless modes refuse.
+    /// <see cref="Naming.Housekeeping"/> opens or closes a session.
+    /// </remarks>
     public static Naming NamingOf(in ReplicaRequest request) => !request.IsWrite ? Naming.Read : request.Command.WriteIdentity switch
     {
         null => Naming.Plain,

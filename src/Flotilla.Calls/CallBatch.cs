@@ -29,10 +29,10 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     private readonly List<ShardBatch> _shards = [];
 
     // For each command, where its outcome will be: in its call if it has one, and otherwise at a position in a shard's batch.
-    private readonly List<(ShardBatch? Shard, int Position, ClientCall? Call)> _places = new(expected);
+    private readonly List<(ShardBatch? Shard, int Position, ClientCall? Call)> _entries = new(expected);
 
     /// <summary>The number of commands.</summary>
-    public int Count => _places.Count;
+    public int Count => _entries.Count;
 
     /// <summary>After <see cref="Begin"/>: the attempts to make.</summary>
     public IReadOnlyList<ShardBatch> Shards => _shards;
@@ -45,12 +45,12 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     {
         if (command.IsRead)
         {
-            _places.Add((null, 0, new ReadCall(book.Targets, terms with { Command = command })));
+            _entries.Add((null, 0, new ReadCall(book.Targets, terms with { Command = command })));
             return;
         }
 
         var batch = BatchOf(shard, shards);
-        _places.Add((batch, batch.Add(in command), null));
+        _entries.Add((batch, batch.Add(in command), null));
     }
 
     /// <summary>
@@ -59,23 +59,28 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     public IReadOnlyList<ClientCall> Begin(Instant now)
     {
         // Writes that may have been executed before are never batched, because only a call can handle that case.
-        for (var i = 0; i < _shards.Count && !inDoubt; i++)
+        if (!inDoubt)
         {
-            _shards[i].Begin(book, now);
+            foreach (var batch in _shards)
+            {
+                batch.Begin(book, now);
+            }
         }
 
+        // The writes of a batch that could not begin are sent as individual calls.
         _shards.RemoveAll(static shard => !shard.HasBegun);
         List<ClientCall>? calls = null;
-        foreach (ref var place in CollectionsMarshal.AsSpan(_places))
+        foreach (ref var entry in CollectionsMarshal.AsSpan(_entries))
         {
-            if (place.Shard is { HasBegun: false } shard)
+            if (entry.Shard is { HasBegun: false } shard)
             {
-                place.Call = new WriteCall(book, shard.RequestOf(place.Position), inDoubt);
+                entry.Call = new WriteCall(book, shard.RequestOf(entry.Position), inDoubt);
             }
 
-            if (place.Call is { } call)
+            if (entry.Call is { } call)
             {
-                (calls ??= []).Add(call);
+                calls ??= [];
+                calls.Add(call);
             }
         }
 
@@ -88,35 +93,37 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     /// </summary>
     public List<(ClientCall Call, Outcome Outcome)>? Answered()
     {
-        List<(ClientCall, Outcome)>? unended = null;
-        foreach (ref var place in CollectionsMarshal.AsSpan(_places))
+        List<(ClientCall, Outcome)>? unfinished = null;
+        foreach (ref var entry in CollectionsMarshal.AsSpan(_entries))
         {
-            if (place.Shard is not { HasBegun: true } shard)
+            if (entry.Shard is not { HasBegun: true } shard)
             {
                 continue;
             }
 
-            ref readonly var outcome = ref shard.Outcomes[place.Position];
+            ref readonly var outcome = ref shard.Outcomes[entry.Position];
+            var ticket = shard.TicketOf(entry.Position);
             if (Answers.SaidIn(in outcome) == Said.Result)
             {
-                shard.TicketOf(place.Position).End();
+                ticket.End();
             }
             else
             {
-                place.Call = WriteCall.AfterAttempt(book, shard.RequestOf(place.Position), in shard.Target, shard.TicketOf(place.Position));
-                (unended ??= []).Add((place.Call, outcome));
+                entry.Call = WriteCall.AfterAttempt(book, shard.RequestOf(entry.Position), in shard.Target, ticket);
+                unfinished ??= [];
+                unfinished.Add((entry.Call, outcome));
             }
         }
 
-        return unended;
+        return unfinished;
     }
 
     /// <summary>The outcome of a command. Valid once all calls have finished.</summary>
     /// <param name="number">Counts the commands from 0, in the order in which they were added.</param>
     public ref readonly Outcome OutcomeOf(int number)
     {
-        var place = _places[number];
-        return ref place.Call is { } call ? ref call.Outcome : ref place.Shard!.Outcomes[place.Position];
+        var entry = _entries[number];
+        return ref entry.Call is { } call ? ref call.Outcome : ref entry.Shard!.Outcomes[entry.Position];
     }
 
     private ShardBatch BatchOf(ShardId shard, int shards)
@@ -130,8 +137,8 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
         }
 
         // Preallocate for 1.5 times the commands that an even distribution would give this shard, which is usually enough.
-        var share = shards > 1 ? Math.Max(1, _places.Capacity * 3 / 2 / shards) : _places.Capacity;
-        _shards.Add(new ShardBatch(shard, terms.Forward, terms.Deadline, share));
+        var expectedWrites = shards > 1 ? Math.Max(1, _entries.Capacity * 3 / 2 / shards) : _entries.Capacity;
+        _shards.Add(new ShardBatch(shard, terms.Forward, terms.Deadline, expectedWrites));
         return _shards[^1];
     }
 }

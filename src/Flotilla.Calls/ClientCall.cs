@@ -72,7 +72,7 @@ public abstract class ClientCall
     {
         _attempt = _retryPolicy?.Next(Wanted) ?? Wanted;
         _target = _targets.Choose(in _attempt, _retryPolicy?.Hint ?? default, _retryPolicy?.Attempts ?? 0);
-        return _target.IsReachable ? Send(now) : Rest(now);
+        return _target.IsReachable ? Send(now) : WaitOrRedirect(now);
     }
 
     /// <summary>Processes the outcome of an attempt. If no reply will ever arrive, the host passes an indeterminate outcome.</summary>
@@ -84,19 +84,22 @@ public abstract class ClientCall
         }
 
         RetryPolicy.Note(in _target, in outcome);
-        if (Ends(in outcome) is { } end)
+        if (OutcomeInsteadOfRetry(in outcome) is { } end)
         {
             return End(in end, now);
         }
 
         // Without forwarding, check whether the request now belongs to another node. If so, the client is redirected without a pause.
-        if (!Wanted.Forward
-            && _targets.Choose(RetryPolicy.Next(Wanted), default, RetryPolicy.Attempts) is { Location: Location.Elsewhere } elsewhere)
+        if (!Wanted.Forward)
         {
-            _target = elsewhere;
+            var nextTarget = _targets.Choose(RetryPolicy.Next(Wanted), hint: default, RetryPolicy.Attempts);
+            if (nextTarget.Location == Location.Elsewhere)
+            {
+                _target = nextTarget;
+            }
         }
 
-        return Rest(now);
+        return WaitOrRedirect(now);
     }
 
     /// <summary>Returns the step that sends the attempt to the target, unless a prerequisite such as a session is missing.</summary>
@@ -108,7 +111,7 @@ public abstract class ClientCall
     private protected abstract Step? Judge(in Outcome outcome, Instant now);
 
     /// <summary>The second hook, after the retry policy has recorded the attempt: returns a final outcome, or null to retry.</summary>
-    private protected virtual Outcome? Ends(in Outcome outcome) => null;
+    private protected virtual Outcome? OutcomeInsteadOfRetry(in Outcome outcome) => null;
 
     /// <summary>The outcome that the client gets when the call stops retrying.</summary>
     private protected virtual Outcome GivenUp(in Outcome refusal) => refusal;
@@ -138,7 +141,7 @@ public abstract class ClientCall
     /// Handles a call that cannot be sent now. If another node would have to serve it but the client has disabled forwarding, the call ends
     /// with a redirect or a refusal. Otherwise it waits for newer routing information.
     /// </summary>
-    private protected virtual Step Rest(Instant now)
+    private protected virtual Step WaitOrRedirect(Instant now)
     {
         if (_target.Location == Location.Elsewhere)
         {
@@ -165,7 +168,8 @@ public abstract class ClientCall
         }
 
         WaitMs = Math.Min(RetryPolicy.NextPause(), Deadline.MsSince(now));
-        (News, WaitsForSession) = (RetryPolicy.News, false);
+        News = RetryPolicy.News;
+        WaitsForSession = false;
         return WaitMs > 0 ? Step.Wait : Next(now);
     }
 }

@@ -22,16 +22,17 @@ public static class PageMerger
     public static List<Record> Merge(IReadOnlyList<PagePart> pages, int limit, out ReadOnlyMemory<byte>? next)
     {
         var merged = new List<Record>(limit);
-        var indexes = new int[pages.Count];
-        var lastCoveredKey = EndOf(pages);
+        var nextIndexes = new int[pages.Count];
+        var lastCoveredKey = LastKeyCoveredByAll(pages);
         while (true)
         {
             // A k-way merge: find the page whose next record has the lowest key; -1 if all pages are used up.
             var lowestPage = -1;
             for (var i = 0; i < pages.Count; i++)
             {
-                indexes[i] = SkipOthers(pages[i], indexes[i]);
-                if (indexes[i] < pages[i].Page.Records.Count && (lowestPage < 0 || KeyAt(i).SequenceCompareTo(KeyAt(lowestPage)) < 0))
+                nextIndexes[i] = SkipOtherSlots(pages[i], nextIndexes[i]);
+                var hasRecordLeft = nextIndexes[i] < pages[i].Page.Records.Count;
+                if (hasRecordLeft && (lowestPage < 0 || KeyAt(i).SequenceCompareTo(KeyAt(lowestPage)) < 0))
                 {
                     lowestPage = i;
                 }
@@ -44,7 +45,7 @@ public static class PageMerger
                 return merged;
             }
 
-            var record = pages[lowestPage].Page.Records[indexes[lowestPage]];
+            var record = pages[lowestPage].Page.Records[nextIndexes[lowestPage]];
             if (merged.Count == limit)
             {
                 next = record.Key;
@@ -52,21 +53,27 @@ public static class PageMerger
             }
 
             merged.Add(record);
-            indexes[lowestPage]++;
+            nextIndexes[lowestPage]++;
         }
 
-        ReadOnlySpan<byte> KeyAt(int page) => pages[page].Page.Records[indexes[page]].Key.Span;
+        ReadOnlySpan<byte> KeyAt(int page) => pages[page].Page.Records[nextIndexes[page]].Key.Span;
     }
 
     // The last key that every page covers; null if all pages reach the end. A page that has more holds at least one record.
-    private static ReadOnlyMemory<byte>? EndOf(IReadOnlyList<PagePart> pages)
+    private static ReadOnlyMemory<byte>? LastKeyCoveredByAll(IReadOnlyList<PagePart> pages)
     {
         ReadOnlyMemory<byte>? lastCoveredKey = null;
         foreach (var (page, _) in pages)
         {
-            if (page.More && (lastCoveredKey is not { } least || page.Records[^1].Key.Span.SequenceCompareTo(least.Span) < 0))
+            if (!page.More)
             {
-                lastCoveredKey = page.Records[^1].Key;
+                continue;
+            }
+
+            var lastKey = page.Records[^1].Key;
+            if (lastCoveredKey is not { } lowest || lastKey.Span.SequenceCompareTo(lowest.Span) < 0)
+            {
+                lastCoveredKey = lastKey;
             }
         }
 
@@ -74,9 +81,15 @@ public static class PageMerger
     }
 
     // Advances an index past the records whose slots are not to be used from this page.
-    private static int SkipOthers(in PagePart part, int index)
+    private static int SkipOtherSlots(in PagePart part, int index)
     {
-        while (part.Slots is { } slots && index < part.Page.Records.Count && !slots.Contains(Slot.Of(part.Page.Records[index].Key.Span)))
+        if (part.Slots is not { } slots)
+        {
+            return index;
+        }
+
+        var records = part.Page.Records;
+        while (index < records.Count && !slots.Contains(Slot.Of(records[index].Key.Span)))
         {
             index++;
         }

@@ -27,21 +27,25 @@ public sealed class ReadCall : ClientCall
     private protected override Step? Judge(in Outcome outcome, Instant now)
     {
         var verdict = Verdicts.Of(Naming.Read, Answers.SaidIn(in outcome), inDoubt: false);
-        return verdict == Verdict.Answer && (!_isFallback || outcome.Mode == ShardMode.Async) ? End(in outcome, now) : null;
+        var isTooStale = _isFallback && outcome.Mode != ShardMode.Async;
+        return verdict == Verdict.Answer && !isTooStale ? End(in outcome, now) : null;
     }
 
-    private protected override Outcome? Ends(in Outcome outcome)
+    private protected override Outcome? OutcomeInsteadOfRetry(in Outcome outcome)
     {
         _hasMetFullDisk |= outcome.Code == ResultCode.NoSpace;
 
         // Once all voters were tried, attempts alternate between the fallback and a normal read, in case the shard has left mode async.
-        _isFallback = !_isFallback && _hasMetFullDisk && RetryPolicy.Attempts >= Target.Route!.EpochVoters.Count;
+        var lastWasNormalRead = !_isFallback;
+        _isFallback = lastWasNormalRead && _hasMetFullDisk && HasTriedAllVoters();
         Wanted = Wanted with { Stale = _isStale || _isFallback };
         return null;
     }
 
     // A page of a shard that has no route any more is empty: the shard has retired, and has no records.
-    private protected override Step Rest(Instant now) => Wanted.Page is not null && Target.Route is null
+    private protected override Step WaitOrRedirect(Instant now) => Wanted.Page is not null && Target.Route is null
         ? End(new Outcome(default, new ScanPage(ResultCode.Ok, [], More: false), default, null), now)
-        : base.Rest(now);
+        : base.WaitOrRedirect(now);
+
+    private bool HasTriedAllVoters() => RetryPolicy.Attempts >= Target.Route!.EpochVoters.Count;
 }

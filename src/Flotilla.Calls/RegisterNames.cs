@@ -17,8 +17,8 @@ namespace Flotilla.Calls;
 /// replica one more round trip.</para>
 /// <para><b>After its epoch has ended,</b> nobody can tell whether a write in doubt was stored. The call reports this once it has asked all
 /// voters.</para>
-/// <para>Registers do not support conditions and increments. These are sent in a form that never enters a log either, so their refusal is
-/// definite.</para>
+/// <para>The leaderless modes do not support conditional writes and increments. Such a write is sent as a register write all the same,
+/// which no Raft log executes either. So when it is refused, it is certain that nothing was written.</para>
 /// </remarks>
 internal static class RegisterNames
 {
@@ -32,7 +32,7 @@ internal static class RegisterNames
             : command with { WriteIdentity = new WriteIdentity.ByRegister(name) };
 
     /// <summary>The name under which an attempt may have been stored; null if unknown, because this process is about to exit.</summary>
-    public static RegisterName? NameOf(WriteIdentity? once, in Outcome outcome) => once switch
+    public static RegisterName? NameOf(WriteIdentity? identity, in Outcome outcome) => identity switch
     {
         WriteIdentity.SameWrite same => same.Name,
         WriteIdentity.ByRegister { Name: { } given } => given,

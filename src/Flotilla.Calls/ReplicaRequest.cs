@@ -56,7 +56,10 @@ public readonly record struct Outcome(CommandResult Result, ScanPage? Page, Node
     /// <summary>The value comes from a cache that evicts, so this outcome may soon be all that keeps it in memory.</summary>
     public bool IsEvictable { get; init; }
 
-    /// <summary>The value occupies memory of its own. A cache shares only long values, and only until it evicts them.</summary>
+    /// <summary>
+    /// The value counts as memory that this outcome holds: a short value is a copy, and an evictable one may outlive its place in the
+    /// cache. Only a long value that stays in the cache is shared with the cache.
+    /// </summary>
     public bool OwnsValue => IsEvictable || Result.Value.Length is > 0 and < Data.Record.LongBytes;
 
     /// <summary>An outcome that has only a result code and a message.</summary>

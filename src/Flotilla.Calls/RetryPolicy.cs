@@ -24,18 +24,20 @@ internal sealed class RetryPolicy
     private const double MaxMovePauseMs = 20;
     private const double MovePauseGrowth = 1.3;
 
-    private double _pauseMs = MinPauseMs;
+    private double _backoffMs = MinPauseMs;
     private double _movePauseMs = MinMovePauseMs;
     private SlotEpoch _movedAt; // The slot epoch (count of moves) of the last redirect that was followed.
     private double? _waitMs; // The pause before the next attempt; null for exponential backoff.
-    private string? _why; // Why the last attempt failed.
+    private string? _lastFailure; // Why the last attempt failed.
     private bool _isMoving; // The last attempt failed because the slot is moving or has moved.
     private IRoute? _route;
     private int _votersTried; // The number of voters tried in a row, without a pause.
     private int _repliesWithoutSpace; // The number of consecutive replies that reported no free space for the write.
-    private bool? _asOpen; // Whether an epoch is open according to a replica; null if none has contradicted the table.
-    private bool _wasOpen; // Whether the routing table showed an open epoch when a replica last reported the other mode.
-    private int _modeSwitches; // How often a replica has reported the other mode.
+
+    // A replica may reply that the shard is not in the mode that the attempt assumed. The two flags below apply only after such a reply.
+    private int _modeSwitches; // The number of such replies.
+    private bool _replicaReportedOpen; // Whether an epoch is open according to the last such reply.
+    private bool _tableShowedOpen; // Whether the routing table showed an open epoch at the time of that reply.
 
     /// <summary>The number of attempts so far, including those for which there was no target.</summary>
     public int Attempts { get; private set; }
@@ -53,7 +55,7 @@ internal sealed class RetryPolicy
     public ShardId Moved { get; private set; }
 
     /// <summary>Every voter of the register epoch has reported that it has no free space for the write.</summary>
-    public bool NobodyHasSpace => _repliesWithoutSpace > 0 && _repliesWithoutSpace >= VotersOf(_route!);
+    public bool NobodyHasSpace => _repliesWithoutSpace > 0 && _repliesWithoutSpace >= VoterCountOf(_route!);
 
     /// <summary>
     /// The next attempt of a call. It follows the key's slot to its new shard, and uses the mode that the shard reported.
@@ -61,9 +63,12 @@ internal sealed class RetryPolicy
     public ReplicaRequest Next(in ReplicaRequest request)
     {
         // The mode that a replica reported overrides the routing table, until the table shows another mode than it did then.
-        var asOpen = _asOpen is not null && IsOpen(_route) == _wasOpen ? _asOpen : null;
+        var overridesTable = _modeSwitches > 0 && IsOpen(_route) == _tableShowedOpen;
+        bool? asOpen = overridesTable ? _replicaReportedOpen : null;
         var next = asOpen == request.AsOpen ? request : request with { AsOpen = asOpen };
-        return next.Shard == default && Moved != default ? next with { Shard = Moved } : next;
+
+        var followsRedirect = next.Shard == default && Moved != default;
+        return followsRedirect ? next with { Shard = Moved } : next;
     }
 
     /// <summary>Records the outcome of an attempt, and derives the target and pause of the next one.</summary>
@@ -90,15 +95,18 @@ internal sealed class RetryPolicy
         {
             // Another voter may succeed, so try it at once, and pause only after each voter was tried.
             Hint = default;
-            _votersTried = (_votersTried + 1) % Math.Max(VotersOf(target.Route!), 1);
+            _votersTried = (_votersTried + 1) % Math.Max(VoterCountOf(target.Route!), 1);
             var hasTriedAll = _votersTried == 0;
             CountAttempt(target, outcome.Detail, waitMs: hasTriedAll ? null : 0);
             return;
         }
 
-        // An answer that names another leader than we knew is worth one attempt at once.
+        // A reply that names another leader than the presumed one is worth an immediate attempt. Two hints in a row are not followed,
+        // so that nodes which name each other can't keep the call retrying without a pause.
         var reported = outcome.Leader;
-        Hint = Hint.IsNone && !reported.IsNone && reported != target.Leader ? reported : default;
+        var namesOtherLeader = !reported.IsNone && reported != target.Leader;
+        var hasFollowedHint = !Hint.IsNone;
+        Hint = namesOtherLeader && !hasFollowedHint ? reported : default;
         var why = outcome.Code == ResultCode.Locked ? StepCall.KeyIsLocked : outcome.Detail;
         CountAttempt(target, why, waitMs: Hint.IsNone ? target.WaitMs : 0);
     }
@@ -110,8 +118,8 @@ internal sealed class RetryPolicy
     public void NoteOtherMode(in Target target, string? why)
     {
         Hint = default;
-        _wasOpen = IsOpen(target.Route);
-        _asOpen = !target.IsOpen;
+        _tableShowedOpen = IsOpen(target.Route);
+        _replicaReportedOpen = !target.IsOpen;
         _modeSwitches++;
         CountAttempt(target, why ?? $"shard {target.Route!.Shard} was between two modes", waitMs: _modeSwitches == 1 ? 0 : null);
     }
@@ -127,8 +135,8 @@ internal sealed class RetryPolicy
     /// <summary>How long to wait for newer routing information than the last attempt had, in milliseconds; 0 to retry at once.</summary>
     public double NextPause()
     {
-        var ms = _waitMs ?? _pauseMs;
-        _pauseMs = Math.Min(_pauseMs * 2, MaxPauseMs);
+        var ms = _waitMs ?? _backoffMs;
+        _backoffMs = Math.Min(_backoffMs * 2, MaxPauseMs);
         return ms;
     }
 
@@ -145,12 +153,13 @@ internal sealed class RetryPolicy
 
         if (IsOpen(_route) && _route is { } open)
         {
-            var (mode, voters) = (ShardModes.NameOf(open.Mode), string.Join(", ", open.EpochVoters));
-            var silent = $"shard {open.Shard} is in mode {mode}, and not enough of its voters ({voters}) answered";
-            return OutOfTime(_why ?? silent, default);
+            var mode = ShardModes.NameOf(open.Mode);
+            var voters = string.Join(", ", open.EpochVoters);
+            var tooFewAnswered = $"shard {open.Shard} is in mode {mode}, and not enough of its voters ({voters}) answered";
+            return OutOfTime(_lastFailure ?? tooFewAnswered, default);
         }
 
-        return OutOfTime(_route, _why);
+        return OutOfTime(_route, _lastFailure);
     }
 
     /// <summary>The outcome of a call whose deadline has passed with nothing written, for a shard that is not in a register mode.</summary>
@@ -183,7 +192,7 @@ internal sealed class RetryPolicy
 
     private static bool IsOpen(IRoute? route) => route is { EpochVoters.Count: > 0 };
 
-    private static int VotersOf(IRoute route) => Math.Max(route.EpochVoters.Count, route.Voters.Count);
+    private static int VoterCountOf(IRoute route) => Math.Max(route.EpochVoters.Count, route.Voters.Count);
 
     // Follows a redirect. Returns true if the outcome names a shard that got the slot later than any shard named before.
     private bool TryFollowRedirect(in Outcome outcome)
@@ -195,7 +204,11 @@ internal sealed class RetryPolicy
             return true;
         }
 
-        Moved = outcome.Code == ResultCode.NotOwner ? default : Moved;
+        if (outcome.Code == ResultCode.NotOwner)
+        {
+            Moved = default; // This shard neither has the slot nor knows a newer owner, so go back to the routing table.
+        }
+
         return false;
     }
 
@@ -212,7 +225,7 @@ internal sealed class RetryPolicy
         Attempts++;
         News = target.News;
         _route = target.Route;
-        _why = why;
+        _lastFailure = why;
         _waitMs = waitMs;
     }
 }

@@ -19,7 +19,7 @@ public sealed class ShardBatch
     private Outcome[] _outcomes = [];
     private Target _target;
     private WriteSession? _session;
-    private int _unnamed; // The number of writes that need a sequence number.
+    private int _writesWithoutName; // The number of writes that need a sequence number.
     private bool _hasRegisterNames; // A write has an identity for the leaderless modes, which only a call of its own can handle.
 
     internal ShardBatch(ShardId shard, bool forwards, Instant deadline, int expected)
@@ -50,7 +50,7 @@ public sealed class ShardBatch
     /// <summary>Adds a write, and returns its position.</summary>
     internal int Add(in Command write)
     {
-        _unnamed += write.WriteIdentity is null ? 1 : 0;
+        _writesWithoutName += write.WriteIdentity is null ? 1 : 0;
         _hasRegisterNames |= write.WriteIdentity is not (null or WriteIdentity.ByKey);
         _commands.Add(write);
         return _commands.Count - 1;
@@ -63,14 +63,15 @@ public sealed class ShardBatch
     internal void Begin(SessionBook book, Instant now)
     {
         _target = book.Targets.Choose(RequestOf(0), default, attempt: 0);
-        if (_hasRegisterNames || !_target.IsReachable || _target.IsOpen || _target.Route!.Shard != Shard)
+        var reachesLogOfShard = _target.IsReachable && !_target.IsOpen && _target.Route!.Shard == Shard;
+        if (_hasRegisterNames || !reachesLogOfShard)
         {
             return;
         }
 
-        if (_unnamed > 0)
+        if (_writesWithoutName > 0)
         {
-            _session = book.Of(Shard).WithSpaceFor(_unnamed, now);
+            _session = book.Of(Shard).WithSpaceFor(_writesWithoutName, now);
             if (_session is null)
             {
                 return;

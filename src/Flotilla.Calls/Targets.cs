@@ -33,13 +33,13 @@ public sealed class Targets(ICluster cluster) : ITargets
             return new Target(Location.Nowhere, null, default) { News = tableNews, TableNews = tableNews, WaitMs = double.MaxValue };
         }
 
-        var (knownLeader, news) = route.Leader;
-        var isOpen = request.AsOpen ?? route.EpochVoters.Count > 0; // Whether the shard is in a leaderless mode.
+        var (knownLeader, leaderNews) = route.Leader;
+        var isLeaderless = request.AsOpen ?? (route.EpochVoters.Count > 0);
         var leader = hint.IsNone ? knownLeader : hint;
-        var target = isOpen ? _voters.Choose(request, route, attempt) : OfLog(request, route, leader, attempt);
+        var target = isLeaderless ? _voters.Choose(request, route, attempt) : ChooseForRaftLog(request, route, leader, attempt);
 
         // If the table has changed meanwhile, it may have replaced the route, whose change notification would then never fire.
-        return target with { News = ReferenceEquals(tableNews, cluster.News) ? news : tableNews, TableNews = tableNews };
+        return target with { News = ReferenceEquals(tableNews, cluster.News) ? leaderNews : tableNews, TableNews = tableNews };
     }
 
     /// <summary>
@@ -62,7 +62,7 @@ public sealed class Targets(ICluster cluster) : ITargets
     /// Chooses the target for a shard that uses its Raft log. In order of preference: the local replica, the tail of a chain (for reads),
     /// the leader, or another voter that relays the call.
     /// </summary>
-    private Target OfLog(in ReplicaRequest request, IRoute route, NodeId leader, int attempt)
+    private Target ChooseForRaftLog(in ReplicaRequest request, IRoute route, NodeId leader, int attempt)
     {
         if (RunsHere(request, route, leader, attempt))
         {
@@ -78,7 +78,8 @@ public sealed class Targets(ICluster cluster) : ITargets
             return new Target(Location.Elsewhere, route, MayLead(route, leader) ? leader : default);
         }
 
-        if (!request.NeedsLeader && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
+        var isFirstAttemptOfRead = !request.NeedsLeader && attempt == 0;
+        if (isFirstAttemptOfRead && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
         {
             return new Target(Location.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, TimeoutMs = TailTimeoutMs };
         }
@@ -88,7 +89,8 @@ public sealed class Targets(ICluster cluster) : ITargets
             return new Target(Location.There, route, leader);
         }
 
-        if ((request.Stale || attempt > 0) && AnotherOf(route, leader) is { IsNone: false } other)
+        // The leader is unknown or unreachable. Another voter can answer a stale read at once, and can relay the retry of any other call.
+        if ((request.Stale || attempt > 0) && AnotherVoterOf(route, leader) is { IsNone: false } other)
         {
             // If no leader is known, that node may be the previous leader, which stopped responding. So the attempt ends when another node
             // leads.
@@ -122,9 +124,14 @@ public sealed class Targets(ICluster cluster) : ITargets
             return true;
         }
 
+        if (request.NeedsLeader || !request.Forward || route.IsCatchingUpHere)
+        {
+            return false;
+        }
+
         // A follower gets its read index from the leader. If it could not, the next attempt goes to the leader itself. So attempts
         // alternate between this replica and the leader. While no leader is known, only the first attempt runs here.
-        return !request.NeedsLeader && request.Forward && !route.IsCatchingUpHere && (leader.IsNone ? attempt == 0 : attempt % 2 == 0);
+        return leader.IsNone ? attempt == 0 : attempt % 2 == 0;
     }
 
     /// <summary>
@@ -139,7 +146,7 @@ public sealed class Targets(ICluster cluster) : ITargets
     /// <summary>
     /// A reachable voter other than the leader and this node, or none. Any replica can serve a stale read or relay a call.
     /// </summary>
-    private NodeId AnotherOf(IRoute route, NodeId leader)
+    private NodeId AnotherVoterOf(IRoute route, NodeId leader)
     {
         foreach (var voter in route.Voters)
         {

@@ -24,7 +24,7 @@ internal sealed class VoterTargets(ICluster cluster)
     /// <summary>Chooses the voter for an attempt.</summary>
     public Target Choose(in ReplicaRequest request, IRoute route, int attempt)
     {
-        // The routing table may not show the epoch yet. Its voters are then those of the shard.
+        // The routing table may not show yet that the shard is in a leaderless mode. The voters of its Raft group are used then.
         var voters = route.EpochVoters is { Count: > 0 } known ? known : route.Voters;
         var isVoterHere = route.IsHere && voters.Contains(cluster.Self);
 
@@ -34,9 +34,14 @@ internal sealed class VoterTargets(ICluster cluster)
             return Here(route);
         }
 
-        var index = (request.Command.Key.IsEmpty ? route.Shard.Value : Slot.Of(request.Command.Key.Span).Value) + attempt;
+        var firstIndex = request.Command.Key.IsEmpty ? route.Shard.Value : Slot.Of(request.Command.Key.Span).Value;
+        var index = firstIndex + attempt;
         var other = Reachable(voters, index, alsoSuspects: false);
-        other = other.IsNone ? Reachable(voters, index, alsoSuspects: true) : other;
+        if (other.IsNone)
+        {
+            other = Reachable(voters, index, alsoSuspects: true);
+        }
+
         if (!request.Forward)
         {
             return new Target(Location.Elsewhere, route, other) { IsOpen = true };
@@ -74,10 +79,17 @@ internal sealed class VoterTargets(ICluster cluster)
         var skip = count == 0 ? 0 : index % count;
         foreach (var voter in voters)
         {
-            if (MayQuery(voter, alsoSuspects) && skip-- == 0)
+            if (!MayQuery(voter, alsoSuspects))
+            {
+                continue;
+            }
+
+            if (skip == 0)
             {
                 return voter;
             }
+
+            skip--;
         }
 
         return default;

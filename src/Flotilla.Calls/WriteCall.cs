@@ -33,9 +33,9 @@ public sealed class WriteCall : ClientCall
     /// </summary>
     private const double ClockSkewMs = 50_000;
 
-    private const string TooMany =
+    private const string TooManyWritesMessage =
         "too many writes of this process wait for answers of the shard; nothing was written, try again a little later";
-    private const string Forgotten =
+    private const string ResultForgottenMessage =
         "an attempt ended without an answer, and the shard no longer has its result: it was written once or not at all";
 
     private readonly SessionBook _book;
@@ -90,8 +90,8 @@ public sealed class WriteCall : ClientCall
     /// <param name="ticket">Its place in a session, which the call will end; default if it has an idempotency key.</param>
     internal static WriteCall AfterAttempt(SessionBook book, in ReplicaRequest attempt, in Target target, Ticket ticket)
     {
-        var ofClient = ticket.Session is null ? attempt : attempt with { Command = attempt.Command with { WriteIdentity = null } };
-        var call = new WriteCall(book, in ofClient)
+        var original = ticket.Session is null ? attempt : attempt with { Command = attempt.Command with { WriteIdentity = null } };
+        var call = new WriteCall(book, in original)
         {
             Wanted = attempt,
             _needsSession = false,
@@ -122,9 +122,9 @@ public sealed class WriteCall : ClientCall
             NameForModeOf(Target);
         }
 
-        if (_needsSession && TakeSession(now) is { } other)
+        if (_needsSession && TakeSession(now) is { } stepInstead)
         {
-            return other;
+            return stepInstead;
         }
 
         return Retry();
@@ -137,7 +137,8 @@ public sealed class WriteCall : ClientCall
         // In a register mode the first attempt may only have requested a name. Now send the write under that name.
         if (!IsNamedByClient && identity is WriteIdentity.NameWanted && outcome.Result.DrawnName is { } drawn)
         {
-            (_name, _namedAt) = (drawn, Target.Route!.Shard);
+            _name = drawn;
+            _namedAt = Target.Route!.Shard;
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Location) };
             return Retry();
         }
@@ -161,7 +162,7 @@ public sealed class WriteCall : ClientCall
             case Verdict.Anew when IsNamedByClient:
                 return End(in outcome, now);
             case Verdict.InDoubt when identity is WriteIdentity.ByRegister && RegisterNames.NameOf(identity, in outcome) is null:
-                return End(in outcome, now);
+                return End(in outcome, now); // Without the name of the attempt, a retry would be a second write.
             case Verdict.InDoubt:
                 _doubt ??= outcome.Detail ?? "an attempt ended without an answer";
                 Wanted = AsRetry(identity, in outcome);
@@ -169,10 +170,8 @@ public sealed class WriteCall : ClientCall
             case Verdict.Anew:
                 BeginAnew(said);
                 return null;
-            case Verdict.Lost when Target.IsOpen && ++_votersWithoutResult < Target.Route!.Voters.Count:
-                return null; // The next voter may still know the result, until it ends the epoch too.
             case Verdict.Lost:
-                return End(Calls.Outcome.Of(ResultCode.SessionExpired, $"{Forgotten}: {_doubt}", outcome.Leader), now);
+                return AskNextVoterOrGiveUp(in outcome, now);
 
             // An origin of 0 means that the write has not followed its slot, so the session is at this shard.
             case Verdict.Close when identity is WriteIdentity.InSession { Origin.Value: 0 }:
@@ -184,7 +183,7 @@ public sealed class WriteCall : ClientCall
         }
     }
 
-    private protected override Outcome? Ends(in Outcome outcome) =>
+    private protected override Outcome? OutcomeInsteadOfRetry(in Outcome outcome) =>
         _doubt is null && RetryPolicy.NobodyHasSpace ? Calls.Outcome.Of(ResultCode.Overloaded, outcome.Detail, outcome.Leader) : null;
 
     // With an attempt in doubt, a refusal would wrongly tell the client that nothing was written.
@@ -197,6 +196,21 @@ public sealed class WriteCall : ClientCall
         _ticket.End();
         Ended?.Invoke(outcome, now);
         return base.End(in outcome, now);
+    }
+
+    /// <summary>Handles a replica that no longer has the result of a write in doubt. Returns null to ask another voter.</summary>
+    private Step? AskNextVoterOrGiveUp(in Outcome outcome, Instant now)
+    {
+        if (Target.IsOpen)
+        {
+            _votersWithoutResult++;
+            if (_votersWithoutResult < Target.Route!.Voters.Count)
+            {
+                return null; // The next voter may still know the result, until it ends the epoch too.
+            }
+        }
+
+        return End(Calls.Outcome.Of(ResultCode.SessionExpired, $"{ResultForgottenMessage}: {_doubt}", outcome.Leader), now);
     }
 
     private void ExtendIdempotencyKey(Instant now)
@@ -223,7 +237,7 @@ public sealed class WriteCall : ClientCall
 
         if (_command is not { WriteIdentity: null, NamesKey: true })
         {
-            return;
+            return; // Only a write of a key that the client has not named can switch between the log and the registers.
         }
 
         if (target.IsOpen)
@@ -262,13 +276,15 @@ public sealed class WriteCall : ClientCall
         switch (sessions.Take(now, out _ticket))
         {
             case TicketAnswer.Full:
-                return End(Calls.Outcome.OfFullQueue(TooMany, Target.Leader), now);
+                return End(Calls.Outcome.OfFullQueue(TooManyWritesMessage, Target.Leader), now);
             case TicketAnswer.Opening when now >= Deadline:
                 return End(RetryPolicy.OutOfTime(Target.Route, sessions.LastRefusal), now);
             case TicketAnswer.Opening:
                 // The target may change before the session is open.
                 _awaited = (sessions, sessions.Openings);
-                (WaitMs, News, WaitsForSession) = (Deadline.MsSince(now), Target.TableNews, true);
+                WaitMs = Deadline.MsSince(now);
+                News = Target.TableNews;
+                WaitsForSession = true;
                 return Step.Wait;
             default:
                 _needsSession = false;
@@ -302,7 +318,8 @@ public sealed class WriteCall : ClientCall
         }
 
         _closing?.End();
-        (_closing, _name) = (null, null);
+        _closing = null;
+        _name = null;
         DropName();
         Wanted = Wanted with { Shard = _isBound ? Wanted.Shard : default };
     }

@@ -22,7 +22,7 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
 
     private readonly Dictionary<ShardId, ShardSessions> _byShard = [];
     private readonly Queue<ClientCall> _due = [];
-    private SplitMix64 _chance = new(seed);
+    private SplitMix64 _random = new(seed);
     private bool _closed;
 
     /// <summary>Chooses where attempts are sent.</summary>
@@ -68,11 +68,15 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
 
     /// <summary>Queues a call that closes a session at its shard.</summary>
     internal void Close(WriteSession session, Instant deadline, Action<Outcome> ended) =>
-        Add(Command.CloseSession(session.Id), session.Shard, deadline, (outcome, _) => ended(outcome));
+        EnqueueCall(Command.CloseSession(session.Id), session.Shard, deadline, (outcome, _) => ended(outcome));
 
     private void Open(ShardSessions sessions, Instant now) =>
-        Add(Command.OpenSession(), sessions.Shard, now.PlusMs(openingMs), (outcome, end) => sessions.Opened(in outcome, ref _chance, end));
+        EnqueueCall(
+            Command.OpenSession(),
+            sessions.Shard,
+            now.PlusMs(openingMs),
+            (outcome, end) => sessions.Opened(in outcome, ref _random, end));
 
-    private void Add(Command command, ShardId shard, Instant deadline, Action<Outcome, Instant> ended) =>
+    private void EnqueueCall(Command command, ShardId shard, Instant deadline, Action<Outcome, Instant> ended) =>
         _due.Enqueue(new WriteCall(this, new ReplicaRequest(command, shard, Stale: false, Forward: true, deadline)) { Ended = ended });
 }

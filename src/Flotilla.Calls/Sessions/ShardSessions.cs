@@ -57,7 +57,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     private readonly List<WriteSession> _sessions = [];
     private WriteSession? _current;
     private bool _isOpening;
-    private Instant _plainUntil; // Until this time, writes that find no session are sent without one.
+    private Instant _sessionlessUntil; // Until this time, writes that find no session are sent without one.
     private bool _closed;
 
     /// <summary>The shard.</summary>
@@ -69,7 +69,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     /// <summary>A message for the client that says why the last session could not be opened; null if it was opened.</summary>
     public string? LastRefusal { get; private set; }
 
-    /// <summary>The last request to open a session found the shard in a register mode, in which its log opens no sessions.</summary>
+    /// <summary>The last request to open a session found the shard in a leaderless mode, which has no sessions.</summary>
     public bool IsInOtherMode { get; private set; }
 
     /// <summary>Assigns a write a session and a sequence number, if possible.</summary>
@@ -82,12 +82,12 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         }
 
         ticket = default;
-        if (_closed || now < _plainUntil)
+        if (_closed || now < _sessionlessUntil)
         {
             return TicketAnswer.Plain;
         }
 
-        Open(now);
+        OpenIfAllowed(now);
         return _isOpening ? TicketAnswer.Opening : TicketAnswer.Full;
     }
 
@@ -97,9 +97,10 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         if (_current is not null && _current.Fits(writes))
         {
             // Open the next session before it is needed: if these writes fill half of the window, and no other session has much free space.
-            if (!_current.Fits(writes + (window / 2) + 1) && !_sessions.Exists(IsSpare))
+            var isHalfFull = !_current.Fits(writes + (window / 2) + 1);
+            if (isHalfFull && !_sessions.Exists(IsSpare))
             {
-                Open(now);
+                OpenIfAllowed(now);
             }
 
             return _current;
@@ -122,7 +123,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     {
         if (_sessions.Count == 0)
         {
-            Open(now);
+            OpenIfAllowed(now);
         }
     }
 
@@ -137,9 +138,9 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     public IReadOnlyList<WriteSession> Close()
     {
         _closed = true;
-        var left = _sessions.ToArray();
-        Array.ForEach(left, Forget);
-        return left;
+        var openSessions = _sessions.ToArray();
+        Array.ForEach(openSessions, Forget);
+        return openSessions;
     }
 
     /// <summary>Processes the outcome of a request to open a session.</summary>
@@ -162,16 +163,21 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
                 // The shard can't execute writes now either. Each write keeps requesting a session until its own deadline.
                 break;
             default:
-                _plainUntil = now.PlusMs(PlainMs);
+                _sessionlessUntil = now.PlusMs(PlainMs);
                 break;
         }
     }
 
     private bool IsSpare(WriteSession session) => session != _current && session.HasCapacity;
 
-    private void Open(Instant now)
+    private void OpenIfAllowed(Instant now)
     {
-        if (!_isOpening && !_closed && _sessions.Count < MaxSessions && now >= _plainUntil)
+        if (_isOpening || _closed)
+        {
+            return;
+        }
+
+        if (_sessions.Count < MaxSessions && now >= _sessionlessUntil)
         {
             _isOpening = true;
             open(this, now);

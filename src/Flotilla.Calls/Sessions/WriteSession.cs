@@ -29,7 +29,7 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
     private readonly ulong[] _answered = new ulong[(window / WordBits) + 2];
     private ulong _next = first;
     private ulong _mark = first;
-    private int _open;
+    private int _open; // The number of writes that have begun and are not answered yet.
 
     /// <summary>The shard.</summary>
     public ShardId Shard => shard;
@@ -77,15 +77,16 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
             ref var word = ref _answered[WordOf(_mark)];
             var bit = (int)(_mark % WordBits);
 
-            // `run` is the number of consecutive set bits from the mark's bit on. They are cleared below, for the next turn of the ring.
-            var run = Math.Min(BitOperations.TrailingZeroCount(~(word >> bit)), WordBits - bit);
-            if (run == 0)
+            var answeredInARow = Math.Min(BitOperations.TrailingZeroCount(~(word >> bit)), WordBits - bit);
+            if (answeredInARow == 0)
             {
                 return;
             }
 
-            word &= ~((run == WordBits ? ulong.MaxValue : (1UL << run) - 1) << bit);
-            _mark += (ulong)run;
+            // Clear the bits that the mark passes, so that later sequence numbers can reuse them.
+            var passedBits = answeredInARow == WordBits ? ulong.MaxValue : (1UL << answeredInARow) - 1;
+            word &= ~(passedBits << bit);
+            _mark += (ulong)answeredInARow;
         }
     }
 

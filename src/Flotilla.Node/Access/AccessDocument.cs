@@ -24,7 +24,7 @@ internal sealed record AccessDocument
     /// </summary>
     public IReadOnlyDictionary<string, long>? Revoked { get; init; }
 
-    /// <summary>Only in page 0: the last completed backup. Every process knows this document, and no key or digest includes it.</summary>
+    /// <summary>Only in page 0: the last completed backup. It is kept here because every process knows this document.</summary>
     public StoredBackup? LastBackup { get; init; }
 
     /// <summary>Only in page 0. Read it with <see cref="BegunBackups"/>, since earlier releases do not update it.</summary>
@@ -70,8 +70,9 @@ internal sealed record AccessDocument
     /// </summary>
     public AccessDocument WithComplete(StoredBackup backup, string? replaces, string? folder)
     {
-        var present = LastBackup?.Series;
-        var series = present is null || present == replaces ? backup.Series ?? present : present;
+        var currentSeries = LastBackup?.Series;
+        var takesNewSeries = currentSeries is null || currentSeries == replaces;
+        var series = takesNewSeries ? (backup.Series ?? currentSeries) : currentSeries;
         var page = backup.Id is null ? this : WithBegun(backup.Id, folder);
         return page with { LastBackup = backup with { Series = series } };
     }

@@ -13,7 +13,7 @@ namespace Flotilla.Node.Access;
 /// a user moves to its own page when it is changed. Each page that a change touches is replaced as a whole.</para>
 /// </summary>
 /// <param name="rules">The version that the change is based on.</param>
-/// <param name="hasPages">See <see cref="IAccess.HasPages"/>.</param>
+/// <param name="hasPages">The cluster's format level allows several pages. Otherwise everything is in page 0.</param>
 internal sealed class AccessEdit(AccessRules rules, bool hasPages)
 {
     /// <summary>The maximum size of all users together, including space for a second token each: about 10,000 users.</summary>
@@ -38,9 +38,12 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     public void Put(StoredUser user)
     {
         var page = PageFor(user.Name);
-        var isHere = UserIn(page, user.Name) is not null;
-        var users = this[page].Users.Select(other => other.Name == user.Name ? user : other);
-        this[page] = this[page] with { Users = isHere ? [.. users] : [.. users, user] };
+        var users = this[page].Users;
+        var exists = UserIn(page, user.Name) is not null;
+        this[page] = this[page] with
+        {
+            Users = exists ? [.. users.Select(other => other.Name == user.Name ? user : other)] : [.. users, user],
+        };
         if (page != 0)
         {
             RemoveFrom(0, user.Name);
@@ -127,8 +130,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
             return pages[0].Content;
         }
 
-        return AccessPages.Write(
-            [.. pages.Select(page => AccessPage.Of(page.Number, (rules.State.Pages[page.Number]?.Version ?? 0) + 1, page.Content))]);
+        return AccessPages.Write([.. pages.Select(page => AccessPage.Of(page.Number, NextVersionOf(page.Number), page.Content))]);
     }
 
     private int MaxTotalBytes => hasPages ? MaxBytes : DescriptorCodec.MaxAccess;
@@ -142,28 +144,28 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     // A change that needs no more space than before always fits. That includes a user's second token, whose space is reserved.
     private bool HasCapacity((int Number, byte[] Content)[] pages)
     {
-        var before = 0;
-        var after = 0;
+        var changedBytesBefore = 0;
+        var changedBytesAfter = 0;
         foreach (var (number, content) in pages)
         {
-            var had = rules[number].NeededBytes;
-            var needs = UserPage.NeededBytesOf(this[number], content.Length);
-            if (needs > had && needs > MaxPageBytes)
+            var pageBytesBefore = rules[number].NeededBytes;
+            var pageBytesAfter = UserPage.NeededBytesOf(this[number], content.Length);
+            if (pageBytesAfter > pageBytesBefore && pageBytesAfter > MaxPageBytes)
             {
                 return false;
             }
 
-            before += had;
-            after += needs;
+            changedBytesBefore += pageBytesBefore;
+            changedBytesAfter += pageBytesAfter;
         }
 
-        if (after <= before)
+        if (changedBytesAfter <= changedBytesBefore)
         {
             return true;
         }
 
         var totalBefore = Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].NeededBytes);
-        return totalBefore - before + after <= MaxTotalBytes;
+        return totalBefore - changedBytesBefore + changedBytesAfter <= MaxTotalBytes;
     }
 
     // A page as this change has left it so far. Setting a page marks it as changed.
@@ -172,6 +174,8 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         get => _changed.GetValueOrDefault(page) ?? rules[page].Document;
         set => _changed[page] = value;
     }
+
+    private ulong NextVersionOf(int page) => (rules.State.Pages[page]?.Version ?? 0) + 1;
 
     private int PageFor(string name) => hasPages ? AccessPages.NumberFor(name) : 0;
 

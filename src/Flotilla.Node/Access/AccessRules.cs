@@ -34,7 +34,7 @@ internal sealed class AccessRules
 
         if (state.Version == 0)
         {
-            _pages[0] = UserPage.First;
+            _pages[0] = UserPage.First; // Nothing was stored yet, so only the built-in user admin exists.
         }
     }
 
@@ -95,8 +95,11 @@ internal sealed class AccessRules
     /// <summary>
     /// The time up to which the certificates of an identity are revoked, by their time of issue; null if none is revoked.
     /// </summary>
-    public DateTimeOffset? RevokedUntil(Identity identity) =>
-        _pages[AccessPages.NumberFor(identity.Name)].Document.Revoked is { } revoked && revoked.TryGetValue(identity.ToString(), out var ms)
-            ? DateTimeOffset.FromUnixTimeMilliseconds(ms)
+    public DateTimeOffset? RevokedUntil(Identity identity)
+    {
+        var revoked = _pages[AccessPages.NumberFor(identity.Name)].Document.Revoked;
+        return revoked is not null && revoked.TryGetValue(identity.ToString(), out var untilMs)
+            ? DateTimeOffset.FromUnixTimeMilliseconds(untilMs)
             : null;
+    }
 }

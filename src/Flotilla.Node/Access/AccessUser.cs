@@ -19,7 +19,8 @@ public sealed class AccessUser
             && Permissions.All(static permission => permission.Kind is PermissionKind.Backup or PermissionKind.NoChannels);
 
         // A user may use all channels (null), unless a permission restricts that.
-        Channels = OnlyBacksUp || Has(PermissionKind.Channels) || Has(PermissionKind.NoChannels)
+        var hasLimitedChannels = OnlyBacksUp || Has(PermissionKind.Channels) || Has(PermissionKind.NoChannels);
+        Channels = hasLimitedChannels
             ? [.. Permissions.Where(static permission => permission.Kind == PermissionKind.Channels)
                 .Select(static permission => permission.PrefixBytes)]
             : null;

@@ -29,18 +29,18 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     /// <summary>How many refusals per second get their own line, so that unauthenticated clients can't flood the audit log.</summary>
     public const int MostRefusals = 20;
 
-    private const int MaxText = 300;
+    private const int MaxTextChars = 300;
     private const int MaxWaitingLines = 1000;
 
-    private readonly Lock _gate = new();
-    private readonly Lock _counting = new(); // Never held while the file is used.
-    private readonly Dictionary<string, long> _leftOut = new(StringComparer.Ordinal); // The refusals that got no line, counted by result.
+    private readonly Lock _fileLock = new();
+    private readonly Lock _countersLock = new(); // Never held while the file is used.
+    private readonly Dictionary<string, long> _suppressed = new(StringComparer.Ordinal); // Refusals without a line, counted by result.
     private readonly ConcurrentQueue<byte[]> _waiting = new();
     private readonly ILogFile? _file = path is null ? null : Machine.Current.OpenLog(path, MaxBytes, Kept);
     private ITimer? _endOfSecond;
-    private int _isStoreScheduled;
+    private int _isStoreScheduled; // 1 while a call of StoreWaiting is queued in the thread pool.
     private string? _problem;
-    private long _second;
+    private long _currentSecond;
     private long _refusalsThisSecond;
 
     /// <summary>Why the file can't be written, with the remedy; null if it can. Tries again after a failure.</summary>
@@ -48,11 +48,11 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     {
         get
         {
-            lock (_gate)
+            lock (_fileLock)
             {
                 if (_problem is not null)
                 {
-                    TryAppend([]);
+                    TryAppend([]); // An empty write tests the file, and updates _problem.
                 }
 
                 return _problem;
@@ -66,19 +66,19 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     /// <inheritdoc cref="Write"/>
     public void Refuse(string? who, IPAddress? from, string what, byte[]? key, string result, string? detail)
     {
-        lock (_counting)
+        lock (_countersLock)
         {
-            var (second, ms) = Math.DivRem(Machine.Current.NowMs, 1000);
-            _refusalsThisSecond = second == _second ? _refusalsThisSecond + 1 : 1;
-            _second = second;
+            var (second, msIntoSecond) = Math.DivRem(Machine.Current.NowMs, 1000);
+            _refusalsThisSecond = second == _currentSecond ? _refusalsThisSecond + 1 : 1;
+            _currentSecond = second;
             if (_refusalsThisSecond > MostRefusals)
             {
-                if (_leftOut.Count == 0)
+                if (_suppressed.Count == 0)
                 {
-                    _endOfSecond = Machine.Current.After(TimeSpan.FromMilliseconds(1000 - ms), WriteLeftOut);
+                    _endOfSecond = Machine.Current.After(TimeSpan.FromMilliseconds(1000 - msIntoSecond), WriteSuppressedCounts);
                 }
 
-                _leftOut[result] = _leftOut.GetValueOrDefault(result) + 1;
+                _suppressed[result] = _suppressed.GetValueOrDefault(result) + 1;
                 return;
             }
         }
@@ -139,26 +139,26 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     public void Dispose()
     {
         _endOfSecond?.Dispose();
-        WriteLeftOut();
-        lock (_gate)
+        WriteSuppressedCounts();
+        lock (_fileLock)
         {
             StoreWaiting();
             _file?.Dispose();
         }
     }
 
-    private static string Truncate(string text) => text.Length <= MaxText ? text : text[..MaxText] + "…";
+    private static string Truncate(string text) => text.Length <= MaxTextChars ? text : text[..MaxTextChars] + "…";
 
-    private void WriteLeftOut()
+    private void WriteSuppressedCounts()
     {
         // Takes the file's lock, so that a shutdown waits for these lines.
-        lock (_gate)
+        lock (_fileLock)
         {
             KeyValuePair<string, long>[] counts;
-            lock (_counting)
+            lock (_countersLock)
             {
-                counts = [.. _leftOut];
-                _leftOut.Clear();
+                counts = [.. _suppressed];
+                _suppressed.Clear();
             }
 
             foreach (var (result, count) in counts)
@@ -170,7 +170,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
 
     private void Store(byte[] jsonLine)
     {
-        lock (_gate)
+        lock (_fileLock)
         {
             if (path is not null && TryAppend([.. jsonLine, (byte)'\n']))
             {
@@ -199,7 +199,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
 
     private void StoreWaiting()
     {
-        lock (_gate)
+        lock (_fileLock)
         {
             _ = Interlocked.Exchange(ref _isStoreScheduled, 0);
             while (_waiting.TryDequeue(out var jsonLine))

@@ -62,16 +62,25 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         ArgumentNullException.ThrowIfNull(security);
         var state = access.State;
 
-        // Reuse the last answer if the users are unchanged, the token is the same (or again absent), and the token has not expired.
-        if (last is not null && ReferenceEquals(last.Rules.State, state)
-            && (last.Token is null) == (token is null) && token.GetValueOrDefault().Span.SequenceEqual(last.Token)
-            && (last.Ends is not { } end || Now < end))
+        if (last is not null && IsStillValid(last, state, token))
         {
             return last;
         }
 
         var rules = AccessRules.Of(state);
         return token is { } given ? ByToken(rules, security, given.ToString(), from) : ByCertificate(rules, security, from);
+    }
+
+    /// <summary>Whether the users are unchanged, the token is the same (or again absent), and the token has not expired.</summary>
+    private bool IsStillValid(Caller last, AccessState state, ReadOnlyMemory<char>? token)
+    {
+        if (!ReferenceEquals(last.Rules.State, state))
+        {
+            return false;
+        }
+
+        var isSameToken = token is { } given ? last.Token is not null && given.Span.SequenceEqual(last.Token) : last.Token is null;
+        return isSameToken && (last.Ends is not { } expiry || Now < expiry);
     }
 
     private static Caller ByCertificate(AccessRules rules, ConnectionSecurity security, IPAddress? from)
@@ -88,7 +97,8 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     private Caller ByToken(AccessRules rules, ConnectionSecurity security, string text, IPAddress? from)
     {
         // A token has the form USER.SECRET.
-        var owner = text.LastIndexOf('.') is > 0 and var dot ? rules.Find(text[..dot]) : null;
+        var dot = text.LastIndexOf('.');
+        var owner = dot > 0 ? rules.Find(text[..dot]) : null;
         var known = owner?.Find(text);
         var problem = ProblemOfToken(text, known, security, from);
         return new Caller(rules, security, text, from)
@@ -147,7 +157,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         var reason = permission is null
             ? "has no permissions here"
             : $"needs the {permission.Value.ToString().ToLowerInvariant()} permission";
-        return Refuse(caller, what, key: null, reason, isAlways: permission == PermissionKind.Admin);
+        return Refuse(caller, what, key: null, reason, isAlwaysEnforced: permission == PermissionKind.Admin);
     }
 
     /// <summary>Whether the caller has permission for a request for records. Never writes to the audit log.</summary>
@@ -169,10 +179,10 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         var permission = isWrite ? "write" : "read";
         var permissions = caller?.User?.Permissions ?? [];
         var key = Encoding.UTF8.GetString(prefix[..Math.Min(prefix.Length, ShownKeyBytes)]) + (prefix.Length > ShownKeyBytes ? "…" : "");
-        var named = prefix.IsEmpty ? "all keys" : $"\"{JavaScriptEncoder.UnsafeRelaxedJsonEscaping.Encode(key)}\"";
+        var keysText = prefix.IsEmpty ? "all keys" : $"\"{JavaScriptEncoder.UnsafeRelaxedJsonEscaping.Encode(key)}\"";
         return Refuse(
             caller, what, prefix.ToArray(),
-            $"needs the {permission} permission for {named}; the user's permissions are: "
+            $"needs the {permission} permission for {keysText}; the user's permissions are: "
             + $"{(permissions.Length == 0 ? "none" : string.Join(", ", permissions))}");
     }
 
@@ -184,10 +194,9 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     public AuthRefusal? CheckAnyKey(Caller? caller, string what)
     {
         var permissions = caller?.User?.Permissions ?? [];
-        return HasPermission(caller, isWrite: false, [])
-                || permissions.Any(permission => HasPermission(caller, isWrite: false, permission.PrefixBytes.Span))
-            ? null
-            : Refuse(caller, what, null, "needs the read or write permission for some keys");
+        var mayReadSomeKeys = HasPermission(caller, isWrite: false, prefix: [])
+            || permissions.Any(permission => HasPermission(caller, isWrite: false, permission.PrefixBytes.Span));
+        return mayReadSomeKeys ? null : Refuse(caller, what, key: null, "needs the read or write permission for some keys");
     }
 
     /// <summary>
@@ -201,7 +210,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         if (Mode == AuthMode.On && caller.User is { } user && !user.May(isWrite, prefix.Span))
         {
             var allowed = user.Permissions.Select(static permission => permission.PrefixBytes)
-                .Where(one => one.Span.StartsWith(prefix.Span) && user.May(isWrite, one.Span)).ToList();
+                .Where(granted => granted.Span.StartsWith(prefix.Span) && user.May(isWrite, granted.Span)).ToList();
             allowed.Sort(static (a, b) => a.Span.SequenceCompareTo(b.Span));
             foreach (var candidate in allowed)
             {
@@ -235,7 +244,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     public void NoteRefusal(string who, IPAddress? from, string what, string reason) =>
         audit.Refuse(who, from, what, null, "refused", reason);
 
-    private string Silent => access.Silent is { Count: > 0 } silent
+    private string SilentNodesHint => access.Silent is { Count: > 0 } silent
         ? $" It has no answer from {string.Join(", ", silent)}: start the nodes that are down."
         : "";
 
@@ -247,18 +256,19 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
 
     /// <summary>Whether the permissions that apply to this caller are known and were confirmed recently enough.</summary>
     private bool IsCurrent(Caller caller) =>
-        caller.Rules.State.IsKnown && (options.MaxAge is not { } most || access.AgeMs <= most.TotalMilliseconds);
+        caller.Rules.State.IsKnown && (options.MaxAge is not { } maxAge || access.AgeMs <= maxAge.TotalMilliseconds);
 
     /// <summary>Chooses the kind and the text of a refusal. <paramref name="reason"/> applies only to an authenticated caller.</summary>
     private AuthRefusal RefusalFor(Caller? caller, string reason)
     {
-        var isUnknown = caller is { Rules.State.IsKnown: false } and ({ Token: not null } or { Identity: not null });
-        if (isUnknown || (caller?.User is not null && !IsCurrent(caller)))
+        var hasCredentials = caller is { Token: not null } or { Identity: not null };
+        var areRulesUnknown = hasCredentials && caller is { Rules.State.IsKnown: false };
+        if (areRulesUnknown || (caller?.User is not null && !IsCurrent(caller)))
         {
             var cause = caller switch
             {
-                { IsProcess: true } => $"This process has not learned yet which certificates are revoked.{Silent}",
-                _ when isUnknown => $"This process has not received the users and permissions yet.{Silent}",
+                { IsProcess: true } => $"This process has not learned yet which certificates are revoked.{SilentNodesHint}",
+                _ when areRulesUnknown => $"This process has not received the users and permissions yet.{SilentNodesHint}",
                 _ => $"For more than {options.MaxAge?.TotalSeconds:0.###} s no majority has confirmed this process's permissions.",
             };
             return new AuthRefusal(
@@ -272,11 +282,11 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
             : new AuthRefusal(AuthCode.Forbidden, $"{caller} {reason}.");
     }
 
-    /// <summary>Audits a refusal, and returns it if it is enforced: in mode on, or with <paramref name="isAlways"/>. Else null.</summary>
-    private AuthRefusal? Refuse(Caller? caller, string what, byte[]? key, string reason, bool isAlways = false)
+    /// <summary>Audits a refusal. Returns it in mode on, or with <paramref name="isAlwaysEnforced"/>; otherwise returns null.</summary>
+    private AuthRefusal? Refuse(Caller? caller, string what, byte[]? key, string reason, bool isAlwaysEnforced = false)
     {
         var refusal = RefusalFor(caller, reason);
-        var isRefused = options.Mode == AuthMode.On || isAlways;
+        var isRefused = options.Mode == AuthMode.On || isAlwaysEnforced;
         audit.Refuse(caller?.ToString(), caller?.From, what, key, isRefused ? "refused" : "would be refused", refusal.Detail);
         return isRefused ? refusal : null;
     }

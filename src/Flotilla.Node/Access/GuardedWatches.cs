@@ -29,7 +29,7 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
         : IWatchStream
     {
         // A lost permission is noticed after this time at the latest.
-        private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(1);
+        private static readonly TimeSpan RecheckInterval = TimeSpan.FromSeconds(1);
 
         private Caller _caller = caller;
         private bool _isRefused;
@@ -44,6 +44,7 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
 
         public WatchEvent? TryTake()
         {
+            // Check the permission again before each event: the token may have expired, or the user may have been changed.
             var renewed = authorizer.Renew(_caller);
             if (authorizer.Mode == AuthMode.On && !_isRefused)
             {
@@ -55,7 +56,7 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
         }
 
         public ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
-            _isRefused ? new(true) : stream.WaitAsync(timeout < LongestWait ? timeout : LongestWait, cancellation);
+            _isRefused ? new(true) : stream.WaitAsync(timeout < RecheckInterval ? timeout : RecheckInterval, cancellation);
 
         public ValueTask DisposeAsync() => stream.DisposeAsync();
     }

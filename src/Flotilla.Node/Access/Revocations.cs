@@ -8,9 +8,9 @@ public static class Revocations
     /// <summary>
     /// Returns a check for <see cref="Credentials.Revocations"/> that uses the newest access document this process knows.
     /// </summary>
-    public static Func<Identity, DateTimeOffset, string?> By(IAccess access) => (identity, made) =>
-        AccessRules.Of(access.State).RevokedUntil(identity) is { } until && made <= until
-            ? $"it was issued on {made.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC, and certificates of {identity} issued up to "
+    public static Func<Identity, DateTimeOffset, string?> By(IAccess access) => (identity, issuedAt) =>
+        AccessRules.Of(access.State).RevokedUntil(identity) is { } until && issuedAt <= until
+            ? $"it was issued on {issuedAt.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC, and certificates of {identity} issued up to "
                 + $"{until.UtcDateTime:yyyy-MM-dd HH:mm:ss} are revoked: make a new one, and check the clocks if it is newer"
             : null;
 

@@ -19,7 +19,7 @@ internal static class SecurityWarnings
     /// <param name="access">The users and their permissions.</param>
     public static IEnumerable<StatusProblem> Of(ReportingProcess who, Credentials? credentials, AuthOptions auth, IAccess access)
     {
-        if (auth is { Mode: AuthMode.On, MaxAge: { } most } && access.AgeMs > most.TotalMilliseconds)
+        if (auth is { Mode: AuthMode.On, MaxAge: { } maxAge } && access.AgeMs > maxAge.TotalMilliseconds)
         {
             yield return Warning(
                 StatusKinds.StalePermissions,
@@ -27,24 +27,30 @@ internal static class SecurityWarnings
                     + "start the nodes that are missing, or flotilla recover with a node's certificate");
         }
 
-        if (credentials?.Expires is { } end && end - Machine.Current.GetUtcNow() is var left && left < WarnBeforeExpiry)
+        if (credentials?.Expires is { } expiry)
         {
-            // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
-            var warning = Warning(
-                StatusKinds.Certificate,
-                $"its certificate {(left > TimeSpan.Zero ? "expires" : "expired")} on {end.UtcDateTime:yyyy-MM-dd HH:mm} UTC"
-                    + $"{(left > TimeSpan.Zero ? "" : ", and others refuse it")}. Make a new one, and copy it to its machine",
-                Renewal(credentials.Recent.Own?.TargetCertificate));
-            yield return left > TimeSpan.Zero ? warning : warning with { Level = StatusProblem.Bad };
+            var timeLeft = expiry - Machine.Current.GetUtcNow();
+            if (timeLeft < WarnBeforeExpiry)
+            {
+                var isValid = timeLeft > TimeSpan.Zero;
+
+                // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
+                var warning = Warning(
+                    StatusKinds.Certificate,
+                    $"its certificate {(isValid ? "expires" : "expired")} on {expiry.UtcDateTime:yyyy-MM-dd HH:mm} UTC"
+                        + $"{(isValid ? "" : ", and others refuse it")}. Make a new one, and copy it to its machine",
+                    RenewalCommand(credentials.Recent.Own?.TargetCertificate));
+                yield return isValid ? warning : warning with { Level = StatusProblem.Bad };
+            }
         }
 
         // All processes have the same CA. Identical wording lets the cluster's list of problems show the warning once.
-        if (credentials?.Recent.AuthorityExpires is { } last && last - Machine.Current.GetUtcNow() < WarnBeforeCaExpiry)
+        if (credentials?.Recent.AuthorityExpires is { } caExpiry && caExpiry - Machine.Current.GetUtcNow() < WarnBeforeCaExpiry)
         {
             // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             yield return new(
                 StatusProblem.Warning,
-                $"the CA is valid only until {last.UtcDateTime:yyyy-MM-dd HH:mm} UTC. Replace it, and all certificates "
+                $"the CA is valid only until {caExpiry.UtcDateTime:yyyy-MM-dd HH:mm} UTC. Replace it, and all certificates "
                     + "(docs/operate/security.md)")
             { Kind = StatusKinds.Certificate };
         }
@@ -73,7 +79,7 @@ internal static class SecurityWarnings
     }
 
     /// <summary>The command that makes the certificate anew, with the same names; null if another program made it.</summary>
-    private static string? Renewal(X509Certificate2? certificate)
+    private static string? RenewalCommand(X509Certificate2? certificate)
     {
         if (certificate?.Extensions[AlternativeNames] is not { } extension
             || Identity.Of(certificate) is not { Kind: not IdentityKind.User } identity)

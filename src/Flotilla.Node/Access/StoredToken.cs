@@ -14,8 +14,12 @@ namespace Flotilla.Node.Access;
 /// <param name="Ends">When the token expires; null for never.</param>
 public sealed record StoredToken(ReadOnlyMemory<byte> Hash, DateTimeOffset? Made, DateTimeOffset? Ends)
 {
-    /// <summary>The longest text that this release writes: the hash, two times after a space each, and JSON's quotes and comma.</summary>
-    internal const int MaxChars = 44 + (2 * 12) + 3;
+    /// <summary>The longest text that this release writes: the hash, the two times, and JSON's quotes and comma.</summary>
+    internal const int MaxChars = HashChars + (2 * TimeChars) + JsonChars;
+
+    private const int HashChars = 44;
+    private const int TimeChars = 12; // Includes the space before the time.
+    private const int JsonChars = 3;
 
     /// <summary>Whether the token has not expired at the given time.</summary>
     public bool IsValidAt(DateTimeOffset now) => Ends is not { } end || now < end;

@@ -31,17 +31,17 @@ public sealed record UserChange(ChangeAnswer Answer, AccessUser? User)
 /// <param name="clock">Gives the creation and expiry times of tokens; null for this machine's clock.</param>
 public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 {
-    private const int MostTokens = 10;
+    private const int MaxTokens = 10;
     private const int SecretBytes = 32;
     private const int RecordPauseMs = 100;
 
     private static readonly ChangeAnswer Done = new(ChangeCode.Done, [], null);
-    private static readonly ChangeAnswer Unknown = new(
+    private static readonly ChangeAnswer UsersNotKnown = new(
         ChangeCode.NotReady, [], "This process has not received the list of users yet.");
 
     // If two changes are based on the same version, one must be retried. So this process serializes its changes.
     private readonly Lock _gate = new();
-    private Task _last = Task.CompletedTask;
+    private Task<ChangeAnswer> _lastChange = Task.FromResult(Done);
     private bool _isRecording;
 
     /// <summary>The version, and all users by name.</summary>
@@ -62,10 +62,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>The tokens of a user that have not expired.</summary>
     public IEnumerable<StoredToken> ValidTokens(AccessUser user) => user.Tokens.Where(token => token.IsValidAt(Now));
 
-    private IEnumerable<string> Valid(StoredUser? user) =>
+    private IEnumerable<string> UnexpiredTokens(StoredUser? user) =>
         (user?.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) != false);
 
-    /// <summary>Creates a user, or replaces a user's permissions. The database is as in <see cref="RightsDocument"/>.</summary>
+    /// <summary>
+    /// Creates a user, or replaces a user's permissions. A <paramref name="redisDatabase"/> of null keeps the user's Redis database, and
+    /// "0" resets it to the port's default.
+    /// </summary>
     public Task<UserChange> SetAsync(string name, IReadOnlyList<Permission> permissions, TimeSpan timeout, string? redisDatabase = null) =>
         ChangeAsync(name, timeout, (_, user) => (user ?? new StoredUser { Name = name }) with
         {
@@ -87,11 +90,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         ChangeAnswer? refusal = null;
         var change = await ChangeAsync(name, timeout, (edit, user) =>
         {
-            var valid = Valid(user).ToArray();
-            refusal = !edit.HasPages && life is not null ? NeedsUpgrade("tokens that expire")
-                : valid.Length >= MostTokens
-                    ? new(ChangeCode.Refused, [], $"{name} has {MostTokens} valid tokens already: revoke the earlier ones first.")
-                : null;
+            var valid = UnexpiredTokens(user).ToArray();
+            refusal = RefusalOfNewToken(edit, name, life, valid.Length);
             var made = new StoredToken(StoredToken.HashOf(token), edit.HasPages ? now : null, now + life);
             return refusal is null ? user! with { Tokens = [.. valid, made.ToString()] } : user;
         }, mustExist: true);
@@ -101,6 +101,18 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         }
 
         return change.User is not null && change.Answer.Code == ChangeCode.Done ? change with { Token = token } : change;
+    }
+
+    private static ChangeAnswer? RefusalOfNewToken(AccessEdit edit, string name, TimeSpan? life, int validTokens)
+    {
+        if (!edit.HasPages && life is not null)
+        {
+            return NeedsUpgrade("tokens that expire");
+        }
+
+        return validTokens >= MaxTokens
+            ? new(ChangeCode.Refused, [], $"{name} has {MaxTokens} valid tokens already: revoke the earlier ones first.")
+            : null;
     }
 
     /// <summary>Revokes the tokens of a user.</summary>
@@ -131,7 +143,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     }
 
     private StoredUser WithoutTokens(StoredUser user, bool exceptNewest) =>
-        user with { Tokens = exceptNewest ? [.. Valid(user).TakeLast(1)] : [] };
+        user with { Tokens = exceptNewest ? [.. UnexpiredTokens(user).TakeLast(1)] : [] };
 
     /// <summary>Removes a user. It is no error if the user does not exist.</summary>
     public async Task<UserChange> RemoveAsync(string name, TimeSpan timeout) => new(
@@ -203,9 +215,11 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             return new ChangeAnswer(ChangeCode.Refused, [], $"A cluster can have at most {QuotaTable.MaxQuotas} quotas: remove one first.");
         }
 
-        // Including the time keeps the version above any that a recovery has lost here, but that other shards still have.
+        // The version is at least the current time. A recovery may have lost newer tables here that other shards still have, and the
+        // new table must supersede those too.
         var version = Math.Max(edit.Quotas.Version + 1, (ulong)Now.ToUnixTimeMilliseconds());
-        var next = new QuotaTable(version, edit.Quotas.All.Where(other => other != present).Append(quota).OfType<Quota>());
+        var others = edit.Quotas.All.Where(other => other != present);
+        var next = new QuotaTable(version, quota is null ? others : others.Append(quota));
         edit.NoteOfCluster(page => page with { Quotas = StoredQuotas.Of(next) });
         return null;
     });
@@ -353,7 +367,18 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     }
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
-    public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");
+    public ChangeAnswer? RefusalToRevoke
+    {
+        get
+        {
+            if (!access.State.IsKnown)
+            {
+                return UsersNotKnown;
+            }
+
+            return access.HasPages ? null : NeedsUpgrade("revoked certificates");
+        }
+    }
 
     /// <summary>The refusal for a feature that earlier releases would ignore, and that must therefore wait for the upgrade.</summary>
     public static ChangeAnswer NeedsUpgrade(string what) => new(
@@ -383,18 +408,17 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         return new UserChange(answer, answer.Code == ChangeCode.Done ? new AccessUser(next!) : null);
     }
 
-    private Task<ChangeAnswer> ReplaceAsync(TimeSpan timeout, Func<AccessEdit, ChangeAnswer?> make)
+    private Task<ChangeAnswer> ReplaceAsync(TimeSpan timeout, Func<AccessEdit, ChangeAnswer?> fillEdit)
     {
         lock (_gate)
         {
-            var made = ReplaceAsync(_last, NodeClock.Now.PlusMs(timeout.TotalMilliseconds), make);
-            _last = made;
-            return made;
+            _lastChange = ReplaceAsync(_lastChange, NodeClock.Now.PlusMs(timeout.TotalMilliseconds), fillEdit);
+            return _lastChange;
         }
     }
 
     /// <summary>Makes a change once the previous one has finished, and retries it if another process changed the document first.</summary>
-    private async Task<ChangeAnswer> ReplaceAsync(Task before, Instant deadline, Func<AccessEdit, ChangeAnswer?> make)
+    private async Task<ChangeAnswer> ReplaceAsync(Task before, Instant deadline, Func<AccessEdit, ChangeAnswer?> fillEdit)
     {
         await Task.Yield(); // Continues outside the caller's lock.
         await before.Quietly();
@@ -403,7 +427,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             var state = access.State;
             if (!state.IsKnown)
             {
-                return Unknown;
+                return UsersNotKnown;
             }
 
             if (NodeClock.Now > deadline)
@@ -413,8 +437,12 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             }
 
             var edit = new AccessEdit(AccessRules.Of(state), access.HasPages);
-            var refusal = make(edit);
-            var change = refusal is null ? edit.Write(out refusal) : null;
+            if (fillEdit(edit) is { } refusalOfEdit)
+            {
+                return refusalOfEdit;
+            }
+
+            var change = edit.Write(out var refusal);
             if (refusal is not null || change is null)
             {
                 return refusal ?? Done;
@@ -422,7 +450,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
             var leftMs = Math.Max(1, deadline.MsSince(NodeClock.Now));
             var answer = await access.ReplaceAsync(state.Version, change, TimeSpan.FromMilliseconds(leftMs));
-            if (answer.Code != ChangeCode.Refused || access.State.Version == state.Version)
+            var hasLostRace = answer.Code == ChangeCode.Refused && access.State.Version != state.Version;
+            if (!hasLostRace)
             {
                 return answer;
             }

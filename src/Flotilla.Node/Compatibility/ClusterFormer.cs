@@ -21,7 +21,7 @@ namespace Flotilla.Node.Compatibility;
 public static class ClusterFormer
 {
     private const int RetryMs = 250;
-    private const int ReplicasAtMost = 3;
+    private const int MaxReplicas = 3;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
     private static readonly NodeId Caller = new("master");
 
@@ -46,10 +46,10 @@ public static class ClusterFormer
         ArgumentNullException.ThrowIfNull(workers);
         ArgumentNullException.ThrowIfNull(log);
         var found = await FindAsync(workers, log, stop);
-        if (found.GroupBy(worker => worker.NodeProbe.Node).FirstOrDefault(static group => group.Count() > 1) is { } twice)
+        if (found.GroupBy(worker => worker.NodeProbe.Node).FirstOrDefault(static group => group.Count() > 1) is { } sameName)
         {
             throw new NodeFailedException(
-                $"Workers at {string.Join(" and ", twice.Select(static worker => worker.Rpc))} are both called {twice.Key}: "
+                $"Workers at {string.Join(" and ", sameName.Select(static worker => worker.Rpc))} are both called {sameName.Key}: "
                     + "start one of them with another --node-id and an empty data directory.");
         }
 
@@ -63,39 +63,45 @@ public static class ClusterFormer
             }
 
             await log.WriteLineAsync("The workers have their cluster.");
-            (HostPort Rpc, HostPort Http)[] missing = [.. workers.Where(worker => !found.Exists(one => one.Rpc == worker.Rpc))];
+            var missing = workers.Where(worker => !found.Exists(answering => answering.Rpc == worker.Rpc)).ToArray();
             return Task.WhenAll(missing.Select(worker => TellLateAsync(worker.Rpc, worker.Http, members, log, stop)));
         }
 
-        // No worker has a cluster, so all of them become the first nodes of a new one.
-        ClusterMember[] first =
+        await FormNewAsync(found, mode, log, stop);
+        return Task.CompletedTask;
+    }
+
+    /// <summary>Makes all workers the first nodes of a new cluster. None of the workers has a cluster yet.</summary>
+    private static async Task FormNewAsync(
+        List<(NodeProbe NodeProbe, HostPort Rpc)> found, ShardMode mode, TextWriter log, CancellationToken stop)
+    {
+        ClusterMember[] members =
         [
             .. found
                 .Select(static worker => new ClusterMember(worker.NodeProbe.Node, worker.Rpc.ToString()))
                 .OrderBy(static member => member.Node)
         ];
-        var replicas = Math.Min(ReplicasAtMost, first.Length);
+        var replicas = Math.Min(MaxReplicas, members.Length);
         var firstNodes = new List<FirstNode>();
         foreach (var (_, rpc) in found)
         {
             firstNodes.Add(await IdentifyAsync(rpc, log, stop));
         }
 
-        var flags = new GenesisFlags(first, first.Length, replicas)
+        var flags = new GenesisFlags(members, members.Length, replicas)
         {
             Mode = mode,
             Ring = Ring.Newest,
             Level = FormatLevel.Newest,
             Bootstrap = new Bootstrap(Machine.Current.UniqueNumber(), firstNodes),
         };
-        await TellAllAsync(JoinResponder.Describe(flags, first, flags.Level), found, log, stop);
+        await TellAllAsync(JoinResponder.Describe(flags, members, flags.Level), found, log, stop);
         await log.WriteLineAsync(
-            $"Workers {string.Join(", ", first.Select(static member => member.Node))} are a cluster of {first.Length} shards "
+            $"Workers {string.Join(", ", members.Select(static member => member.Node))} are a cluster of {members.Length} shards "
                 + $"with {replicas} replicas each, in mode {ShardModes.NameOf(mode)}.");
-        return Task.CompletedTask;
     }
 
-    /// <summary>Asks an empty worker for its data directory, which the bootstrap names.</summary>
+    /// <summary>Asks an empty worker for the id of its data directory, which becomes part of the initial configuration.</summary>
     private static async Task<FirstNode> IdentifyAsync(HostPort rpc, TextWriter log, CancellationToken stop)
     {
         for (var isLogged = false; ; isLogged = true)
@@ -202,10 +208,11 @@ public static class ClusterFormer
     {
         try
         {
-            NodeProbe? probe;
-            while ((probe = (await NodeProbe.ProbeAsync(http)).Node) is null)
+            var probe = (await NodeProbe.ProbeAsync(http)).Node;
+            while (probe is null)
             {
                 await Machine.Current.Delay(RetryMs, stop);
+                probe = (await NodeProbe.ProbeAsync(http)).Node;
             }
 
             if (probe.Waits)

@@ -37,7 +37,7 @@ namespace Flotilla.Node.Compatibility;
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="gossip">Knows whether this process has heard of all shards.</param>
 /// <param name="host">The replicas here.</param>
-/// <param name="here">Creates the shard.</param>
+/// <param name="admin">Creates the shard.</param>
 /// <param name="changes">Asks to be added to it.</param>
 /// <param name="log">Says what the process waits for.</param>
 internal sealed class OwnShard(
@@ -47,7 +47,7 @@ internal sealed class OwnShard(
     ClusterState cluster,
     Gossip gossip,
     ReplicaHost host,
-    AdminServer here,
+    AdminServer admin,
     IClusterChanges changes,
     ILogger log)
     : PeriodicTask("the search for this process's shard")
@@ -65,6 +65,7 @@ internal sealed class OwnShard(
             return null;
         }
 
+        // Until this process has compared its list of shards with other nodes, it can't tell whether its shard exists.
         if (gossip.IsCompared)
         {
             await StepAsync(stop);
@@ -75,12 +76,12 @@ internal sealed class OwnShard(
 
     private async Task StepAsync(CancellationToken stop)
     {
-        var isKnown = cluster.Table.Of(single.Shard) is not null;
-        if (!isKnown && cluster.IsRetired(single.Shard))
+        var shardExists = cluster.Table.Of(single.Shard) is not null;
+        if (!shardExists && cluster.IsRetired(single.Shard))
         {
             LogWaitReason("the shard was removed, and shard numbers can't be reused: start the process with another shard number");
         }
-        else if (isKnown && hasJoinFlag)
+        else if (shardExists && hasJoinFlag)
         {
             var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinTimeout).Until(stop);
             if (answer.Code is not (ChangeCode.Done or ChangeCode.UnderWay))
@@ -88,7 +89,7 @@ internal sealed class OwnShard(
                 LogWaitReason(answer.Detail ?? answer.Code.ToString());
             }
         }
-        else if (isKnown)
+        else if (shardExists)
         {
             LogWaitReason(single.IsFirst
                 ? "the shard exists already, and this data directory is new, so it can't bootstrap the shard. "
@@ -99,7 +100,7 @@ internal sealed class OwnShard(
         }
         else if (single.IsFirst && (hasJoinFlag || single.Peers.Count > 0))
         {
-            var (code, detail) = await here.HandleAsync(single.Shard, new CreateShard(cluster.Self), JoinTimeout);
+            var (code, detail) = await admin.HandleAsync(single.Shard, new CreateShard(cluster.Self), JoinTimeout);
             if (code != ChangeCode.Done)
             {
                 LogWaitReason(detail ?? code.ToString());

@@ -23,17 +23,24 @@ internal sealed class NodeOperations : IAsyncDisposable
     /// <summary>Creates the tasks. None runs before <see cref="Start"/>.</summary>
     public NodeOperations(NodeParts node, ShellNetwork network, Gossip gossip, ShellCore core, ILogger log)
     {
-        var (options, state, replicas, _, adoption) = node;
-        var (transport, calls, cluster) = (network.Transport, network.Calls, network.Cluster);
-        var (statusSource, gateway, access) = (core.Status, core.Gateway, core.Access);
+        var options = node.Options;
+        var state = node.State;
+        var replicas = node.Replicas;
+        var transport = network.Transport;
+        var calls = network.Calls;
+        var cluster = network.Cluster;
+        var statusSource = core.Status;
+        var gateway = core.Gateway;
+        var access = core.Access;
+
         var client = new AdminClient(cluster, calls);
         Admin = new AdminServer(new AdminServices(
-            cluster, transport, gossip, replicas, statusSource.Survey, adoption, new CopyGrants(cluster), options.Single?.Shard));
+            cluster, transport, gossip, replicas, statusSource.Survey, node.Adoption, new CopyGrants(cluster), options.Single?.Shard));
         _rollback = new RollbackMonitor(options.NodeId, state.Rollback, replicas.Host, transport, cluster, core.Changes, gossip, log);
-        var directory = new DirectorySize(state.UsedBytes);
+        var directorySize = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(
             () => statusSource.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
-            () => (directory.Bytes, replicas.Disk.FreeBytes))
+            () => (directorySize.Bytes, replicas.Disk.FreeBytes))
         {
             LongestSync = replicas.SyncTimes.TakeLongestUs,
             Loops = replicas.Host.Loops,
@@ -44,13 +51,13 @@ internal sealed class NodeOperations : IAsyncDisposable
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);
         var diverged = new DivergedShards(replicas.Host, log);
         var removed = new RemovedReplicas(cluster, statusSource.Survey, replicas, client, state.Deleted, state.Flags.Replicas, log);
-        var disk = new DiskReport(cluster, replicas, removed, directory, log);
-        var isSingle = options.Single is not null;
+        var diskReport = new DiskReport(cluster, replicas, removed, directorySize, log);
+        var servesOneShard = options.Single is not null;
         _tasks =
         [
             _rollback,
             diverged,
-            directory,
+            directorySize,
             meters,
             access,
             new AccessHandover(cluster, Admin),
@@ -58,18 +65,19 @@ internal sealed class NodeOperations : IAsyncDisposable
             new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, cluster, client),
             new ClockMonitor(options.NodeId, transport, replicas.Clock, log),
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
-            new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
+            new ShardController(cluster, gossip, replicas, state.Flags.Replicas, servesOneShard, log),
             new LevelKeeper(cluster, replicas.Host, Admin),
             new RetiredShards(cluster, replicas, options.RetiredTimeout),
             statusSource.Survey.Silences,
-            disk,
+            diskReport,
         ];
-        if (!isSingle)
+        if (!servesOneShard)
         {
             _tasks.Add(new Placer(cluster, gossip, statusSource.Survey, calls, client, options.ReplaceAfter, log));
             _tasks.Add(removed);
         }
 
+        // A cluster that an earlier release created has no bootstrap id yet.
         if (state.Flags.Bootstrap is null)
         {
             _tasks.Add(new BootstrapIdKeeper(cluster, access, replicas.Host.Record, transport.Guard));
@@ -89,7 +97,7 @@ internal sealed class NodeOperations : IAsyncDisposable
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.DuplicateShard }),
             .. SecurityWarnings.Of(process, options.Credentials, options.Auth, access),
             .. diverged.Problems,
-            .. meters.Problems, .. disk.Problems, .. removed.Problems,
+            .. meters.Problems, .. diskReport.Problems, .. removed.Problems,
             .. TransactionsStatus.Problems(replicas.Host.Replicas.Select(static replica => replica.Status)),
             .. QuotaWarnings.Of(replicas.Host.Replicas.Select(static replica => replica.Status), cluster.Quotas()),
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),
@@ -114,7 +122,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         }
     }
 
-    /// <summary>Call it after the tasks and the loops have ended: stores what only the loops knew.</summary>
+    /// <summary>Stores the last data of the rollback check. Call it after the tasks and the event loops have ended.</summary>
     public void KeepAtEnd() => _rollback.KeepAtEnd();
 
     /// <summary>Ends the tasks.</summary>

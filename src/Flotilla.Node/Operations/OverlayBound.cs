@@ -48,26 +48,27 @@ internal sealed class OverlayBound(
                 Bytes: overlay.Epoch.Bytes + (overlay.Epoch.Keys * BytesPerKey)))
             .OrderByDescending(static overlay => overlay.Bytes)
             .ToArray();
-        var bytes = overlays.Sum(static overlay => overlay.Bytes);
-        replicas.NoRegisterWritesBecause = bytes < maxBytes ? null
+        var totalBytes = overlays.Sum(static overlay => overlay.Bytes);
+        replicas.NoRegisterWritesBecause = totalBytes < maxBytes ? null
             : $"writes in the modes quorum and async that are not in a shard's log yet take {maxBytes >> 20} MiB of memory "
                 + $"at node {node}, which is the limit. Nothing was written. Once all replicas answer, these writes go into "
                 + "the logs, and writing resumes";
 
-        // On a nearly full disk, deletes free space only after their epoch has ended.
-        var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _nextRenewalForSpaceAt && bytes > 0;
+        // A delete frees disk space only after its epoch has ended. So on a nearly full disk, all epochs are renewed from time to time.
+        var isDiskNearlyFull = replicas is { NoWritesBecause: not null, IsFull: false };
+        var needsSpace = isDiskNearlyFull && NodeClock.Now >= _nextRenewalForSpaceAt && totalBytes > 0;
         if (needsSpace)
         {
             _nextRenewalForSpaceAt = NodeClock.Now.PlusMs(RenewalForSpaceEveryMs);
         }
 
         // The overlays are sorted by size, with the largest first.
-        var renewsAll = needsSpace || bytes > maxBytes / 4 * 3;
-        var largestIfDue = bytes > maxBytes / 2 ? overlays[..1] : [];
+        var renewsAll = needsSpace || totalBytes > maxBytes / 4 * 3;
+        var largestIfDue = totalBytes > maxBytes / 2 ? overlays[..1] : [];
         var due = renewsAll ? overlays : largestIfDue;
         await Task.WhenAll(due.Select(overlay => cluster.Table.Of(overlay.Shard) is { } route
             ? client.CallLeaderAsync(route, new RenewEpoch(overlay.Epoch))
             : Task.CompletedTask));
-        return bytes > maxBytes / 8 ? PauseWhileOverlaysGrow : Pause;
+        return totalBytes > maxBytes / 8 ? PauseWhileOverlaysGrow : Pause;
     }
 }

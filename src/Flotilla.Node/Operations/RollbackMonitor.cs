@@ -46,8 +46,8 @@ internal sealed class RollbackMonitor(
     private readonly Dictionary<GroupId, (Term Term, LogIndex Commit)> _collectedAt = [];
     private readonly Complaints _warned = new();
     private volatile bool _hasUnsavedPromises;
-    private volatile string? _reason = files.Reason;
-    private volatile string? _obstacle;
+    private volatile string? _reason = files.Reason; // Why the directory can't be trusted; null while it can.
+    private volatile string? _obstacle; // What keeps the directory from being replaced; null if nothing does.
     private bool _hasReported;
     private int _foreignChecks;
 
@@ -120,22 +120,24 @@ internal sealed class RollbackMonitor(
     {
         var group = hosted.Genesis.Group;
         var position = (hosted.Status.Term, hosted.Status.CommitIndex);
-        if (!_collectedAt.TryGetValue(group, out var before)
-            || before != position
-            || hosted.Status.Epoch is not null
-            || _promises.GetValueOrDefault(group) is null)
+        var isLogUnchanged = _collectedAt.TryGetValue(group, out var before) && before == position;
+        var isInLeaderlessMode = hosted.Status.Epoch is not null;
+        if (isLogUnchanged && !isInLeaderlessMode && _promises.GetValueOrDefault(group) is not null)
         {
-            _collectedAt[group] = position;
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
-            {
-                var promises = replica.Raft.Promises;
-                if (_promises.GetValueOrDefault(group)?.SequenceEqual(promises) != true)
-                {
-                    _promises[group] = promises;
-                    _hasUnsavedPromises = true;
-                }
-            }));
+            return;
         }
+
+        _collectedAt[group] = position;
+        hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
+        {
+            var promises = replica.Raft.Promises;
+            var collected = _promises.GetValueOrDefault(group);
+            if (collected is null || !collected.SequenceEqual(promises))
+            {
+                _promises[group] = promises;
+                _hasUnsavedPromises = true;
+            }
+        }));
     }
 
     private void SavePromises()
@@ -155,7 +157,7 @@ internal sealed class RollbackMonitor(
     /// <summary>Records the problem on disk, gives up leadership, and tells the replicas to stop voting and acknowledging.</summary>
     private void StepAside(string reason)
     {
-        // A directory of another cluster is found again after a restart.
+        // Only a rollback is recorded. A directory of another cluster needs no record, since the check finds it again after a restart.
         if (files.Reason is null && !IsForeign)
         {
             TryMark(reason, hasLeft: false);
@@ -210,8 +212,10 @@ internal sealed class RollbackMonitor(
             return;
         }
 
-        // With another cluster's directory, remove whichever directory is the member, because that one has been away for a while.
-        var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Timeout, IsForeign ? default : files.Incarnation, atOnce: true);
+        // If this directory is another cluster's, the member is this node's original directory, which has been away for a while. The
+        // request then names no directory, and so removes whichever one is the member.
+        var directoryToRemove = IsForeign ? default : files.Incarnation;
+        var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Timeout, directoryToRemove, atOnce: true);
         stop.ThrowIfCancellationRequested();
         _obstacle = answer.Code switch
         {

@@ -12,21 +12,24 @@ internal sealed class AccessHandover(ClusterState cluster, AdminServer admin)
     : PeriodicTask("the handover of the users of a retired shard")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan PauseBetweenParts = TimeSpan.FromMilliseconds(100);
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        if (!cluster.Access.IsKept
-            && cluster.Access.Keeper is { } keeper
-            && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group) is { } route
-            && route.Hosted is { Status.Role: Role.Leader })
+        if (cluster.Access.IsKept || cluster.Access.Keeper is not { } keeper)
         {
-            // Each request takes over some of the pages.
-            await admin.HandleAsync(route.Shard, new ConfirmAccess(), Period);
-            return Pause;
+            return Period;
         }
 
-        return Period;
+        var route = cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group);
+        if (route is not { Hosted.Status.Role: Role.Leader })
+        {
+            return Period;
+        }
+
+        // Each request takes over only a part of the document, so the next one follows soon.
+        await admin.HandleAsync(route.Shard, new ConfirmAccess(), Period);
+        return PauseBetweenParts;
     }
 }

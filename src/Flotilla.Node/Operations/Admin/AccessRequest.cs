@@ -31,7 +31,7 @@ internal abstract record AccessRequest : AdminRequest
     /// </summary>
     protected static AdminReply? Refusal(AdminContext context, Replica replica)
     {
-        var known = context.Cluster.Access;
+        var gossiped = context.Cluster.Access;
         if (replica.Raft.Role != Role.Leader)
         {
             return AdminReply.NotLeader;
@@ -42,25 +42,26 @@ internal abstract record AccessRequest : AdminRequest
             return new(ChangeCode.NotReady, "its leader is new: try again");
         }
 
-        if (replica.Ownership.State == ShardState.Retired || known.Keeper?.Key != context.Key)
+        if (replica.Ownership.State == ShardState.Retired || gossiped.Keeper?.Key != context.Key)
         {
             return new(ChangeCode.NotReady, "another shard keeps the users: try again");
         }
 
         if (replica.Raft.Level < FormatLevel.Access)
         {
-            return known.State.Version == 0 ? null : LevelIsBeingRaised;
+            return gossiped.State.Version == 0 ? null : LevelIsBeingRaised;
         }
 
-        var missing = AccessPages.Part(known.State.Pages.NewerThan(replica.Ownership.Access));
-        if (missing.Count == 0)
+        // The pages that gossip has in a newer version than the log does, as many as fit into one change.
+        var missingPages = AccessPages.Part(gossiped.State.Pages.NewerThan(replica.Ownership.Access));
+        if (missingPages.Count == 0)
         {
             return null;
         }
 
         // The document is divided into pages. Below this format level the log can store only page 0.
         var hasOnePage = replica.Raft.Level < FormatLevel.ManyUsers;
-        if (hasOnePage && missing is not [{ Number: 0 }])
+        if (hasOnePage && missingPages is not [{ Number: 0 }])
         {
             return LevelIsBeingRaised;
         }
@@ -68,11 +69,12 @@ internal abstract record AccessRequest : AdminRequest
         // Copy the pages only once this node has caught up with the gossip, because it might not have the newest ones before.
         if (context.Services.Gossip.IsComparedOrAlone)
         {
-            var content = hasOnePage ? missing[0].Content : AccessPages.Write(missing);
-            _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(replica.Ownership.Access.With(missing).Version, content));
+            var content = hasOnePage ? missingPages[0].Content : AccessPages.Write(missingPages);
+            var versionAfterCopy = replica.Ownership.Access.With(missingPages).Version;
+            _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(versionAfterCopy, content));
         }
 
-        return new(ChangeCode.NotReady, $"it takes over version {known.State.Version} of the users: try again");
+        return new(ChangeCode.NotReady, $"it takes over version {gossiped.State.Version} of the users: try again");
     }
 }
 

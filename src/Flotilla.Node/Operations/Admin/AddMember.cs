@@ -24,8 +24,9 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
         var cluster = context.Cluster;
         var process = context.Services.Transport.LivingProcess(Node);
         InvitationResult? invitation = null;
-        if (process is null && Node != cluster.Self && context.Local.Status.Role == Role.Leader
-            && (Address ?? cluster.Nodes.GetValueOrDefault(Node).Rpc) is { } address)
+        var address = Address ?? cluster.Nodes.GetValueOrDefault(Node).Rpc;
+        var isUnconnected = process is null && Node != cluster.Self;
+        if (isUnconnected && context.Local.Status.Role == Role.Leader && address is not null)
         {
             invitation = await context.Services.Adoption.BeginAsync(Node, address);
         }
@@ -40,25 +41,25 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
     /// <summary>Why this process can't become the member; null if it can.</summary>
     private MemberReply? Refusal(AdminContext context, Replica replica, Candidate candidate)
     {
-        var known = replica.Raft.IncarnationOf(Node);
+        var knownDirectory = replica.Raft.IncarnationOf(Node);
         if (replica.Raft.Configuration.Find(Node) is { Suffrage: Suffrage.Outgoing })
         {
-            return new(ChangeCode.Busy, $"{Node} is being removed from it: try again when that is done", known);
+            return new(ChangeCode.Busy, $"{Node} is being removed from it: try again when that is done", knownDirectory);
         }
 
         if (candidate.Address.Refusal is { } refusal)
         {
-            return new(ChangeCode.WrongNode, refusal, known);
+            return new(ChangeCode.WrongNode, refusal, knownDirectory);
         }
 
         if (candidate.Process?.OnlyShard is { } only && only != context.Shard)
         {
-            return new(ChangeCode.OtherShard, $"{Node} was started for shard {only} only, so it can't join another one", known);
+            return new(ChangeCode.OtherShard, $"{Node} was started for shard {only} only, so it can't join another one", knownDirectory);
         }
 
         // A process that is still being invited may have another data directory than the member, so nothing is known about it yet.
         return candidate.Invitation is { Code: ChangeCode.WrongNode or ChangeCode.OtherCluster or ChangeCode.UnderWay } invitation
-            ? new(invitation.Code, invitation.Detail, known)
+            ? new(invitation.Code, invitation.Detail, knownDirectory)
             : null;
     }
 
@@ -66,12 +67,12 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
     private AdminReply? Progress(AdminContext context, Replica replica, Candidate candidate, ClockReading clock)
     {
         var raft = replica.Raft;
-        var known = raft.IncarnationOf(Node);
+        var knownDirectory = raft.IncarnationOf(Node);
         var member = raft.Configuration.Find(Node);
-        var isSameDirectory = candidate.Process is null || known == candidate.Process.Incarnation;
+        var isSameDirectory = candidate.Process is null || knownDirectory == candidate.Process.Incarnation;
         if (member is not null && !isSameDirectory)
         {
-            return null;
+            return null; // The process has another data directory than the member, so the member's progress is not that of this process.
         }
 
         // An operator had begun to remove (drain) this member, so adding it cancels that removal.
@@ -84,7 +85,7 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
         {
             if (context.Cluster.TraitsOf(Node) is null)
             {
-                return new MemberReply(ChangeCode.UnderWay, $"{Node} has not said yet whether it has a zone", known);
+                return new MemberReply(ChangeCode.UnderWay, $"{Node} has not said yet whether it has a zone", knownDirectory);
             }
 
             if (context.Cluster.PlacesReplicasAt(Node))
@@ -98,35 +99,37 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
             return null;
         }
 
-        if (member is { Suffrage: Suffrage.Voter } && raft.CommittedConfiguration.Configuration.Find(Node) is { Suffrage: Suffrage.Voter })
+        var committedMember = raft.CommittedConfiguration.Configuration.Find(Node);
+        if (member is { Suffrage: Suffrage.Voter } && committedMember is { Suffrage: Suffrage.Voter })
         {
-            return new MemberReply(ChangeCode.Done, $"{Node} votes{candidate.Address.Note}", known);
+            return new MemberReply(ChangeCode.Done, $"{Node} votes{candidate.Address.Note}", knownDirectory);
         }
 
         var behind = raft.Log.LastIndex.Value - raft.MatchOf(Node).Value;
         var progress = $"{Node} is a learner, {behind} entries behind{context.Local.News.Meter.Describe()}{candidate.Address.Note}";
-        return new MemberReply(ChangeCode.UnderWay, candidate.Process is null ? $"{Node} is a learner and down" : progress, known);
+        var detail = candidate.Process is null ? $"{Node} is a learner and down" : progress;
+        return new MemberReply(ChangeCode.UnderWay, detail, knownDirectory);
     }
 
     private AdminReply Add(AdminContext context, Replica replica, Candidate candidate, ClockReading clock)
     {
-        var known = replica.Raft.IncarnationOf(Node);
+        var knownDirectory = replica.Raft.IncarnationOf(Node);
         if (candidate.Process is not { } process)
         {
             var failure = candidate.Invitation
                 ?? new InvitationResult(ChangeCode.Unreachable, $"node {Node} can't be reached, and its RPC address is not known: give it");
-            return new MemberReply(failure.Code, failure.Detail, known);
+            return new MemberReply(failure.Code, failure.Detail, knownDirectory);
         }
 
-        var bytes = MemoryMonitor.BytesOf(context.Local.Status);
-        var space = context.Services.Replicas.Memory.FreeSpaceAt(Node);
-        if (bytes > space)
+        var shardBytes = MemoryMonitor.BytesOf(context.Local.Status);
+        var freeBytes = context.Services.Replicas.Memory.FreeSpaceAt(Node);
+        if (shardBytes > freeBytes)
         {
             return new MemberReply(
                 ChangeCode.Refused,
-                $"it takes {bytes >> 20} MiB, and {Node} has capacity for {space >> 20} MiB: "
+                $"it takes {shardBytes >> 20} MiB, and {Node} has capacity for {freeBytes >> 20} MiB: "
                     + "give that node a larger disk, or more memory (--memory) if an upgrade is not finished",
-                known);
+                knownDirectory);
         }
 
         return replica.AddMember(Node, process.Incarnation, process.Rpc ?? Address ?? "", clock) switch
@@ -136,7 +139,7 @@ internal record AddMember(NodeId Node, string? Address) : AdminRequest
             ChangeOutcome.MembershipIsTaken => new MemberReply(
                 ChangeCode.MembershipIsTaken,
                 $"it knows node {Node} with another data directory: first run {ShellLine.Of("flotilla remove-node", Node.Value)}",
-                known),
+                knownDirectory),
             ChangeOutcome.TooManyMembers =>
                 new AdminReply(ChangeCode.TooManyMembers, $"it has {Configuration.MaxMembers} members already: remove one first"),
             var other => MemberReply.NotAccepted(other, replica),

@@ -38,8 +38,9 @@ internal sealed class AddNode(ClusterState cluster, ShardFanOut shards, FleetSur
             return answer;
         }
 
-        var admitted = cluster.ChecksPermissions ? await document.AdmitAsync(node.Value, AdmissionTimeout) : answer;
-        var result = admitted.Code == ChangeCode.Done ? await AwaitMissingReplicasAsync(node, deadline) : admitted;
+        // With access control, the document of users must also record that the node may hold replicas.
+        var admission = cluster.ChecksPermissions ? await document.AdmitAsync(node.Value, AdmissionTimeout) : answer;
+        var result = admission.Code == ChangeCode.Done ? await AwaitMissingReplicasAsync(node, deadline) : admission;
         return result with { IsAdmitted = true };
     }
 

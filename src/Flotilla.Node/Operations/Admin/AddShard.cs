@@ -35,7 +35,8 @@ internal sealed class AddShard(
     /// <inheritdoc cref="IClusterChanges.AddShardAsync"/>
     public async Task<ShardAnswer> RunAsync(ShardId shard, HostPort? address)
     {
-        // These refusals may pass: a process that has just joined does not know all shards and nodes yet, and the others may not know it.
+        // Retry refusals that may be temporary: a process that has just joined does not know all shards and nodes yet, and the other
+        // nodes may not know this process.
         var choice = await Polling.UntilAsync(
             () => ChooseAsync(shard, address),
             static choice => choice.Answer?.Code is not (ChangeCode.NotReady or ChangeCode.Unknown or ChangeCode.Unreachable),
@@ -85,21 +86,22 @@ internal sealed class AddShard(
     }
 
     /// <summary>
-    /// The command may be a retry after a lost answer. So it succeeds if it names the shard's node, or none while the shard is new.
+    /// Answers a command for a shard that exists. The command may be a retry after a lost answer. So it succeeds if its address is that of
+    /// one of the shard's nodes, or if it has no address and the shard is still joining.
     /// </summary>
     private ShardAnswer AnswerForExisting(ShardRoute known, HostPort? address)
     {
-        var named = address is { } given ? FindAt(given) : default;
-        var isRetry = named.IsNone
+        var addressedNode = address is { } given ? FindAt(given) : default;
+        var isRetry = addressedNode.IsNone
             ? address is null && known.Facts.State == ShardState.Joining
-            : known.Members.Contains(named) || known.First == named;
+            : known.Members.Contains(addressedNode) || known.First == addressedNode;
         if (!isRetry)
         {
             return Refused(known.Shard, ChangeCode.Refused, ExistsAlready(known));
         }
 
         var state = ClusterState.NameOf(known.Facts.State);
-        var host = named.IsNone && known.Voters is [var voter, ..] ? voter : named;
+        var host = addressedNode.IsNone && known.Voters is [var voter, ..] ? voter : addressedNode;
         return new ShardAnswer(ChangeCode.Done, known.Shard, state, host, $"shard {known.Shard} is {state}");
     }
 
@@ -150,7 +152,7 @@ internal sealed class AddShard(
     /// </summary>
     private async Task<ShardAnswer> CreateAsync(ShardId shard, NodeId node)
     {
-        ShardAnswer? answer = null;
+        ShardAnswer? keptAnswer = null;
         return await Polling.UntilAsync(
             AttemptAsync,
             answer => answer.Code != ChangeCode.Unreachable || node == cluster.Self,
@@ -161,12 +163,12 @@ internal sealed class AddShard(
         async Task<ShardAnswer> AttemptAsync()
         {
             var latest = await CallAsync(shard, node);
-            if (answer is null || latest.Code == ChangeCode.Done || latest.IsInDoubt)
+            if (keptAnswer is null || latest.Code == ChangeCode.Done || latest.IsInDoubt)
             {
-                answer = latest;
+                keptAnswer = latest;
             }
 
-            return answer;
+            return keptAnswer;
         }
     }
 
@@ -185,9 +187,16 @@ internal sealed class AddShard(
         .OrderBy(static node => node.Key)
         .FirstOrDefault(node => IsSame(at, node.Value.Http) || IsSame(at, node.Value.Rpc)).Key;
 
-    private static bool IsSame(HostPort one, string? other) =>
-        other is not null && HostPort.TryParse(other, out var parsed, out _) && parsed.Port == one.Port
-        && (string.Equals(parsed.Host, one.Host, StringComparison.OrdinalIgnoreCase) || (IsLoopback(parsed.Host) && IsLoopback(one.Host)));
+    private static bool IsSame(HostPort address, string? otherText)
+    {
+        if (otherText is null || !HostPort.TryParse(otherText, out var other, out _) || other.Port != address.Port)
+        {
+            return false;
+        }
+
+        return string.Equals(other.Host, address.Host, StringComparison.OrdinalIgnoreCase)
+            || (IsLoopback(other.Host) && IsLoopback(address.Host));
+    }
 
     private static bool IsLoopback(string host) =>
         host is "localhost" or "::1" or "[::1]" || host.StartsWith("127.", StringComparison.Ordinal);

@@ -47,21 +47,23 @@ internal sealed class AdminClient(ClusterState cluster, PeerCalls calls)
         var knownLeader = route.Leader;
         var mayHaveBegun = false;
         Instant? refusedSince = null;
-        var last = await Polling.UntilAsync(
+
+        // While there is no leader to ask, a change of the known leader ends the pause early.
+        var lastReply = await Polling.UntilAsync(
             AttemptAsync,
             reply => IsFinal(reply) || isEnough?.Invoke(reply) == true,
             deadline,
             request.PollInterval,
             endsPause: reply => reply.Code == ChangeCode.NotLeader ? knownLeader.Superseded : Polling.NoNews);
-        return last.Code switch
+        return lastReply.Code switch
         {
-            ChangeCode.NotLeader => last with
+            ChangeCode.NotLeader => lastReply with
             {
                 MayHaveRun = mayHaveBegun,
-                Detail = last.Detail ?? $"no leader of it could be asked; its voters are {string.Join(", ", route.Voters)}",
+                Detail = lastReply.Detail ?? $"no leader of it could be asked; its voters are {string.Join(", ", route.Voters)}",
             },
-            ChangeCode.NotReady => last with { MayHaveRun = mayHaveBegun },
-            _ => last,
+            ChangeCode.NotReady => lastReply with { MayHaveRun = mayHaveBegun },
+            _ => lastReply,
         };
 
         async Task<AdminReply> AttemptAsync()
@@ -72,6 +74,7 @@ internal sealed class AdminClient(ClusterState cluster, PeerCalls calls)
             return reply;
         }
 
+        // A refusal that may be transient becomes final once such refusals have lasted for RefusalTimeout.
         bool IsFinal(AdminReply reply)
         {
             switch (reply.Code)

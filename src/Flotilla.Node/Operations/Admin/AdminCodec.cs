@@ -148,9 +148,13 @@ internal static class AdminCodec
             _ => reply.Code,
         });
 
-        // Other codes keep their text. On the wire, NotLeader with a text means that the request may have run, and without a text
-        // that it has not.
-        var detail = reply.Code != ChangeCode.NotLeader ? reply.Detail : reply.MayHaveRun ? AdminReply.LoopTimedOut.Detail : null;
+        var detail = reply.Detail;
+        if (reply.Code == ChangeCode.NotLeader)
+        {
+            // On the wire, NotLeader with a text means that the request may have run, and without a text that it has not.
+            detail = reply.MayHaveRun ? AdminReply.LoopTimedOut.Detail : null;
+        }
+
         return new CallReply(0, default, null, leader, null, detail) { Change = wire };
     }
 
@@ -192,6 +196,7 @@ internal static class AdminCodec
         return new RemovalVerdictReply(verdict, new Term(wire.Term), new LogIndex(wire.Index));
     }
 
+    // The wire has no field for a surveyed state or a removal verdict, so each is sent as a code, whatever that code means elsewhere.
     private static ChangeCode CodeOf(SurveyedState state) => state switch
     {
         SurveyedState.Leaderless => ChangeCode.Done,

@@ -18,9 +18,10 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
     private const double PeriodMs = 1000;
     private const double FirstPollMs = 5;
     private const double MaxPollMs = 200;
+    private const long NeverConfirmed = long.MinValue;
 
-    private readonly TaskCompletionSource _wanted = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private long _confirmedUs = long.MinValue;
+    private readonly TaskCompletionSource _ageIsWanted = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private long _confirmedUs = NeverConfirmed; // When the last successful confirmation began.
 
     /// <inheritdoc/>
     public AccessState State => cluster.Access.State;
@@ -33,12 +34,17 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
         [.. cluster.Table.Shards.SelectMany(static route => route.Voters).Distinct().Where(node => !cluster.IsAlive(node)).Order()];
 
     /// <inheritdoc/>
-    public double AgeMs => Volatile.Read(ref _confirmedUs) is var at and > long.MinValue
-        ? NodeClock.Now.MsSince(new Instant(at))
-        : double.PositiveInfinity;
+    public double AgeMs
+    {
+        get
+        {
+            var confirmedUs = Volatile.Read(ref _confirmedUs);
+            return confirmedUs == NeverConfirmed ? double.PositiveInfinity : NodeClock.Now.MsSince(new Instant(confirmedUs));
+        }
+    }
 
     /// <inheritdoc/>
-    public void MeasureAge() => _wanted.TrySetResult();
+    public void MeasureAge() => _ageIsWanted.TrySetResult();
 
     /// <inheritdoc/>
     public async Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan timeout)
@@ -73,7 +79,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
                         + "read them to see whether this change was among those.");
             case ChangeCode.UnderWay when IsOvertaken(reply):
             case ChangeCode.Refused:
-                // Whoever reads the document again now finds the change that came first.
+                // Another change came first. Wait for it to arrive here, so that the caller's retry is based on it.
                 await WaitForVersionAsync(VersionIn(reply), deadline);
                 return Outdated(VersionIn(reply), version);
             case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady when mayBeWritten:
@@ -100,7 +106,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        await _wanted.Task.Until(stop);
+        await _ageIsWanted.Task.Until(stop);
         var began = NodeClock.Now;
         if (!await ConfirmAsync(began.PlusMs(PeriodMs)))
         {
@@ -127,7 +133,8 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
 
         if (VersionIn(reply) == 0)
         {
-            // A leader of an earlier release has no version either: the log takes none before all its members can read it.
+            // No document exists. That is also true if the leader runs an earlier release (NeedsUpgrade), because the log stores no
+            // document before all members can read it.
             cluster.Access.LearnOfNone();
         }
 
@@ -145,7 +152,7 @@ internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
     /// <summary>Waits until this process has heard of a version of the document. False if the deadline passes first.</summary>
     private async Task<bool> WaitForVersionAsync(ulong version, Instant deadline)
     {
-        while (State is var state && state.Version < version)
+        for (var state = State; state.Version < version; state = State)
         {
             var leftMs = deadline.MsSince(NodeClock.Now);
             if (leftMs <= 0)

@@ -23,6 +23,7 @@ internal sealed record ConfirmAccess : AccessRequest
             deadline,
             PollInterval.Every(5));
 
+        // The first call begins the read, and each later call checks whether the read is confirmed.
         AdminReply Step(Replica replica, ClockReading clock)
         {
             if (read is not null)

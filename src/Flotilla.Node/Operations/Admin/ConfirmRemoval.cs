@@ -29,7 +29,7 @@ internal sealed record ConfirmRemoval(NodeId Node, Incarnation Directory) : Admi
         {
             await Polling.UntilAsync(
                 () => context.Local.RunOnLoopAsync((replica, _) => round.IsConfirmedAt(replica), otherwise: true, context.Timeout),
-                static hasEnded => hasEnded,
+                static isConfirmedOrTimedOut => isConfirmedOrTimedOut,
                 deadline,
                 PollInterval.Every(10));
         }

@@ -28,7 +28,8 @@ internal sealed record CreateShard(NodeId Node) : AdminRequest
             return new(ChangeCode.OtherShard, $"Node {Node} was started for shard {only} only. Start another node for shard {shard}.");
         }
 
-        // The sender has checked the number too, but may know less than this node.
+        // The sender has checked the number too, but may know less than this node. If this node has itself created the shard,
+        // the request is a retry, and is not refused.
         if (cluster.Table.Of(shard) is { } known && known.Hosted?.Genesis.Voters.Contains(Node) != true)
         {
             return new(ChangeCode.Refused, AddShard.ExistsAlready(known));

@@ -25,37 +25,63 @@ internal readonly record struct GivenAddress(string? Refusal, string Note)
             return new GivenAddress(null, "");
         }
 
-        var otherNode = nodes.FirstOrDefault(n =>
-            n.Key != node
-            && HostPort.TryParse(n.Value.Rpc, out var taken, out _)
-            && taken.Port == intended.Port
-            && IsSameHost(taken.Host, intended.Host) == true).Key;
+        var otherNode = nodes.FirstOrDefault(other => other.Key != node && IsCertainlyAt(other.Value.Rpc, intended)).Key;
+        var match = Match(intended, actual);
 
-        // If the hosts can't be compared (null), the address is refused only if it is known to be that of another node.
-        var isSame = intended.Port == actual.Port ? IsSameHost(intended.Host, actual.Host) : false;
-        if (isSame == false || (isSame is null && !otherNode.IsNone))
+        // If the hosts can't be compared, the address is refused only if it is known to be that of another node.
+        if (match == AddressMatch.Different || (match == AddressMatch.NeedsLookup && !otherNode.IsNone))
         {
             var whose = otherNode.IsNone ? "" : $", where node {otherNode} is";
             return new GivenAddress($"node {node} is at {known}, not at {given}{whose}: check the name and the address", "");
         }
 
-        return new GivenAddress(
-            null, isSame == true ? "" : $" (it says that it is at {known}; whether {given} is the same host was not checked)");
+        var note = match == AddressMatch.Same ? "" : $" (it says that it is at {known}; whether {given} is the same host was not checked)";
+        return new GivenAddress(null, note);
     }
 
-    /// <summary>Returns null if only a name lookup could tell.</summary>
-    private static bool? IsSameHost(string one, string other)
+    private static bool IsCertainlyAt(string? rpc, HostPort address) =>
+        HostPort.TryParse(rpc, out var parsed, out _) && Match(parsed, address) == AddressMatch.Same;
+
+    private static AddressMatch Match(HostPort first, HostPort second)
     {
-        if (string.Equals(one, other, StringComparison.OrdinalIgnoreCase))
+        if (first.Port != second.Port)
         {
-            return true;
+            return AddressMatch.Different;
         }
 
-        return AddressesOf(one) is { } first && AddressesOf(other) is { } second ? first.Intersect(second).Any() : null;
+        if (string.Equals(first.Host, second.Host, StringComparison.OrdinalIgnoreCase))
+        {
+            return AddressMatch.Same;
+        }
+
+        if (AddressesOf(first.Host) is not { } firstIps || AddressesOf(second.Host) is not { } secondIps)
+        {
+            return AddressMatch.NeedsLookup;
+        }
+
+        return firstIps.Intersect(secondIps).Any() ? AddressMatch.Same : AddressMatch.Different;
     }
 
-    private static IPAddress[]? AddressesOf(string host) =>
-        host.Equals("localhost", StringComparison.OrdinalIgnoreCase) ? [IPAddress.Loopback, IPAddress.IPv6Loopback]
-        : IPAddress.TryParse(host, out var address) ? [address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address]
-        : null;
+    /// <summary>The IP addresses of a host; null if only a name lookup could tell.</summary>
+    private static IPAddress[]? AddressesOf(string host)
+    {
+        if (host.Equals("localhost", StringComparison.OrdinalIgnoreCase))
+        {
+            return [IPAddress.Loopback, IPAddress.IPv6Loopback];
+        }
+
+        if (!IPAddress.TryParse(host, out var address))
+        {
+            return null;
+        }
+
+        return [address.IsIPv4MappedToIPv6 ? address.MapToIPv4() : address];
+    }
+
+    private enum AddressMatch
+    {
+        Same,
+        Different,
+        NeedsLookup,
+    }
 }

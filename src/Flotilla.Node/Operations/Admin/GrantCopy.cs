@@ -37,7 +37,7 @@ internal sealed class CopyGrants(ClusterState cluster)
     private const double LapsesAfterMs = 3000;
 
     private readonly Lock _gate = new();
-    private readonly List<(ShardRoute Route, Instant At)> _recent = [];
+    private readonly List<(ShardRoute Route, Instant At)> _recentGrants = [];
 
     /// <summary>Gives a shard the grant or renews it, if possible.</summary>
     public async Task<ChangeCode> DecideAsync(ShardId shard, GrantCopy request, TimeSpan timeout)
@@ -49,7 +49,8 @@ internal sealed class CopyGrants(ClusterState cluster)
             return ChangeCode.Busy;
         }
 
-        // The leader would overwrite an old replica that stays for the operator, or find that it differs.
+        // This node may still have a replica from an earlier membership, which is kept for the operator. A new copy would overwrite that
+        // replica, or conflict with it.
         if (route.Hosted is { } old && !route.Members.Contains(self)
             && await old.RunOnLoopAsync((replica, _) => replica.MustStay(route.Leader.Term), otherwise: false, timeout))
         {
@@ -61,23 +62,34 @@ internal sealed class CopyGrants(ClusterState cluster)
             || (other.Voters.Contains(self) && !other.Members.Moving.Contains(self)));
         lock (_gate)
         {
-            _recent.RemoveAll(static grant => NodeClock.Now.MsSince(grant.At) >= LapsesAfterMs);
-            var others = _recent.Select(static grant => grant.Route).Where(other => other != route).ToList();
+            _recentGrants.RemoveAll(static grant => NodeClock.Now.MsSince(grant.At) >= LapsesAfterMs);
+            var others = _recentGrants.Select(static grant => grant.Route).Where(other => other != route).ToList();
 
             // Another shard still has the grant if its copy has not become a voter here yet.
             var isTaken = others.Exists(other => !other.Voters.Contains(self));
 
-            // The leader does not know yet how much free space the latest copies have taken. The next may be as large.
-            var mayLackSpace = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
-                && 2 * others.Sum(static other => other.Hosted?.Status.Bytes ?? 0) > traits.SpareBytes;
+            var mayLackSpace = !route.Members.Contains(self) && MayLackSpaceAfter(others);
             if (isTaken || mayLackSpace || replicasHere > request.BelievedReplicas)
             {
                 return ChangeCode.Busy;
             }
 
-            _recent.RemoveAll(grant => grant.Route == route);
-            _recent.Add((route, NodeClock.Now));
+            _recentGrants.RemoveAll(grant => grant.Route == route);
+            _recentGrants.Add((route, NodeClock.Now));
             return ChangeCode.Done;
         }
+    }
+
+    // The leader does not know yet how much free space the latest copies have taken. The next copy may be as large again, so the space
+    // must suffice for twice their size.
+    private bool MayLackSpaceAfter(List<ShardRoute> latestCopies)
+    {
+        if (cluster.TraitsOf(cluster.Self) is not { Zone: not null } traits)
+        {
+            return false;
+        }
+
+        var copiedBytes = latestCopies.Sum(static route => route.Hosted?.Status.Bytes ?? 0);
+        return 2 * copiedBytes > traits.SpareBytes;
     }
 }

@@ -34,8 +34,11 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
 
         var best = survey.Survivors[0];
         var consequences = Consequences(route, best);
+
+        // The plan is a fingerprint of the survivors' logs. The operator sends it back with the confirmation, so that the recovery runs
+        // only if nothing has changed since the dry run.
         var plan = string.Join(
-            ',', survey.Survivors.Select(static one => $"{one.Node}:{one.Log.LastTerm.Value}:{one.Log.LastIndex.Value}"));
+            ',', survey.Survivors.Select(static replica => $"{replica.Node}:{replica.Log.LastTerm.Value}:{replica.Log.LastIndex.Value}"));
         if (shownPlan is not null && shownPlan != plan)
         {
             return new ShardProgress(
@@ -57,6 +60,7 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
         return new Survey(
             route, cluster.Self, await calls.CallAllAsync(running, route.Shard, new SurveyReplica(), AdminClient.CallTimeout));
 
+        // A member is asked unless its process is certainly down. Any other node is asked only if it is connected.
         async Task<bool> MayAnswerAsync(NodeId node) =>
             node == cluster.Self
             || (route.Members.Contains(node) ? await transport.MayRunAsync(node) : transport.LinkOf(node)?.Session is not null);
@@ -67,13 +71,15 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
     {
         if (survey.WithLeader is { } witness)
         {
-            return survey.MajorityAnswers
-                ? new(
-                    confirmed ? ChangeCode.Done : ChangeCode.Refused,
-                    $"{witness.Node} says that it has a leader: there is nothing to recover")
-                : new(
-                    ChangeCode.Refused,
-                    $"{witness.Node} says that it has a leader, but no majority answers. It may not have noticed the loss yet: ask again");
+            if (survey.MajorityAnswers)
+            {
+                var code = confirmed ? ChangeCode.Done : ChangeCode.Refused;
+                return new(code, $"{witness.Node} says that it has a leader: there is nothing to recover");
+            }
+
+            return new(
+                ChangeCode.Refused,
+                $"{witness.Node} says that it has a leader, but no majority answers. It may not have noticed the loss yet: ask again");
         }
 
         if (survey.SilentMembers is [var silent, ..])
@@ -97,9 +103,9 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
                         + "restore a backup");
         }
 
-        NodeId[] voters = [.. survey.Survivors.Select(static one => one.Node).Where(route.Voters.Contains).Order()];
+        NodeId[] voters = [.. survey.Survivors.Select(static replica => replica.Node).Where(route.Voters.Contains).Order()];
         var canElect = voters.Length >= Majority.Of(route.Voters.Count)
-            && !survey.Survivors.Any(static one => one.Log.State == SurveyedState.LacksOldMajority);
+            && !survey.Survivors.Any(static replica => replica.Log.State == SurveyedState.LacksOldMajority);
         return canElect
             ? new(
                 ChangeCode.Refused,
@@ -149,20 +155,20 @@ internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport
                 .Where(static result => result.Reply is SurveyReply)
                 .Select(static result => new Surveyed(result.Peer, (SurveyReply)result.Reply!))
                 .ToList();
-            var voters = replicas.FindAll(one => route.Voters.Contains(one.Node));
-            WithLeader = replicas.Find(static one => one.Log.State == SurveyedState.HasLeader);
-            UnusableVoter = voters.Find(static one => one.Log.State == SurveyedState.Unusable);
-            MajorityAnswers = voters.Count(static one => one.Log.State is not (SurveyedState.Starting or SurveyedState.Unusable))
+            var voters = replicas.FindAll(replica => route.Voters.Contains(replica.Node));
+            WithLeader = replicas.Find(static replica => replica.Log.State == SurveyedState.HasLeader);
+            UnusableVoter = voters.Find(static replica => replica.Log.State == SurveyedState.Unusable);
+            MajorityAnswers = voters.Count(static replica => replica.Log.State is not (SurveyedState.Starting or SurveyedState.Unusable))
                 >= Majority.Of(route.Voters.Count);
             SilentMembers =
                 [.. results.Where(result => IsSilent(result, self)).Select(static result => result.Peer).Where(route.Members.Contains)];
             Survivors =
             [
                 .. replicas
-                    .Where(static one => one.Log.State is SurveyedState.Leaderless or SurveyedState.LacksOldMajority)
-                    .OrderByDescending(static one => (one.Log.LastTerm, one.Log.LastIndex))
-                    .ThenBy(one => !route.Voters.Contains(one.Node))
-                    .ThenBy(static one => one.Node),
+                    .Where(static replica => replica.Log.State is SurveyedState.Leaderless or SurveyedState.LacksOldMajority)
+                    .OrderByDescending(static replica => (replica.Log.LastTerm, replica.Log.LastIndex))
+                    .ThenByDescending(replica => route.Voters.Contains(replica.Node)) // Among equal logs, voters come first.
+                    .ThenBy(static replica => replica.Node),
             ];
         }
 

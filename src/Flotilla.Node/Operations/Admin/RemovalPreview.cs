@@ -37,12 +37,12 @@ internal sealed class RemovalPreview(ClusterState cluster, FleetSurvey survey, b
         }
 
         var forecasts = Forecasts(node, choice, atOnce, shard => shard.Has(node));
-        var refused = forecasts.Where(static one => one.Effect == RemovalEffect.Refused).ToList();
-        string[] refusal = refused.Count == 0 ? [] : [$"The removal would be refused in {Named(refused)}."];
-        string[] caveat = isRouter && forecasts.Any(static one => one.Effect == RemovalEffect.Replaced)
+        var refused = forecasts.Where(static forecast => forecast.Effect == RemovalEffect.Refused).ToList();
+        string[] refusal = refused.Count == 0 ? [] : [$"The removal would be refused in {ShardList(refused)}."];
+        string[] caveat = isRouter && forecasts.Any(static forecast => forecast.Effect == RemovalEffect.Replaced)
             ? ["A router can't check whether the other nodes have enough free space. To check that, send the dry run to a node."]
             : [];
-        var shards = forecasts.Select(one => new ShardProgress(one.Shard, ChangeCode.Done, Describe(one, node, atOnce)));
+        var shards = forecasts.Select(forecast => new ShardProgress(forecast.Shard, ChangeCode.Done, Describe(forecast, node, atOnce)));
         return new ChangeAnswer(ChangeCode.Done, [.. shards], null) { Warnings = [.. refusal, .. Warnings(node, forecasts), .. caveat] };
     }
 
@@ -53,33 +53,39 @@ internal sealed class RemovalPreview(ClusterState cluster, FleetSurvey survey, b
     private static bool IsOrWasMember(ShardRoute route, NodeId node) =>
         route.Members.Contains(node) || route.Members.Removed.Any(member => member.Id == node);
 
-    private static string Copies(RemovalForecast forecast) =>
-        $"{forecast.Copies} {(forecast.Copies < forecast.Voters ? "working " : "")}{(forecast.Copies == 1 ? "copy" : "copies")}";
-
-    private static string Named(List<RemovalForecast> shards)
+    private static string DescribeCopies(RemovalForecast forecast)
     {
-        var names = string.Join(", ", shards.Take(MaxNamedShards).Select(static one => one.Shard));
+        var working = forecast.Copies < forecast.Voters ? "working " : "";
+        var noun = forecast.Copies == 1 ? "copy" : "copies";
+        return $"{forecast.Copies} {working}{noun}";
+    }
+
+    private static string ShardList(List<RemovalForecast> shards)
+    {
+        var names = string.Join(", ", shards.Take(MaxNamedShards).Select(static forecast => forecast.Shard));
         var more = shards.Count > MaxNamedShards ? $" and {shards.Count - MaxNamedShards} more" : "";
         return $"{(shards.Count == 1 ? "shard" : "shards")} {names}{more}";
     }
 
     private IReadOnlyList<RemovalForecast> Forecasts(NodeId node, ShardChoice choice, bool atOnce, Func<ShardMembership, bool> isAffected)
     {
-        var shards = SurveyedShard.All(cluster, survey).Select(static one => one.Shard)
+        var shards = SurveyedShard.All(cluster, survey).Select(static surveyed => surveyed.Shard)
             .Where(shard => (choice.Only is null || shard.Shard == choice.Only) && isAffected(shard));
         return RemovalForecast.Of(node, shards, survey.Take(), isForced: atOnce);
     }
 
     private List<string> Warnings(NodeId node, IReadOnlyList<RemovalForecast> forecasts)
     {
-        var warnings = forecasts.Where(static one => one.Effect == RemovalEffect.FewerCopies).GroupBy(Copies, StringComparer.Ordinal)
-            .Select(shards => $"Without {node}, {Named([.. shards])} will keep {shards.Key}, fewer than the {survey.Replicas} of "
+        var warnings = forecasts
+            .Where(static forecast => forecast.Effect == RemovalEffect.FewerCopies)
+            .GroupBy(DescribeCopies, StringComparer.Ordinal)
+            .Select(shards => $"Without {node}, {ShardList([.. shards])} will keep {shards.Key}, fewer than the {survey.Replicas} of "
                 + "--replicas. To keep all copies, add a node with enough free space.")
             .ToList();
-        var exposed = forecasts.Where(static one => one.LosesZoneTolerance && one.Effect != RemovalEffect.Refused).ToList();
+        var exposed = forecasts.Where(static forecast => forecast.LosesZoneTolerance && forecast.Effect != RemovalEffect.Refused).ToList();
         if (exposed.Count > 0)
         {
-            warnings.Add($"Without {node}, {Named(exposed)} will no longer survive the loss of a zone.");
+            warnings.Add($"Without {node}, {ShardList(exposed)} will no longer survive the loss of a zone.");
         }
 
         return warnings;
@@ -89,8 +95,8 @@ internal sealed class RemovalPreview(ClusterState cluster, FleetSurvey survey, b
     {
         RemovalEffect.Refused when forecast.Voters == 0 => $"refused, since {node} has the only copy",
         RemovalEffect.Refused => "refused, since too few of its voters answer and have free space",
-        RemovalEffect.FewerCopies => $"{node} leaves, and the shard keeps only {Copies(forecast)}",
-        RemovalEffect.NotNeeded => $"{node} leaves, and the shard keeps {Copies(forecast)}",
+        RemovalEffect.FewerCopies => $"{node} leaves, and the shard keeps only {DescribeCopies(forecast)}",
+        RemovalEffect.NotNeeded => $"{node} leaves, and the shard keeps {DescribeCopies(forecast)}",
         _ when atOnce || cluster.Level < FormatLevel.Placement => $"{node} leaves at once, and another node then gets a copy",
         _ when !cluster.IsAlive(node) => $"another node gets a copy; {node} does not answer, and leaves at once if it is dead",
         _ => $"another node gets a copy, and then {node} leaves",

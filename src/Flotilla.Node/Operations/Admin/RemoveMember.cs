@@ -86,10 +86,12 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             || shard.Learners.Except(shard.Silent).Any()
             || !PlacementRule.BestAddition(shard, fleet).IsNone
             || fleet.Nodes.Any(node => !shard.Has(node.Id) && !fleet.IsDrained(node.Id) && MayReturn(node));
-        if (!mayFindSuccessor
-            || !shard.Voters.Contains(voter)
-            || !NeedsSuccessor(shard, voter, replicas)
-            || IsLost(survey.Silences, route, voter, members.Find(voter)?.Incarnation ?? default))
+        if (!mayFindSuccessor || !shard.Voters.Contains(voter) || !NeedsSuccessor(shard, voter, replicas))
+        {
+            return false;
+        }
+
+        if (IsLost(survey.Silences, route, voter, members.Find(voter)?.Incarnation ?? default))
         {
             return false;
         }
@@ -97,11 +99,23 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         // Once the node is being drained in one shard, its removal waits for a successor in all shards.
         var hasBegun = shard.Drained.Contains(voter) || cluster.Table.Shards.Any(other => other.Members.Drained.Contains(voter));
         return hasBegun || !shard.Silent.Contains(voter) || await MayBePausedAsync(voter);
+    }
+
+    /// <summary>Whether a node that can't take a replica now may be able to soon.</summary>
+    private bool MayReturn(FleetNode node)
+    {
+        if (survey.Silences.IsInMaintenance(node.Id))
+        {
+            return true;
+        }
+
+        if (!cluster.IsAlive(node.Id))
+        {
+            return survey.Silences.UnbrokenOf(node.Id) < RestartTime;
+        }
 
         // A node that answers may refuse replicas only for a moment, such as while it is short of memory.
-        bool MayReturn(FleetNode node) => survey.Silences.IsInMaintenance(node.Id) || (cluster.IsAlive(node.Id)
-            ? !node.TakesReplicas && survey.MayHoldReplicas(node.Id)
-            : survey.Silences.UnbrokenOf(node.Id) < RestartTime);
+        return !node.TakesReplicas && survey.MayHoldReplicas(node.Id);
     }
 
     /// <summary>Whether a silent node may only be paused or partitioned: it was heard lately, and its port does not refuse.</summary>
@@ -137,39 +151,46 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             return new MemberReply(ChangeCode.UnderWay, $"{id} is being removed", known);
         }
 
-        if (waitsForSuccessor && raft.Level >= FormatLevel.Placement && raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer)
+        var canBeDrained = raft.Level >= FormatLevel.Placement && raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer;
+        if (waitsForSuccessor && canBeDrained)
         {
             return Drain(local, id, clock);
         }
 
         // A node that is revoked, or whose data can't be trusted, must leave even if that stops writes.
-        if (!request.AtOnce && !raft.ReplicasDiffer && cluster.Table.Of(local.Genesis.Shard) is { } route
-            && survey.Of(route, ShardMembers.Of(default, raft.Configuration), raft.IncarnationOf) is var shard && shard.NeedsForWrites(id))
+        var mustLeave = request.AtOnce || raft.ReplicasDiffer;
+        if (!mustLeave && cluster.Table.Of(local.Genesis.Shard) is { } route)
         {
-            return new MemberReply(
-                ChangeCode.WouldStop,
-                $"without {id} it would refuse writes, since {string.Join(", ", shard.Full)} can't store any. "
-                    + "Free disk space there, or add another node first",
-                known);
+            var shard = survey.Of(route, ShardMembers.Of(default, raft.Configuration), raft.IncarnationOf);
+            if (shard.NeedsForWrites(id))
+            {
+                return new MemberReply(
+                    ChangeCode.WouldStop,
+                    $"without {id} it would refuse writes, since {string.Join(", ", shard.Full)} can't store any. "
+                        + "Free disk space there, or add another node first",
+                    known);
+            }
         }
 
         return RemoveAtOnce(local.Replica, id, round, clock);
     }
 
-    // A swap does not record the member as removed. Without that record, balancing would give replicas to a removed node that has a zone.
+    // Handles a node that is no member (any more), by recording it as removed. Swapping a member for its successor does not record that.
+    // Without the record, balancing would give replicas to a removed node that has a zone.
     private AdminReply Exclude(Replica replica, RemoveMember request, ClockReading clock)
     {
         var id = request.Node;
         var directory = request.Directory;
-        var needsNote = replica.Raft.Level >= FormatLevel.Placement && cluster.ZoneOf(id) is not null
-            && directory == cluster.DirectoryOf(id) && !directory.IsNone
+        var couldGetReplicas = replica.Raft.Level >= FormatLevel.Placement && cluster.ZoneOf(id) is not null;
+        var isCurrentDirectory = !directory.IsNone && directory == cluster.DirectoryOf(id);
+        var needsRecord = couldGetReplicas && isCurrentDirectory
             && !replica.Raft.CommittedConfiguration.Configuration.Removed.Contains(new RemovedMember(id, directory));
-        if (needsNote)
+        if (needsRecord)
         {
             _ = replica.ChangeMembers(raft => raft.Exclude(new RemovedMember(id, directory), clock.Now));
         }
 
-        return new AdminReply(needsNote ? ChangeCode.UnderWay : ChangeCode.Done, $"{id} is not a member");
+        return new AdminReply(needsRecord ? ChangeCode.UnderWay : ChangeCode.Done, $"{id} is not a member");
     }
 
     private static AdminReply Drain(HostedReplica local, NodeId id, ClockReading clock)
@@ -196,7 +217,9 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         var known = raft.IncarnationOf(id);
         NodeId[] remaining = [.. raft.Configuration.Voters.Where(voter => voter != id)];
         var down = remaining.Where(voter => !cluster.IsAlive(voter) || !raft.HasAnswered(voter, round)).ToArray();
-        if (remaining.Length > 0 && raft.Configuration.IsVoter(id) && remaining.Length - down.Length < Majority.Of(remaining.Length))
+        var isVoter = raft.Configuration.IsVoter(id);
+        var answering = remaining.Length - down.Length;
+        if (isVoter && remaining.Length > 0 && answering < Majority.Of(remaining.Length))
         {
             return new MemberReply(
                 ChangeCode.WouldStop,
@@ -206,7 +229,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         }
 
         var inSync = replica.Modes.InSync;
-        if (inSync.Count > 0 && raft.Configuration.IsVoter(id) && remaining.Count(inSync.Contains) < Majority.Of(remaining.Length))
+        if (isVoter && inSync.Count > 0 && remaining.Count(inSync.Contains) < Majority.Of(remaining.Length))
         {
             return new MemberReply(
                 ChangeCode.WouldStop,

@@ -25,7 +25,8 @@ internal sealed class RemoveNode(ClusterState cluster, AdminClient client, Shard
         var warnings = preview.WarningsFor(node, choice, atOnce);
         var request = new RemoveMember(node, directory, AtOnce: atOnce && cluster.Level >= FormatLevel.Placement);
         var answer = await RunRoundsAsync(request, choice with { HostedOnly = false }, timeout);
-        if (answer.Code == ChangeCode.Done && choice.Only is null && directory.IsNone && MayGetReplicasAgain(node))
+        var isFromWholeCluster = choice.Only is null && directory.IsNone;
+        if (answer.Code == ChangeCode.Done && isFromWholeCluster && MayGetReplicasAgain(node))
         {
             // This request makes the shards record the node as removed.
             answer = await shards.FollowAsync(ShardChoice.All, timeout, request with { Directory = cluster.DirectoryOf(node) });

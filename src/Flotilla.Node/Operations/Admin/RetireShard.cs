@@ -47,7 +47,8 @@ internal sealed record RetireShard : AdminRequest
     private static bool IsLastActiveShard(AdminContext context) =>
         !context.Cluster.Table.Shards.Any(route => route.Shard != context.Shard && route.Facts.State == ShardState.Active);
 
-    // The sender must ask until the shard is leaving: a new leader may drop the entry, and in a register epoch there is no entry yet.
+    // Replies NotReady even after the proposal, so that the sender asks until the shard is leaving. A new leader may drop the entry, and
+    // a shard in a leaderless mode must interrupt that mode before it can log the entry.
     private static AdminReply Propose(Replica replica)
     {
         if (!replica.Moves.Propose(new ShardLogEntry.SetState(ShardState.Leaving)))

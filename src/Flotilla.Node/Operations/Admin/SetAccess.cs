@@ -20,44 +20,48 @@ internal sealed record SetAccess(ulong BasedOn, ReadOnlyMemory<byte> Pages) : Ac
     public override Task<AdminReply> HandleAsync(AdminContext context) =>
         context.ReplyOnLoopAsync((replica, _) => Refusal(context, replica) ?? Replace(context, replica));
 
+    private bool NeedsSeveralPages() => AccessPages.AreNamedIn(Pages) || Pages.Length > DescriptorCodec.MaxAccess;
+
     private AdminReply Replace(AdminContext context, Replica replica)
     {
-        var present = replica.Ownership.AccessVersion;
+        var currentVersion = replica.Ownership.AccessVersion;
         if (replica.Raft.Level < FormatLevel.Access)
         {
             return new AccessReply(
                 ChangeCode.NeedsUpgrade,
                 "its log is still in the format of earlier releases, which don't support users: finish the upgrade first, "
                     + "with flotilla upgrade finish",
-                present);
+                currentVersion);
         }
 
-        if (replica.Raft.Level < FormatLevel.ManyUsers && (AccessPages.AreNamedIn(Pages) || Pages.Length > DescriptorCodec.MaxAccess))
+        if (replica.Raft.Level < FormatLevel.ManyUsers && NeedsSeveralPages())
         {
             return LevelIsBeingRaised;
         }
 
-        if (present < BasedOn || (present == 0 && !context.Services.Gossip.IsComparedOrAlone))
+        // A shard without any document may still have to take one over, which this node knows only after an exchange of gossip.
+        var mayMissDocument = currentVersion == 0 && !context.Services.Gossip.IsComparedOrAlone;
+        if (currentVersion < BasedOn || mayMissDocument)
         {
             return new(ChangeCode.NotReady, "its leader may not have heard of the newest users yet: try again");
         }
 
-        var next = AccessPages.VersionAfter(BasedOn, Pages);
-        if (present == BasedOn)
+        var nextVersion = AccessPages.VersionAfter(BasedOn, Pages);
+        if (currentVersion == BasedOn)
         {
-            return replica.Moves.Propose(new ShardLogEntry.SetAccess(next, Pages))
-                ? new AccessReply(ChangeCode.UnderWay, "it is being written", present)
+            return replica.Moves.Propose(new ShardLogEntry.SetAccess(nextVersion, Pages))
+                ? new AccessReply(ChangeCode.UnderWay, "it is being written", currentVersion)
                 : AdminReply.LeaderNotReady;
         }
 
         // The document has changed since BasedOn. The request is done if this very change was applied, by an earlier attempt. HadAccess
         // returns null if it can't tell.
-        var code = replica.Ownership.HadAccess(next, Pages.Span) switch
+        var code = replica.Ownership.HadAccess(nextVersion, Pages.Span) switch
         {
             true => ChangeCode.Done,
-            null when present >= next => ChangeCode.UnderWay,
+            null when currentVersion >= nextVersion => ChangeCode.UnderWay,
             _ => ChangeCode.Refused,
         };
-        return new AccessReply(code, null, present);
+        return new AccessReply(code, null, currentVersion);
     }
 }

@@ -22,25 +22,27 @@ internal sealed record SetMode(ShardMode Mode, bool Force) : AdminRequest
     private string Name => ClusterState.NameOf(Mode);
 
     /// <summary>Switches the listed shards, or all shards if the list is null.</summary>
-    public async Task<ChangeAnswer> RunAsync(ClusterState cluster, ShardFanOut shards, IReadOnlyCollection<ShardId>? list, TimeSpan timeout)
+    public async Task<ChangeAnswer> RunAsync(
+        ClusterState cluster, ShardFanOut shards, IReadOnlyCollection<ShardId>? shardIds, TimeSpan timeout)
     {
         if (Mode is ShardMode.Quorum or ShardMode.Async && cluster.Quotas().All.Count > 0)
         {
             return new ChangeAnswer(ChangeCode.Refused, [], $"Nothing was changed: {QuotasForbidMode()}.");
         }
 
-        if (list is null)
+        if (shardIds is null)
         {
             return await shards.FollowAsync(ShardChoice.All, timeout, this);
         }
 
         // If the list has a mistake, no shard is switched.
-        if (cluster.Table.Shards.Count > 0 && list.Where(shard => cluster.Table.Of(shard) is null).ToArray() is [var unknown, ..])
+        var unknownShards = shardIds.Where(shard => cluster.Table.Of(shard) is null);
+        if (cluster.Table.Shards.Count > 0 && unknownShards.ToArray() is [var unknown, ..])
         {
             return new ChangeAnswer(ChangeCode.Unknown, [], $"There is no shard {unknown}.");
         }
 
-        var answers = await Task.WhenAll(list.Distinct().Select(shard => shards.FollowAsync(ShardChoice.One(shard), timeout, this)));
+        var answers = await Task.WhenAll(shardIds.Distinct().Select(shard => shards.FollowAsync(ShardChoice.One(shard), timeout, this)));
         ShardProgress[] progress = [.. answers.SelectMany(static answer => answer.Shards)];
         return answers.FirstOrDefault(static answer => answer.Code is not (ChangeCode.Done or ChangeCode.UnderWay)) is { } refused
             ? refused with { Shards = progress }
@@ -66,28 +68,28 @@ internal sealed record SetMode(ShardMode Mode, bool Force) : AdminRequest
     private AdminReply Switch(Replica replica, ClockReading clock)
     {
         var (state, phase, missing) = replica.Registers.SwitchMode(Mode, Force, clock);
-        var who = string.Join(", ", missing);
+        var missingNames = string.Join(", ", missing);
         switch (state)
         {
             case SwitchState.Done when WriteRefusal(replica, clock.Now) is { } reason:
                 return new(ChangeCode.UnderWay, reason);
             case SwitchState.Done:
-                var loss = $"; {who} could not be read when the shard left async, so writes stored only there are lost";
+                var loss = $"; {missingNames} could not be read when the shard left async, so writes stored only there are lost";
                 return new(ChangeCode.Done, Describe(replica) + (missing.Count > 0 ? loss : ""));
             case SwitchState.HeldUp when missing.Any(replica.Capacity.Memory.Overfull.Contains):
                 return new(
                     ChangeCode.UnderWay,
-                    $"waiting for {who}, which has no memory for what was written elsewhere while it was partitioned; "
+                    $"waiting for {missingNames}, which has no memory for what was written elsewhere while it was partitioned; "
                     + "until then it stays in async. Delete records, or start that node with more memory (--memory)");
             case SwitchState.HeldUp:
                 return new(
                     ChangeCode.UnderWay,
-                    $"waiting for {who}, which may hold writes that no other node has; "
+                    $"waiting for {missingNames}, which may hold writes that no other node has; "
                     + "until then it stays in async (--force does not wait)");
             case SwitchState.UnderWay when phase is EpochPhase.Closed:
                 return new(ChangeCode.UnderWay, $"it switches to {Name}");
             case SwitchState.UnderWay:
-                var without = missing.Count > 0 ? $", without {who}" : "";
+                var without = missing.Count > 0 ? $", without {missingNames}" : "";
                 return new(ChangeCode.UnderWay, $"it switches to {Name}: {phase.ToString().ToLowerInvariant()}{without}");
             default:
                 return AdminReply.LeaderNotReady;
@@ -102,8 +104,8 @@ internal sealed record SetMode(ShardMode Mode, bool Force) : AdminRequest
     };
 
     /// <summary>
-    /// In the modes sync and chain: why the shard accepts no writes yet; null if it does. Only then is a switch done. A quiet leader
-    /// has not asked its members for long, so it asks them now.
+    /// In the modes sync and chain: why the shard accepts no writes yet; null if it does. A switch is done only once writes are
+    /// accepted. The leader of an idle shard has not heard from its members for a long time, so this method sends them a heartbeat.
     /// </summary>
     private string? WriteRefusal(Replica replica, Instant now)
     {

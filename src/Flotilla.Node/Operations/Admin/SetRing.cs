@@ -8,8 +8,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations.Admin;
 
 /// <summary>
-/// Asks a shard's leader to use a new version of the ring, or to pause or resume its moves of slots. One shard with the new version is
-/// enough, because the others adopt it. A pause must be sent to each shard.
+/// Asks a shard's leader to use a new version of the ring (the rule that assigns slots to shards), or to pause or resume its moves of
+/// slots. One shard with the new version is enough, because the others adopt it. A pause must be sent to each shard.
 /// </summary>
 /// <param name="Version">The version of the ring; null to keep the present one.</param>
 /// <param name="IsPaused">Whether the shard should stop beginning moves; null to leave that as it is.</param>
@@ -21,7 +21,8 @@ internal sealed record SetRing(int? Version, bool? IsPaused) : AdminRequest
     /// <summary>Makes the change in one shard, and waits until that shard has its slots.</summary>
     public async Task<AdminReply> RunAsync(AdminClient client, ShardRoute route, Instant deadline)
     {
-        // Once moves are resumed, that is not requested again: another operator may pause them while this one waits for the slots.
+        // First apply the change, and then wait for the slots with requests that leave the pause alone. Otherwise these requests would
+        // undo a pause that another operator sets meanwhile.
         var reply = await client.FollowAsync(route, this, deadline, static reply => reply is RingAppliedReply);
         return reply is RingAppliedReply { Code: ChangeCode.UnderWay }
             ? await client.FollowAsync(route, this with { IsPaused = null }, deadline)

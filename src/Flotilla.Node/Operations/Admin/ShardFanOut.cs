@@ -32,10 +32,13 @@ internal sealed class ShardFanOut(ClusterState cluster, AdminClient client, Comp
 
         var deadline = NodeClock.After(timeout);
         ShardProgress[] progress = [];
+
+        // Change the known shards. For a change of all shards, repeat with any shards that this process learns of afterwards.
         while (routes.Length > 0)
         {
             progress = [.. progress, .. await ChangeAllAsync(routes, route => change(route, deadline))];
-            if (choice.Only is not null || !progress.All(static shard => shard.Code is ChangeCode.Done or ChangeCode.OtherShard))
+            var areAllFinished = progress.All(static shard => shard.Code is ChangeCode.Done or ChangeCode.OtherShard);
+            if (choice.Only is not null || !areAllFinished)
             {
                 break;
             }
@@ -51,7 +54,8 @@ internal sealed class ShardFanOut(ClusterState cluster, AdminClient client, Comp
 
         if (choice.Only is null && progress.Any(static shard => shard.Code != ChangeCode.OtherShard))
         {
-            // A change of all shards skips the shards that a process for one shard can't join.
+            // OtherShard means that the node to add was started for one shard only. The shards that it can't join are left out of the
+            // answer, so that they do not count as failures.
             progress = [.. progress.Where(static shard => shard.Code != ChangeCode.OtherShard)];
         }
 

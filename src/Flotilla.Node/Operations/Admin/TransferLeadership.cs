@@ -21,10 +21,10 @@ internal sealed record TransferLeadership(NodeId Target) : AdminRequest
 
         var oldLeader = reply.Called;
         var isFirstCheck = true;
-        var last = await Polling.UntilAsync(
+        var latest = await Polling.UntilAsync(
             CheckAsync, known => IsWanted(known.Leader), deadline, PollInterval.Every(500), endsPause: static known => known.Superseded);
-        return IsWanted(last.Leader)
-            ? new AdminReply(ChangeCode.Done, $"{last.Leader} leads")
+        return IsWanted(latest.Leader)
+            ? new AdminReply(ChangeCode.Done, $"{latest.Leader} leads")
             : new AdminReply(ChangeCode.UnderWay, reply.Detail);
 
         bool IsWanted(NodeId leader) => !leader.IsNone && (Target.IsNone ? leader != oldLeader : leader == Target);
@@ -32,7 +32,8 @@ internal sealed record TransferLeadership(NodeId Target) : AdminRequest
         // If the old leader still leads after a pause, its transfer has timed out, so it is asked again.
         async Task<LeaderInfo> CheckAsync()
         {
-            if (!isFirstCheck && route.Leader.Leader == oldLeader && Target != oldLeader)
+            var oldLeaderStillLeads = route.Leader.Leader == oldLeader;
+            if (!isFirstCheck && oldLeaderStillLeads && Target != oldLeader)
             {
                 reply = await client.CallLeaderAsync(route, this);
             }
@@ -62,7 +63,9 @@ internal sealed record TransferLeadership(NodeId Target) : AdminRequest
             return new(ChangeCode.Refused, $"node {Target} has no vote in it, so it can't lead; the voters are {voters}");
         }
 
-        if (replica.TransferLeadership(Target, clock) || !replica.Raft.AcceptsProposals)
+        // A leader accepts no proposals while it is new, or during a transfer that an earlier request has begun. Neither is a refusal.
+        var hasBegun = replica.TransferLeadership(Target, clock);
+        if (hasBegun || !replica.Raft.AcceptsProposals)
         {
             return new(ChangeCode.UnderWay, $"{self} is transferring leadership");
         }

@@ -40,7 +40,7 @@ public sealed class Bootstrapper
     private readonly ILogger _log;
     private readonly SortedDictionary<NodeId, Caller> _callers = [];
     private readonly HashSet<ulong> _unrelatedClusters = [];
-    private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private TaskCompletionSource _wakeSignal = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Instant _waitEndsAt = Instant.Never;
     private volatile BootstrapDelay? _delay;
 
@@ -89,7 +89,8 @@ public sealed class Bootstrapper
     /// <summary>Answers the probe of another first node.</summary>
     public EmptyNode AnswerProbe()
     {
-        // Each first node probes when it starts and when its wait ends, so the coordinator need not poll for that.
+        // Each first node sends a probe when it starts and when its wait ends. Either may allow the bootstrap, so the coordinator (the
+        // node that performs it) checks again at once.
         if (_rule.Coordinator == _self.Node)
         {
             Wake();
@@ -128,7 +129,7 @@ public sealed class Bootstrapper
         BeginWait();
         while (true)
         {
-            var news = NextWake();
+            var woken = NextWake();
             var hasWaited = WaitLeftMs() <= 0;
             var firstNodes = _flags.Members.Where(member => member.Node != _self.Node).ToList();
             var callers = Callers().Select(static caller => caller.Member).Except(firstNodes);
@@ -138,8 +139,8 @@ public sealed class Bootstrapper
                 return;
             }
 
-            var others = results[..firstNodes.Count];
-            var refusal = OwnRefusal() is { } own ? $"It {own}." : _rule.Refusal(others);
+            var others = results[..firstNodes.Count]; // The results of the other first nodes, without those of the callers.
+            var refusal = OwnRefusal() is { } ownRefusal ? $"It {ownRefusal}." : _rule.Refusal(others);
             if (refusal is null && _rule.Coordinator == _self.Node)
             {
                 await BootstrapAsync(others, invitee);
@@ -152,7 +153,7 @@ public sealed class Bootstrapper
             }
 
             var pauseMs = hasWaited ? PollMs : Math.Clamp(Math.Ceiling(WaitLeftMs()), 1, PollMs);
-            await news.Within(TimeSpan.FromMilliseconds(pauseMs), stop).Quietly();
+            await woken.Within(TimeSpan.FromMilliseconds(pauseMs), stop).Quietly();
             stop.ThrowIfCancellationRequested();
         }
     }
@@ -236,7 +237,8 @@ public sealed class Bootstrapper
     /// <inheritdoc cref="EmptyNode.Refusal"/>
     private string? OwnRefusal()
     {
-        // A node without a wait does not expect survivors, so a caller that it can't ask does not hold it up.
+        // A caller shows that a cluster exists, which prevents a bootstrap. The exception is --bootstrap-after 0, with which the operator
+        // says that no nodes of an earlier cluster are expected.
         if (_options.BootstrapAfter != TimeSpan.Zero && Callers() is [var caller, ..])
         {
             return $"bootstraps no cluster, since node {caller.Member.Node} of cluster {caller.ClusterId:x16} has contacted it, "
@@ -350,8 +352,8 @@ public sealed class Bootstrapper
     {
         lock (_gate)
         {
-            _woken = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-            return _woken.Task;
+            _wakeSignal = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            return _wakeSignal.Task;
         }
     }
 
@@ -359,7 +361,7 @@ public sealed class Bootstrapper
     {
         lock (_gate)
         {
-            _woken.TrySetResult();
+            _wakeSignal.TrySetResult();
         }
     }
 

@@ -18,7 +18,7 @@ public sealed class Invitee
     private readonly Incarnation _incarnation;
     private readonly Action<JoinAnswer>? _keep;
     private readonly TaskCompletionSource<NodeId> _entered = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private ulong _clusterId;
+    private ulong _clusterId; // 0 while the node belongs to no cluster.
 
     /// <summary>For a node that waits for a cluster.</summary>
     /// <param name="self">The node.</param>
@@ -134,9 +134,9 @@ public sealed class Invitee
                 $"node {_self} answers there, not {message.Node}: check the name and the address");
         }
 
-        if (ClusterRefusal(message.Cluster) is { } doubt)
+        if (ClusterRefusal(message.Cluster) is { } refusal)
         {
-            return new RpcStatus(RpcCode.FailedPrecondition, doubt);
+            return new RpcStatus(RpcCode.FailedPrecondition, refusal);
         }
 
         ulong entered;

@@ -64,16 +64,16 @@ internal sealed class Inviter(NodeId self, Func<JoinAnswer> cluster, Credentials
         }
         catch (RpcException e)
         {
-            var words = e.Status.Message is { Length: > 0 } said ? said : e.Message;
+            var message = e.Status.Message is { Length: > 0 } statusMessage ? statusMessage : e.Message;
             return e.Status.FlotillaCode switch
             {
-                "wrong_node" => new InvitationResult(ChangeCode.WrongNode, $"at {address} {words}"),
-                "other_cluster" => new InvitationResult(ChangeCode.OtherCluster, $"at {address} {words}"),
+                "wrong_node" => new InvitationResult(ChangeCode.WrongNode, $"at {address} {message}"),
+                "other_cluster" => new InvitationResult(ChangeCode.OtherCluster, $"at {address} {message}"),
                 var code when FinalRefusals.IsDenial(status: 0, code) || FinalRefusals.HandshakeIn(e) is not null => new InvitationResult(
-                    ChangeCode.WrongNode, $"the process at {address} can't be trusted as node {node}: {words}. Check its --certs"),
+                    ChangeCode.WrongNode, $"the process at {address} can't be trusted as node {node}: {message}. Check its --certs"),
                 _ => new InvitationResult(
                     ChangeCode.Unreachable,
-                    $"node {node} can't be reached at {address}: {words}. Start it there with --join, or check its address"),
+                    $"node {node} can't be reached at {address}: {message}. Start it there with --join, or check its address"),
             };
         }
     }

@@ -150,13 +150,15 @@ public sealed class JoinRequester
             return await RequestRpcAsync(contact, self, incarnation, _credentials, cancellation, _tokenFile);
         }
 
-        var (reasons, isCertain, willAnswer) = (new List<string>(), true, false);
+        var reasons = new List<string>();
+        var isCertain = true;
+        var willAnswer = false;
         foreach (var peer in _http)
         {
-            var (rpc, reason, isSure) = await FindAsync(peer, self, cancellation);
+            var (rpc, reason, isCertainOfPeer) = await FindRpcAddressAsync(peer, self, cancellation);
             var attempt = rpc is { } at
                 ? await RequestRpcAsync(at, self, incarnation, _credentials, cancellation)
-                : new JoinAttempt(null, reason, isSure);
+                : new JoinAttempt(null, reason, isCertainOfPeer);
             if (attempt.Cluster is not null)
             {
                 return attempt;
@@ -182,8 +184,8 @@ public sealed class JoinRequester
             var request = JoinCodec.ToProto(new JoinRequestMessage(PeerFrame.ProtocolVersion, self, incarnation));
             var answer = JoinCodec.FromProto(
                 await channel.UnaryAsync(JoinCodec.Path, request, Proto.JoinReply.Parser, Timeout, cancellation));
-            return Invitee.ClusterRefusal(answer) is { } doubt
-                ? new JoinAttempt(null, doubt, IsCertain: false)
+            return Invitee.ClusterRefusal(answer) is { } refusal
+                ? new JoinAttempt(null, refusal, IsCertain: false)
                 : new JoinAttempt(answer, "", IsCertain: true);
         }
         catch (Exception e) when (e is RpcException or PeerFormatException or CredentialsException)
@@ -207,7 +209,8 @@ public sealed class JoinRequester
     }
 
     /// <summary>The RPC address of the node at an HTTP address, if that node belongs to a cluster.</summary>
-    private async Task<(HostPort? Rpc, string Reason, bool IsCertain)> FindAsync(HostPort peer, NodeId self, CancellationToken cancellation)
+    private async Task<(HostPort? Rpc, string Reason, bool IsCertain)> FindRpcAddressAsync(
+        HostPort peer, NodeId self, CancellationToken cancellation)
     {
         using var http = Machine.Current.HttpClient(Timeout, _credentials);
         using var limit = new TimeLimit(Timeout, Machine.Current, cancellation);
@@ -216,8 +219,8 @@ public sealed class JoinRequester
             using var answer = await http.GetAsync($"http://{peer}/status", limit.Token);
             if (answer.StatusCode == HttpStatusCode.ServiceUnavailable)
             {
-                // Only a node that waits for a cluster names itself. One that still reads its log may have a cluster. This
-                // node's own address may be among the peers, and it must not wait for itself.
+                // The problem has a Node only if the peer waits for a cluster, and so certainly has none. A peer that is still reading
+                // its log may have a cluster, and is waited for, unless it is this node: its own address may be among the peers.
                 var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, cancellation);
                 return problem switch
                 {
@@ -236,8 +239,8 @@ public sealed class JoinRequester
         }
         catch (HttpRequestException e)
         {
-            var nobody = e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
-            return (null, nobody ? "nobody listens there" : e.Message, nobody);
+            var isNobodyListening = e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused };
+            return (null, isNobodyListening ? "nobody listens there" : e.Message, isNobodyListening);
         }
         catch (Exception e) when (e is OperationCanceledException or JsonException or NotSupportedException
             && !cancellation.IsCancellationRequested)

@@ -22,7 +22,9 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
             // Leave out the data directories of first nodes that have started already. If one of them is empty again, it was restored
             // from an image, and must not start the shards a second time.
             var flags = state.Flags with { Bootstrap = state.Flags.Bootstrap?.WithoutStarted(node => !cluster.DirectoryOf(node).IsNone) };
-            var nodes = cluster.Nodes.Where(static n => n.Value.Rpc is not null).Select(static n => new ClusterMember(n.Key, n.Value.Rpc!));
+            var nodes = cluster.Nodes
+                .Where(static node => node.Value.Rpc is not null)
+                .Select(static node => new ClusterMember(node.Key, node.Value.Rpc!));
             return Describe(flags, [.. nodes], cluster.Level) with { AssignedBootstrapId = transport.Guard.AssignedBootstrapId };
         }
     }

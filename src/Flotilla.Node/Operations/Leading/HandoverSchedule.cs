@@ -67,8 +67,10 @@ internal sealed class HandoverSchedule
         }
 
         // If the handover fails, or the shard returns at once, the next pause is longer.
-        var isAgain = _attempts.TryGetValue(next.Shard, out var attempt) && now.MsSince(attempt.At) < attempt.BackoffMs + MaxBackoffMs;
-        _attempts[next.Shard] = (now, isAgain ? Math.Min(attempt.BackoffMs * 2, MaxBackoffMs) : MinBackoffMs);
+        var hasRecentAttempt = _attempts.TryGetValue(next.Shard, out var attempt)
+            && now.MsSince(attempt.At) < attempt.BackoffMs + MaxBackoffMs;
+        var backoffMs = hasRecentAttempt ? Math.Min(attempt.BackoffMs * 2, MaxBackoffMs) : MinBackoffMs;
+        _attempts[next.Shard] = (now, backoffMs);
         _last = (next, now);
         return next;
     }
@@ -85,7 +87,10 @@ internal sealed class HandoverSchedule
         return now.MsSince(beganAt) < Math.Max(gapMs, isUnfinished ? TimeoutMs : 0);
     }
 
-    private bool IsDue(LeaderMove move, Instant now) =>
-        (move.Reason == MoveReason.Beginning || now.MsSince(_wantedSince[move]) >= SteadyMs)
-        && (!_attempts.TryGetValue(move.Shard, out var attempt) || now.MsSince(attempt.At) >= attempt.BackoffMs);
+    private bool IsDue(LeaderMove move, Instant now)
+    {
+        var isWantedLongEnough = move.Reason == MoveReason.Beginning || now.MsSince(_wantedSince[move]) >= SteadyMs;
+        var isBackingOff = _attempts.TryGetValue(move.Shard, out var attempt) && now.MsSince(attempt.At) < attempt.BackoffMs;
+        return isWantedLongEnough && !isBackingOff;
+    }
 }

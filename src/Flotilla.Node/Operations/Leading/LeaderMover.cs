@@ -29,7 +29,9 @@ internal sealed class LeaderMover : PeriodicTask
     public LeaderMover(NodeOptions options, ClusterState cluster, IReadOnlyList<ShardLoop> loops, ILogger log)
         : base("the placement of leaders")
     {
-        (_options, _cluster, _log) = (options, cluster, log);
+        _options = options;
+        _cluster = cluster;
+        _log = log;
         _rule = new LeaderRule(cluster.Self, options.SpreadsLeaders);
         _meter = new LoadMeter(loops);
         cluster.LearnLoad(cluster.Self, _rule.Load);
@@ -45,7 +47,8 @@ internal sealed class LeaderMover : PeriodicTask
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        var (info, now) = (Describe(), NodeClock.Now);
+        var info = DescribeCluster();
+        var now = NodeClock.Now;
         if (_meter.Take(now) is { } share)
         {
             _rule.Measure(share, info, now);
@@ -69,18 +72,29 @@ internal sealed class LeaderMover : PeriodicTask
         _ => "leaders cost less on one node",
     };
 
-    private LeadershipInfo Describe()
+    private LeadershipInfo DescribeCluster()
     {
-        ShardInfo[] shards = [.. _cluster.Table.Shards.Where(static route => route.Voters.Count > 0).Select(Describe)];
+        ShardInfo[] shards = [.. _cluster.Table.Shards.Where(static route => route.Voters.Count > 0).Select(DescribeShard)];
         var peers = shards.SelectMany(static shard => shard.Voters).Distinct().Where(voter => voter != _cluster.Self);
-        return new LeadershipInfo(shards, peers.ToDictionary(static peer => peer, Describe), IsUpToDate);
+        return new LeadershipInfo(shards, peers.ToDictionary(static peer => peer, DescribePeer), IsUpToDate);
     }
 
-    private ShardInfo Describe(ShardRoute route)
+    // The local replica knows earlier than the routing table whether it leads. If only the table still names this node, the leader is
+    // unknown.
+    private NodeId LeaderOf(ShardRoute route)
     {
-        // The replica here knows before the route whether it leads. If only the route still names this node, the leader is unknown.
-        var (known, leads) = (route.Leader, route.Local is { Status.Role: Role.Leader });
-        var leader = leads ? _cluster.Self : known.Leader == _cluster.Self ? default : known.Leader;
+        var leaderInTable = route.Leader.Leader;
+        if (route.Local is { Status.Role: Role.Leader })
+        {
+            return _cluster.Self;
+        }
+
+        return leaderInTable == _cluster.Self ? default : leaderInTable;
+    }
+
+    private ShardInfo DescribeShard(ShardRoute route)
+    {
+        var leader = LeaderOf(route);
         return new ShardInfo(route.Shard, route.First, route.Voters, leader)
         {
             IsNew = route.Local is { Status.Term.Value: 1 } && !route.First.IsNone,
@@ -88,13 +102,14 @@ internal sealed class LeaderMover : PeriodicTask
         };
     }
 
-    private PeerInfo Describe(NodeId peer) => new(
+    private PeerInfo DescribePeer(NodeId peer) => new(
         _cluster.LoadOf(peer),
         _cluster.IsAlive(peer),
         _cluster.AvoidsLeadership(peer),
         IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
 
-    // Balance can wait for the end of a transfer.
+    // Whether the voter could take over now. A leader that is sending a snapshot or many slots (RunsTransfer) stays, since a new leader
+    // would repeat that work, and balancing can wait.
     private bool IsUpToDate(ShardId shard, NodeId voter) =>
         _cluster.Table.Of(shard)?.Hosted is { Status.RunsTransfer: false } hosted && hosted.LagOf(voter) <= MaxLag;
 }

@@ -80,11 +80,11 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
     /// Records this node's load of the last second, from 0 to 1. If all voters run on one machine, the load counts as 0, because
     /// spreading the leaders would not relieve that machine.
     /// </summary>
-    public void Measure(double share, LeadershipInfo info, Instant now)
+    public void Measure(double load, LeadershipInfo info, Instant now)
     {
         var hasOtherMachines = info.Peers.Values.Any(static peer => peer.IsElsewhere);
         var isAnotherBusy = info.Peers.Values.Any(static peer => peer is { IsAlive: true, Load: NodeLoad.Busy });
-        _load.Add(hasOtherMachines ? share : 0, isAnotherBusy, now);
+        _load.Add(hasOtherMachines ? load : 0, isAnotherBusy, now);
     }
 
     /// <summary>Returns the move to begin now, or null. Call it once a second, and more often while <see cref="IsMoving"/>.</summary>
@@ -97,7 +97,8 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
 
         IEnumerable<LeaderMove> moves;
         var gapMs = 0.0;
-        if (alwaysSpreads || info.Peers.Values.Any(static peer => peer.Load == NodeLoad.Untold))
+        var hasPeerWithoutLoad = info.Peers.Values.Any(static peer => peer.Load == NodeLoad.Untold);
+        if (alwaysSpreads || hasPeerWithoutLoad)
         {
             moves = MovesToPreferredLeaders(info, MoveReason.Spread);
         }
@@ -139,8 +140,8 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
         var ledCounts = shards.CountBy(static shard => shard.Leader).ToDictionary();
         foreach (var shard in shards)
         {
-            var isNew = isStarting && shard.IsNew;
-            var allowedLoad = isNew ? NodeLoad.Moderate : NodeLoad.Light;
+            var isNewShard = isStarting && shard.IsNew;
+            var allowedLoad = isNewShard ? NodeLoad.Moderate : NodeLoad.Light;
             if (shard.Leader == self && highestLoad <= allowedLoad)
             {
                 // The voter that leads the most shards wins. Among equals, the lowest name wins.
@@ -148,7 +149,7 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
                 var target = candidates.MinBy(voter => (-ledCounts.GetValueOrDefault(voter), voter));
                 if (target != self)
                 {
-                    yield return new LeaderMove(shard.Shard, target, isNew ? MoveReason.Beginning : MoveReason.Together);
+                    yield return new LeaderMove(shard.Shard, target, isNewShard ? MoveReason.Beginning : MoveReason.Together);
                 }
             }
         }

@@ -39,14 +39,14 @@ internal sealed class LoadHistory
     /// <summary>The quiet time if no node was busy since the load was last light.</summary>
     private const double ShortWaitMs = 10_000;
 
-    private readonly double[] _seconds = new double[5]; // A ring buffer with the loads of the last seconds.
+    private readonly double[] _recentLoads = new double[5]; // A ring buffer with the loads of the last seconds.
     private int _oldest;
-    private double _waitMs = FirstWaitMs;
+    private double _longWaitMs = FirstWaitMs;
     private bool _wasBusy; // This or another node was busy since the level was last light, so the long wait applies.
     private Instant _quietSince;
 
     /// <summary>When the last completed long wait began; null until one has been completed.</summary>
-    private Instant? _waitedFrom;
+    private Instant? _lastLongWaitBeganAt;
 
     /// <summary>The level to publish.</summary>
     public NodeLoad Level { get; private set; } = NodeLoad.Light;
@@ -54,20 +54,22 @@ internal sealed class LoadHistory
     /// <summary>The mean load of the last five seconds.</summary>
     public double Share { get; private set; }
 
+    private double RequiredQuietMs => _wasBusy ? _longWaitMs : ShortWaitMs;
+
     /// <summary>Adds the load of one second.</summary>
     /// <param name="share">From 0 to 1.</param>
     /// <param name="isAnotherBusy">Another node is busy. This node may get its load, so it waits as long as that node.</param>
     /// <param name="now">The time.</param>
     public void Add(double share, bool isAnotherBusy, Instant now)
     {
-        _seconds[_oldest] = share;
-        _oldest = (_oldest + 1) % _seconds.Length;
-        Share = _seconds.Average();
+        _recentLoads[_oldest] = share;
+        _oldest = (_oldest + 1) % _recentLoads.Length;
+        Share = _recentLoads.Average();
         var isBusy = Share >= (Level == NodeLoad.Busy ? StillBusyShare : BusyShare);
         if ((isBusy || isAnotherBusy) && !_wasBusy)
         {
             _wasBusy = true;
-            _waitMs = NextLongWaitMs(now);
+            _longWaitMs = NextLongWaitMs(now);
         }
 
         if (Share >= LightShare || isAnotherBusy)
@@ -75,20 +77,27 @@ internal sealed class LoadHistory
             Level = isBusy ? NodeLoad.Busy : NodeLoad.Moderate;
             _quietSince = now;
         }
-        else if (Level != NodeLoad.Light && now.MsSince(_quietSince) >= (_wasBusy ? _waitMs : ShortWaitMs))
+        else if (Level != NodeLoad.Light && now.MsSince(_quietSince) >= RequiredQuietMs)
         {
             Level = NodeLoad.Light;
             if (_wasBusy)
             {
-                _waitedFrom = _quietSince;
+                _lastLongWaitBeganAt = _quietSince;
                 _wasBusy = false;
             }
         }
     }
 
     /// <summary>The quiet time to require now that a node is busy: twice the last quiet period, unless that was long ago.</summary>
-    private double NextLongWaitMs(Instant now) =>
-        _waitedFrom is { } from && now.MsSince(from) < _waitMs + LongestWaitMs
-            ? Math.Min(2 * now.MsSince(from), LongestWaitMs)
-            : FirstWaitMs;
+    private double NextLongWaitMs(Instant now)
+    {
+        if (_lastLongWaitBeganAt is not { } beganAt)
+        {
+            return FirstWaitMs;
+        }
+
+        var quietMs = now.MsSince(beganAt);
+        var wasLongAgo = quietMs >= _longWaitMs + LongestWaitMs;
+        return wasLongAgo ? FirstWaitMs : Math.Min(2 * quietMs, LongestWaitMs);
+    }
 }

@@ -14,6 +14,8 @@ internal sealed class LoadMeter(IReadOnlyList<ShardLoop> loops)
     private const double PeriodMs = 950;
 
     private readonly double _cores = Machine.Current.Cores;
+
+    // The last reading. UsedMs has the process's CPU time per core first, and then the working time of each loop.
     private (Instant At, double[] UsedMs)? _last;
 
     /// <summary>Returns the load since the last result, from 0 to 1; null if that was less than a second ago.</summary>

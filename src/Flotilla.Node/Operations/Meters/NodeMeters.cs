@@ -57,11 +57,11 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private readonly List<NodeSample> _unmergedSamples = [];
     private readonly Queue<NodeSample> _past = [];
     private readonly Queue<Incident> _incidents = [];
-    private Dictionary<HostedReplica, (long Reads, long Writes)> _answered = [];
+    private Dictionary<HostedReplica, (long Reads, long Writes)> _answeredTotals = [];
     private NodeSample? _latest;
-    private (long Hits, long Misses) _lookups;
+    private (long Hits, long Misses) _cacheLookups;
     private (long Busy, long All) _cpuTicks;
-    private Latencies _waited;
+    private Latencies _waitedTotal;
     private volatile StatusProblem[] _strains = [];
     private IReadOnlyList<ReplicaSample> _replicas = [];
     private IReadOnlyList<StatusProblem> _problems = [];
@@ -98,7 +98,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         lock (_gate)
         {
             _incidents.Enqueue(incident);
-            while (_incidents.Count > MaxIncidents || _incidents.Peek().TimeMs < incident.TimeMs - (NodeReport.MemorySeconds * 1000L))
+            var oldestKeptMs = incident.TimeMs - (NodeReport.MemorySeconds * 1000L);
+            while (_incidents.Count > MaxIncidents || _incidents.Peek().TimeMs < oldestKeptMs)
             {
                 _incidents.Dequeue();
             }
@@ -119,6 +120,27 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             Tell(incident);
         }
 
+        RecordWritePauses(nowMs);
+        var replicas = SampleReplicas();
+        var endedSecond = (nowMs / 1000) - 1;
+        var sample = Sample(status, endedSecond, replicas);
+        WatchStrain(status, sample);
+        lock (_gate)
+        {
+            _latest = sample;
+            _replicas = replicas;
+            _problems = status.Problems ?? [];
+            _silent = [.. status.Silent];
+            AddToHistory(sample);
+        }
+
+        // Sample just after each full second, so that the samples of all nodes cover about the same seconds. Timers may fire early.
+        var untilNextSecondMs = 1000 - (NodeClock.Read().WallMs % 1000);
+        return new(TimeSpan.FromMilliseconds(untilNextSecondMs + SampleAfterSecondMs + Wheel.EarlyMs));
+    }
+
+    private void RecordWritePauses(long nowMs)
+    {
         foreach (var hosted in sources.Replicas())
         {
             if (hosted.TakeRefused() is { } refused)
@@ -132,32 +154,22 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
                 });
             }
         }
+    }
 
-        var replicas = Replicas();
-        var endedSecond = (nowMs / 1000) - 1;
-        var sample = Sample(status, endedSecond, replicas);
-        WatchStrain(status, sample);
-        lock (_gate)
+    // The history keeps one merged sample for every few seconds, and drops the samples that are older than an hour. Call it under the lock.
+    private void AddToHistory(NodeSample sample)
+    {
+        _unmergedSamples.Add(sample);
+        var endsInterval = (sample.Time + 1) % NodeSample.PastSeconds == 0;
+        if (endsInterval || _unmergedSamples.Count >= NodeSample.PastSeconds)
         {
-            (_latest, _replicas, _problems) = (sample, replicas, status.Problems ?? []);
-            _silent = [.. status.Silent];
-
-            // The history keeps one merged sample for every few seconds, and drops the samples that are older than an hour.
-            _unmergedSamples.Add(sample);
-            if ((sample.Time + 1) % NodeSample.PastSeconds == 0 || _unmergedSamples.Count >= NodeSample.PastSeconds)
+            _past.Enqueue(NodeSample.Of(_unmergedSamples));
+            _unmergedSamples.Clear();
+            while (_past.Count > NodeReport.MemorySeconds / NodeSample.PastSeconds)
             {
-                _past.Enqueue(NodeSample.Of(_unmergedSamples));
-                _unmergedSamples.Clear();
-                while (_past.Count > NodeReport.MemorySeconds / NodeSample.PastSeconds)
-                {
-                    _past.Dequeue();
-                }
+                _past.Dequeue();
             }
         }
-
-        // Sample just after each full second, so that the samples of all nodes cover about the same seconds. Timers may fire early.
-        var untilNextSecondMs = 1000 - (NodeClock.Read().WallMs % 1000);
-        return new(TimeSpan.FromMilliseconds(untilNextSecondMs + SampleAfterSecondMs + Wheel.EarlyMs));
     }
 
     private void TakeIncidents()
@@ -171,8 +183,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private void WatchStrain(ClusterStatus status, NodeSample sample)
     {
         var waited = sources.Waited();
-        _strain.Add(sample, waited.Since(_waited));
-        _waited = waited;
+        _strain.Add(sample, waited.Since(_waitedTotal));
+        _waitedTotal = waited;
         _strains = _strain.ProblemsOf(new(status.Node, status.IsRouter));
     }
 
@@ -184,13 +196,13 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         return all <= 0 ? 0 : (int)Math.Clamp(100 * (_cpuTicks.Busy - before.Busy) / all, 0, 100);
     }
 
-    private ReplicaSample[] Replicas()
+    private ReplicaSample[] SampleReplicas()
     {
-        var before = _answered;
-        _answered = sources.Replicas().ToDictionary(static hosted => hosted, static hosted => hosted.Calls.Answered);
+        var before = _answeredTotals;
+        _answeredTotals = sources.Replicas().ToDictionary(static hosted => hosted, static hosted => hosted.Calls.Answered);
         return
         [
-            .. from pair in _answered
+            .. from pair in _answeredTotals
                let hosted = pair.Key
                orderby hosted.Genesis.Shard
                select Sample(hosted.Status, pair.Value, before.GetValueOrDefault(hosted)) with { ExpiringKeys = hosted.Counts.Expiring },
@@ -201,8 +213,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     {
         var (reads, writes, errors, refused, late) = sources.Calls.Take();
         var inFlight = sources.InFlight();
-        var before = _lookups;
-        _lookups = status.Memory?.Lookups ?? default;
+        var before = _cacheLookups;
+        _cacheLookups = status.Memory?.Lookups ?? default;
         return new NodeSample(time, 1)
         {
             Reads = reads,
@@ -228,8 +240,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             Unwritten = status.Memory?.Unwritten ?? 0,
             RecordsOnDisk = status.Memory?.OnDisk ?? 0,
             UsableSpace = status.Memory is { } memory ? Math.Max(1, memory.UsableSpace) : 0,
-            CacheHits = Math.Max(0, _lookups.Hits - before.Hits),
-            CacheMisses = Math.Max(0, _lookups.Misses - before.Misses),
+            CacheHits = Math.Max(0, _cacheLookups.Hits - before.Hits),
+            CacheMisses = Math.Max(0, _cacheLookups.Misses - before.Misses),
         };
     }
 
@@ -239,8 +251,14 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private static bool AllShardsServe(ClusterStatus status)
     {
         var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
-        return status.Shards.All(shard => shard.State == "retired"
-            || ((shard.IsOpen || alive.Contains(shard.Leader)) && shard.Voters.Count(alive.Contains) >= Majority.Of(shard.Voters.Count)));
+        return status.Shards.All(shard => shard.State == "retired" || Serves(shard));
+
+        bool Serves(ShardStatus shard)
+        {
+            var isLeaderless = shard.IsOpen;
+            var hasMajority = shard.Voters.Count(alive.Contains) >= Majority.Of(shard.Voters.Count);
+            return hasMajority && (isLeaderless || alive.Contains(shard.Leader));
+        }
     }
 
     private static ReplicaSample Sample(ReplicaStatus replica, (long Reads, long Writes) answered, (long Reads, long Writes) before) => new(

@@ -50,6 +50,8 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     private const int MaxPast = NodeReport.MemorySeconds / NodeSample.PastSeconds;
     private const int MaxIncidents = 1000;
 
+    private const long WholeHistory = 1; // A start time before every sample.
+
     private readonly ConcurrentDictionary<NodeId, bool> _down = [];
     private volatile ConcurrentDictionary<NodeId, ReceivedReport>? _reported; // Null while nobody asks.
 
@@ -73,7 +75,8 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         {
             // Ask only for the history after the last sample that is known here. Times are in seconds since 1970.
             var past = reported.GetValueOrDefault(link.Peer)?.Report.Past;
-            link.Session?.RequestReport(past is [.., var last] ? last.Time + last.Seconds : 1);
+            var from = past is [.., var last] ? last.Time + last.Seconds : WholeHistory;
+            link.Session?.RequestReport(from);
         }
     }
 
@@ -98,9 +101,13 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     /// <summary>A stream with another process has ended.</summary>
     public void NoteDown(Hello process)
     {
-        if (!process.IsRouter
-            && links().All(link => link.Peer != process.Node || link.Session is null)
-            && _down.TryAdd(process.Node, true))
+        if (process.IsRouter || links().Any(link => link.Peer == process.Node && link.Session is not null))
+        {
+            return; // Routers are not reported, and neither is a node that is already connected again.
+        }
+
+        var isNewlyDown = _down.TryAdd(process.Node, true);
+        if (isNewlyDown)
         {
             own.Tell(new Incident(NodeClock.Read().WallMs, IncidentKind.NodeDown, $"{process.Node} does not answer any more.")
             {
@@ -121,12 +128,12 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     /// <summary>Stores a received report, and adds it to the known history.</summary>
     public void Take(Hello from, NodeReport report)
     {
-        var ahead = links().FirstOrDefault(link => link.Peer == from.Node)?.Session?.ClockAheadMs ?? 0;
+        var clockAheadMs = links().FirstOrDefault(link => link.Peer == from.Node)?.Session?.ClockAheadMs ?? 0;
         _reported?.AddOrUpdate(
             from.Node,
-            static (_, news) => news,
-            static (_, before, news) => news with { Report = MergeHistory(before.Report, news.Report) },
-            new ReceivedReport(from.IsRouter, report, NodeClock.Now, (long)Math.Round(ahead / 1000.0)));
+            static (_, received) => received,
+            static (_, before, received) => received with { Report = MergeHistory(before.Report, received.Report) },
+            new ReceivedReport(from.IsRouter, report, NodeClock.Now, (long)Math.Round(clockAheadMs / 1000.0)));
     }
 
     /// <summary>
@@ -139,19 +146,20 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         Incidents = [.. report.Incidents.Select(incident => incident with { TimeMs = incident.TimeMs - (seconds * 1000) })],
     };
 
-    private static NodeReport MergeHistory(NodeReport before, NodeReport news)
+    private static NodeReport MergeHistory(NodeReport before, NodeReport received)
     {
-        var end = before.Past is [.., var last] ? last.Time + last.Seconds : 0;
-        if (news.Latest.Time < end - NodeSample.PastSeconds)
+        var knownUntil = before.Past is [.., var last] ? last.Time + last.Seconds : 0;
+        if (received.Latest.Time < knownUntil - NodeSample.PastSeconds)
         {
-            return news; // The sender's clock was set back. The next report has its whole history.
+            return received; // The sender's clock was set back. The next report has its whole history.
         }
 
         var known = before.Incidents.ToHashSet();
-        return news with
+        var newIncidents = received.Incidents.Where(incident => !known.Contains(incident));
+        return received with
         {
-            Past = [.. before.Past.Concat(news.Past.Where(sample => sample.Time >= end)).TakeLast(MaxPast)],
-            Incidents = [.. before.Incidents.Concat(news.Incidents.Where(incident => !known.Contains(incident))).TakeLast(MaxIncidents)],
+            Past = [.. before.Past.Concat(received.Past.Where(sample => sample.Time >= knownUntil)).TakeLast(MaxPast)],
+            Incidents = [.. before.Incidents.Concat(newIncidents).TakeLast(MaxIncidents)],
         };
     }
 

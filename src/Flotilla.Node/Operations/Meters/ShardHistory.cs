@@ -20,7 +20,7 @@ internal sealed class ShardHistory
     /// <param name="timeMs">The time, in milliseconds since 1970.</param>
     public IReadOnlyList<Incident> Observe(ClusterStatus status, long timeMs)
     {
-        var news = new List<Incident>();
+        var incidents = new List<Incident>();
         foreach (var shard in status.Shards)
         {
             if (shard.Leader != status.Node)
@@ -31,14 +31,14 @@ internal sealed class ShardHistory
 
             if (_before.TryGetValue(shard.Shard, out var before))
             {
-                news.AddRange(Compare(before, shard).Select(found =>
+                incidents.AddRange(Compare(before, shard).Select(found =>
                     new Incident(timeMs, found.Kind, found.Text) { Shard = shard.Shard, Node = found.Node }));
             }
 
             _before[shard.Shard] = shard;
         }
 
-        return news;
+        return incidents;
     }
 
     private static IEnumerable<(IncidentKind Kind, string Text, NodeId Node)> Compare(ShardStatus before, ShardStatus now)

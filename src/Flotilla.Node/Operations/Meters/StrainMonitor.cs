@@ -22,7 +22,9 @@ internal sealed class StrainMonitor
 
     private readonly Queue<(NodeSample Sample, Latencies AtReplicas)> _recent = [];
 
-    /// <summary>Adds the last second, with the waits of the requests at this node's replicas, which include those of other nodes.</summary>
+    /// <summary>Adds the measurements of the last second.</summary>
+    /// <param name="sample">The node's sample, which has the latencies of its own clients.</param>
+    /// <param name="atReplicas">How long requests waited at this node's replicas, including requests that other nodes forwarded.</param>
     public void Add(NodeSample sample, Latencies atReplicas)
     {
         _recent.Enqueue((sample, atReplicas));
@@ -40,7 +42,8 @@ internal sealed class StrainMonitor
     private StatusProblem? SlowDisk(ReportingProcess who)
     {
         // A sync is counted in the second in which it ends, so a long one stands for the seconds before it too.
-        var slowMs = _recent.Select(static one => one.Sample.LongestSync / 1000).Where(static ms => ms >= SlowSyncMs).Order().ToList();
+        var longestSyncsMs = _recent.Select(static second => second.Sample.LongestSync / 1000);
+        var slowMs = longestSyncsMs.Where(static ms => ms >= SlowSyncMs).Order().ToList();
         var slowSeconds = slowMs.Sum(static ms => (ms + 999) / 1000); // Each sync is rounded up to whole seconds.
         if (slowSeconds < MinSlowSeconds)
         {
@@ -57,16 +60,16 @@ internal sealed class StrainMonitor
 
     private StatusProblem? Overload(ReportingProcess who)
     {
-        var all = NodeSample.Of([.. _recent.Select(static second => second.Sample)]);
-        var waitMs = Math.Max(OwnClientsWaitMs(all), ReplicasWaitMs());
-        if (waitMs < SlowRequestMs || Math.Max(all.LoadPercent, all.MachineLoadPercent) < SaturatedPercent)
+        var window = NodeSample.Of([.. _recent.Select(static second => second.Sample)]);
+        var waitMs = Math.Max(OwnClientsWaitMs(window), ReplicasWaitMs());
+        if (waitMs < SlowRequestMs || Math.Max(window.LoadPercent, window.MachineLoadPercent) < SaturatedPercent)
         {
             return null;
         }
 
-        var cause = all.LoadPercent >= SaturatedPercent
-            ? $"its CPU load is {all.LoadPercent} %"
-            : $"its machine's CPU load is {all.MachineLoadPercent} % (its own is {all.LoadPercent} %)";
+        var cause = window.LoadPercent >= SaturatedPercent
+            ? $"its CPU load is {window.LoadPercent} %"
+            : $"its machine's CPU load is {window.MachineLoadPercent} % (its own is {window.LoadPercent} %)";
         return new(
             StatusProblem.Warning,
             $"{who} is overloaded: {cause}, and requests take {waitMs} ms or more. Look for a hot key, a busy client or a slow script, "
@@ -76,17 +79,17 @@ internal sealed class StrainMonitor
         { Kind = StatusKinds.Overloaded, Node = who.Id.Value };
     }
 
-    private static long OwnClientsWaitMs(NodeSample all)
+    private static long OwnClientsWaitMs(NodeSample window)
     {
-        return Math.Max(MedianMs(all.Reads), MedianMs(all.Writes));
+        return Math.Max(MedianMs(window.Reads), MedianMs(window.Writes));
 
         static long MedianMs(CallTimes times) => times.Count < EnoughRequests ? 0 : times.Percentile(0.5) / 1000;
     }
 
     private long ReplicasWaitMs()
     {
-        var all = new Latencies(
+        var window = new Latencies(
             _recent.Sum(static second => second.AtReplicas.Count), _recent.Sum(static second => second.AtReplicas.SumUs));
-        return all.Count < EnoughRequests ? 0 : (long)all.MeanMs;
+        return window.Count < EnoughRequests ? 0 : (long)window.MeanMs;
     }
 }

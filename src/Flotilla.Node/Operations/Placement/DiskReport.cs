@@ -44,7 +44,7 @@ internal sealed class DiskReport(
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
     private Instant _hadSpaceAt = NodeClock.Now;
-    private Instant _agreedAt = NodeClock.Now; // when the speed last agreed with _isSlow
+    private Instant _stateConfirmedAt = NodeClock.Now; // When the measured speed last agreed with _isSlow.
     private double _syncMs;
     private volatile bool _isSlow;
 
@@ -87,7 +87,8 @@ internal sealed class DiskReport(
 
     private NodeTraits WithCacheLimit(NodeTraits reported)
     {
-        // Both traits follow from one reading, or a limit that foreign files have caused could be published without its cause.
+        // Read the space once for both CacheBytes and IsDiskShared. Otherwise a low limit that the files of other programs have caused
+        // could be published without the flag that says so.
         var space = replicas.Disk.RecordSpace;
         var limit = ValueToPublish(reported.CacheBytes, CacheCapacity.AdaptToDisk(replicas, space));
         if (limit > 0)
@@ -102,14 +103,16 @@ internal sealed class DiskReport(
 
     private NodeTraits WithSpace(NodeTraits reported)
     {
-        var (capacity, records) = (replicas.Disk.Capacity, replicas.Disk.RecordBytes);
+        var capacity = replicas.Disk.Capacity;
+        var recordBytes = replicas.Disk.RecordBytes;
+
 
         // A new replica also grows the log and the reserve for compactions, each by at most its own size. So as little as a third of the
         // space below the limit may be available for its records.
-        var bytesBelowLimit = (capacity / 100 * SparePercent) - records;
-        var spare = Math.Max(bytesBelowLimit / 3, bytesBelowLimit - (2 * IRecordDisk.CompactionBytes));
-        var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
-        if (staying < capacity / 100 * CrowdedPercent)
+        var bytesBelowLimit = (capacity / 100 * SparePercent) - recordBytes;
+        var spareBytes = Math.Max(bytesBelowLimit / 3, bytesBelowLimit - (2 * IRecordDisk.CompactionBytes));
+        var stayingBytes = Math.Max(0, recordBytes - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
+        if (stayingBytes < capacity / 100 * CrowdedPercent)
         {
             _hadSpaceAt = NodeClock.Now;
         }
@@ -117,7 +120,7 @@ internal sealed class DiskReport(
         return reported with
         {
             IsCrowded = NodeClock.Now.MsSince(_hadSpaceAt) >= CrowdedAfterMs,
-            SpareBytes = ValueToPublish(reported.SpareBytes, Math.Max(0, spare)),
+            SpareBytes = ValueToPublish(reported.SpareBytes, Math.Max(0, spareBytes)),
         };
     }
 
@@ -126,12 +129,13 @@ internal sealed class DiskReport(
     {
         if (LooksSlow() == _isSlow)
         {
-            _agreedAt = NodeClock.Now;
+            _stateConfirmedAt = NodeClock.Now;
         }
 
-        if (NodeClock.Now.MsSince(_agreedAt) >= SlowAfterMs)
+        if (NodeClock.Now.MsSince(_stateConfirmedAt) >= SlowAfterMs)
         {
-            (_isSlow, _agreedAt) = (!_isSlow, NodeClock.Now);
+            _isSlow = !_isSlow;
+            _stateConfirmedAt = NodeClock.Now;
             cluster.SetAvoidsLeadership(AvoidanceReason.IsSlow, _isSlow);
             if (_isSlow)
             {
@@ -158,9 +162,18 @@ internal sealed class DiskReport(
             return false;
         }
 
-        var others = cluster.Table.Shards.Where(route => route.Voters.Contains(cluster.Self)).SelectMany(static route => route.Voters)
-            .Distinct().Where(node => node != cluster.Self && cluster.IsAlive(node))
-            .Select(node => cluster.TraitsOf(node)?.SyncMs ?? 0).Order().ToList();
-        return others.Count > 0 && _syncMs >= SlowFactor * others[(others.Count - 1) / 2];
+        var otherVoters = cluster.Table.Shards
+            .Where(route => route.Voters.Contains(cluster.Self))
+            .SelectMany(static route => route.Voters)
+            .Distinct()
+            .Where(node => node != cluster.Self && cluster.IsAlive(node));
+        var syncTimesMs = otherVoters.Select(node => cluster.TraitsOf(node)?.SyncMs ?? 0).Order().ToList();
+        if (syncTimesMs.Count == 0)
+        {
+            return false;
+        }
+
+        var medianMs = syncTimesMs[(syncTimesMs.Count - 1) / 2];
+        return _syncMs >= SlowFactor * medianMs;
     }
 }

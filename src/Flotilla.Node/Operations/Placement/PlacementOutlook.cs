@@ -21,6 +21,8 @@ internal sealed class PlacementOutlook
     private readonly ClusterState _cluster;
     private readonly FleetSurvey _survey;
     private readonly Fleet _fleet;
+
+    // The plan for each shard: its members, and its probable next step, if any.
     private readonly List<(ShardMembership Shard, bool IsAsync, PlacementStep? Step)> _shards;
 
     private PlacementOutlook(ClusterState cluster, FleetSurvey survey)
@@ -28,8 +30,11 @@ internal sealed class PlacementOutlook
         _cluster = cluster;
         _survey = survey;
         _fleet = survey.Take();
-        _shards = SurveyedShard.All(cluster, survey)
-            .ConvertAll(one => (one.Shard, one.IsAsync, one.CanChange ? PlacementRule.Next(one.Shard, _fleet) : null));
+        _shards = SurveyedShard.All(cluster, survey).ConvertAll(surveyed =>
+        {
+            var nextStep = surveyed.CanChange ? PlacementRule.Next(surveyed.Shard, _fleet) : null;
+            return (surveyed.Shard, surveyed.IsAsync, nextStep);
+        });
     }
 
     /// <summary>The outlook; null if no node has a zone, and none is being removed.</summary>
@@ -57,10 +62,13 @@ internal sealed class PlacementOutlook
 
     private static string Names(IEnumerable<NodeId> nodes) => string.Join(", ", nodes.Order());
 
+    private static bool IsHealthyAndIdle(ShardMembership shard, PlacementStep? nextStep) =>
+        nextStep is null && shard is { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 };
+
     private PlacementDocument Describe() => new(
         _survey.IsPaused(),
-        Math.Max(0, _shards.Min(static one => one.Shard.SpareVotes)),
-        _shards.TrueForAll(one => _fleet.SurvivesZone(one.Shard)),
+        Math.Max(0, _shards.Min(static plan => plan.Shard.SpareVotes)),
+        _shards.TrueForAll(plan => _fleet.SurvivesZone(plan.Shard)),
         [.. Steps(), .. Waits()],
         [.. UnfinishedUpgrade(), .. Unadmitted(), .. Unreplaced(), .. Unrelieved(), .. Surplus(), .. Unspread(), .. Undersized()]);
 
@@ -68,11 +76,11 @@ internal sealed class PlacementOutlook
     private IEnumerable<string> Steps()
     {
         var underWay =
-            from one in _shards
-            from learner in one.Shard.Learners.Intersect(one.Shard.Moving)
-            let old = one.Shard.Moving.FirstOrDefault(member => member != learner)
-            select $"Shard {one.Shard.Shard} is being copied to {learner}{(old.IsNone ? "" : $", which then replaces {old}")}.";
-        var next = _shards.Select(static one => one.Step).OfType<PlacementStep>().OrderBy(static step => step.Reason).Select(step =>
+            from plan in _shards
+            from learner in plan.Shard.Learners.Intersect(plan.Shard.Moving)
+            let old = plan.Shard.Moving.FirstOrDefault(member => member != learner)
+            select $"Shard {plan.Shard.Shard} is being copied to {learner}{(old.IsNone ? "" : $", which then replaces {old}")}.";
+        var next = _shards.Select(static plan => plan.Step).OfType<PlacementStep>().OrderBy(static step => step.Reason).Select(step =>
             $"Shard {step.Shard} gets a copy at {step.To}{(step.From.IsNone ? "" : $" in place of {step.From}")}, "
                 + $"since {Why(step, _cluster)}.");
         var all = underWay.Concat(next).ToList();
@@ -96,13 +104,18 @@ internal sealed class PlacementOutlook
             {
                 yield return $"{node.Id} has no --zone, so replicas are added or removed there only on request.";
             }
-            else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_survey.Silences.Works(node.Id) && _fleet.AutoBalances
-                && node.Id != _cluster.Self && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
+            else if (IsReplacedIfItStaysDown(node) && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
             {
                 var how = _cluster.IsAlive(node.Id) ? "makes no progress" : "stays silent";
                 yield return $"{node.Id} counts as gone if it {how} for {Math.Ceiling(left.TotalMinutes)} min more.";
             }
         }
+    }
+
+    private bool IsReplacedIfItStaysDown(FleetNode node)
+    {
+        var hasPlacedReplicas = node.Zone is not null && _fleet.CountOf(node.Id) > 0;
+        return hasPlacedReplicas && !_survey.Silences.Works(node.Id) && _fleet.AutoBalances && node.Id != _cluster.Self;
     }
 
     private IEnumerable<string> UnfinishedUpgrade() => _cluster.Level >= FormatLevel.Placement
@@ -123,11 +136,11 @@ internal sealed class PlacementOutlook
     private IEnumerable<string> Unreplaced()
     {
         var stuck =
-            from one in _shards
-            where _fleet.AutoBalances && one is { Step: null, Shard.IsCopying: false } && one.Shard.HasMajority
-            from node in one.Shard.Gone
+            from plan in _shards
+            where _fleet.AutoBalances && plan is { Step: null, Shard.IsCopying: false } && plan.Shard.HasMajority
+            from node in plan.Shard.Gone
             where ZoneOf(node) is not null
-            group node by (Zone: ZoneOf(node), one.IsAsync);
+            group node by (Zone: ZoneOf(node), plan.IsAsync);
         return stuck.Select(nodes => nodes.Key.IsAsync
             ? $"The replicas of {Names(nodes.Distinct())} are not replaced in mode async, since they may have writes that no other has. "
                 + "To give those up: flotilla mode raft --force"
@@ -137,11 +150,11 @@ internal sealed class PlacementOutlook
     /// <summary>The crowded nodes from which no replica is moving or can move away.</summary>
     private IEnumerable<string> Unrelieved()
     {
-        var relieved = _shards.SelectMany(static one => one.Shard.Moving.Append(one.Step?.From ?? default)).ToHashSet();
+        var relieved = _shards.SelectMany(static plan => plan.Shard.Moving.Append(plan.Step?.From ?? default)).ToHashSet();
         var unrelieved =
             from node in _fleet.Nodes
             where _fleet.AutoBalances && node.IsCrowded && _cluster.IsAlive(node.Id) && _fleet.CountOf(node.Id) > 0
-            where !relieved.Contains(node.Id) && !_shards.Exists(one => one.Shard.Has(node.Id) && one.Shard.IsCopying)
+            where !relieved.Contains(node.Id) && !_shards.Exists(plan => plan.Shard.Has(node.Id) && plan.Shard.IsCopying)
             select node;
         return unrelieved.GroupBy(static node => node.Zone!, static node => node.Id, StringComparer.Ordinal)
             .OrderBy(static zone => zone.Key, StringComparer.Ordinal)
@@ -154,22 +167,23 @@ internal sealed class PlacementOutlook
     /// four voters in three zones, the loss of the zone with two voters costs the majority.
     /// </summary>
     private IEnumerable<string> Surplus() => (
-        from one in _shards
-        where _fleet.AutoBalances && one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } }
-        where one.Shard.Voters.Count > _fleet.Replicas && !_fleet.SurvivesZone(one.Shard)
-        let zones = one.Shard.Voters.GroupBy(ZoneOf, StringComparer.Ordinal).ToList()
+        from plan in _shards
+        where _fleet.AutoBalances && IsHealthyAndIdle(plan.Shard, plan.Step)
+        where plan.Shard.Voters.Count > _fleet.Replicas && !_fleet.SurvivesZone(plan.Shard)
+        let zones = plan.Shard.Voters.GroupBy(ZoneOf, StringComparer.Ordinal).ToList()
         where zones.Count(static zone => zone.Key is not null) >= 3
-        let voter = zones.MaxBy(static zone => zone.Count())!.MaxBy(_fleet.CountOf)
-        select $"Shard {one.Shard.Shard} has more than {_fleet.Replicas} voters, and too many of them in one zone: "
-            + ShellLine.Flotilla($"remove-node --shard {one.Shard.Shard}", voter.Value)).Take(MaxSteps);
+        let largestZone = zones.MaxBy(static zone => zone.Count())!
+        let voter = largestZone.MaxBy(_fleet.CountOf)
+        select $"Shard {plan.Shard.Shard} has more than {_fleet.Replicas} voters, and too many of them in one zone: "
+            + ShellLine.Flotilla($"remove-node --shard {plan.Shard.Shard}", voter.Value)).Take(MaxSteps);
 
     /// <summary>The zones in which a shard should have a voter, but in which no node has the capacity for it.</summary>
     private IEnumerable<string> Unspread() => (
-        from one in _shards
+        from plan in _shards
         where _fleet is { AutoBalances: true, Zones.CanSurviveZone: true }
-        where one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } } && !_fleet.SurvivesZone(one.Shard)
-        from zone in _fleet.Zones.Names.Except(one.Shard.Voters.Select(ZoneOf), StringComparer.Ordinal)
-        where _fleet.Nodes.All(node => node.Zone != zone || node.SpareBytes <= one.Shard.Bytes)
+        where IsHealthyAndIdle(plan.Shard, plan.Step) && !_fleet.SurvivesZone(plan.Shard)
+        from zone in _fleet.Zones.Names.Except(plan.Shard.Voters.Select(ZoneOf), StringComparer.Ordinal)
+        where _fleet.Nodes.All(node => node.Zone != zone || node.SpareBytes <= plan.Shard.Bytes)
         select $"Some shards would not survive the loss of a zone, since zone {zone} has no spare capacity for them. {Remedy(zone)}")
         .Distinct(StringComparer.Ordinal);
 
@@ -186,7 +200,7 @@ internal sealed class PlacementOutlook
 
     private string Remedy(string zone)
     {
-        var mib = (_shards.Max(static one => one.Shard.Bytes) >> 20) + 1;
+        var mib = (_shards.Max(static plan => plan.Shard.Bytes) >> 20) + 1;
         var others = _fleet.Nodes.Any(node => node.Zone != zone) ? " Nodes of other zones can't help if a shard would lose a zone." : "";
         return $"Start another node with --zone {zone}, and with plenty of free space: a replica has about {mib} MiB.{others}";
     }

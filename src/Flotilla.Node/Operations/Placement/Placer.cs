@@ -46,7 +46,7 @@ internal sealed class Placer(
     private readonly StallTimer<(LogIndex Configuration, NodeId Learner, (LogIndex, long, LogIndex) Progress)> _copies = new();
     private readonly StallTimer<(bool IsHeld, NodeId Learner)> _heldBack = new();
     private readonly StallTimer<NodeId> _withoutSuccessor = new();
-    private readonly Dictionary<(ShardId Shard, NodeId Node), Instant> _refusals = [];
+    private readonly Dictionary<(ShardId Shard, NodeId Node), Instant> _refusals = []; // When a node last refused or failed a shard's copy.
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -54,10 +54,7 @@ internal sealed class Placer(
         var led = cluster.Table.Shards.Select(LedShardOf).OfType<LedShard>().ToList();
         _copies.KeepOnly(led.Where(static shard => !shard.Configuration.Copy.IsNone).Select(static shard => shard.Route.Shard));
         _withoutSuccessor.KeepOnly(led.Where(static shard => shard.WaitsForSuccessor).Select(static shard => shard.Route.Shard));
-        foreach (var (refusal, _) in _refusals.Where(one => NodeClock.Now.MsSince(one.Value) >= _timeout.TotalMilliseconds).ToList())
-        {
-            _refusals.Remove(refusal);
-        }
+        ForgetOldRefusals();
 
         if (led.Count == 0)
         {
@@ -72,28 +69,55 @@ internal sealed class Placer(
             await FollowDrainAsync(shard.Route, fleet);
         }
 
-        var steps = led.Select(shard => (Shard: shard, Step: NextStep(shard, fleet))).Where(static next => next.Step is not null)
-            .OrderBy(static next => (next.Step!.Reason, next.Shard.Members.Working.Count(), next.Step.Shard)).ToList();
-        var hasWork = isCopying || steps.Count > 0;
-        var repairsComeFirst = _repairs.HoldsBack(steps.Count == 0 ? [] : SurveyedShard.All(cluster, survey), fleet, NodeClock.Now);
+        var plans = PlanSteps(led, fleet);
+        var hasWork = isCopying || plans.Count > 0;
+
+        var repairsComeFirst = _repairs.HoldsBack(plans.Count == 0 ? [] : SurveyedShard.All(cluster, survey), fleet, NodeClock.Now);
         if (repairsComeFirst)
         {
-            steps.RemoveAll(static next => !next.Step!.IsRepair);
+            plans.RemoveAll(static plan => !plan.Step.IsRepair);
         }
 
-        await YieldToRepairsAsync(led, fleet, isRepairWaiting: repairsComeFirst && steps.Count > 0);
-        _heldBack.KeepOnly(steps.Select(static next => next.Step!.Shard));
+        await YieldToRepairsAsync(led, fleet, isRepairWaiting: repairsComeFirst && plans.Count > 0);
+        _heldBack.KeepOnly(plans.Select(static plan => plan.Step.Shard));
 
         // While a copy runs, no other begins. Otherwise begin the first step that succeeds, and try each target node only once.
-        foreach (var (shard, step) in isCopying ? [] : steps.DistinctBy(static next => next.Step!.To))
+        if (!isCopying)
         {
-            if (await TryBeginAsync(shard, step!, fleet))
+            foreach (var (shard, step) in plans.DistinctBy(static plan => plan.Step.To))
             {
-                break;
+                if (await TryBeginAsync(shard, step, fleet))
+                {
+                    break;
+                }
             }
         }
 
         return hasWork ? PeriodWithWork : Period;
+    }
+
+    private void ForgetOldRefusals()
+    {
+        var expired = _refusals.Where(refusal => NodeClock.Now.MsSince(refusal.Value) >= _timeout.TotalMilliseconds).ToList();
+        foreach (var refusal in expired)
+        {
+            _refusals.Remove(refusal.Key);
+        }
+    }
+
+    /// <summary>The next step of each shard that has one, ordered by the step's reason, and then by the fewest working voters.</summary>
+    private List<(LedShard Shard, PlacementStep Step)> PlanSteps(List<LedShard> led, Fleet fleet)
+    {
+        var plans = new List<(LedShard Shard, PlacementStep Step)>();
+        foreach (var shard in led)
+        {
+            if (NextStep(shard, fleet) is { } step)
+            {
+                plans.Add((shard, step));
+            }
+        }
+
+        return [.. plans.OrderBy(static plan => (plan.Step.Reason, plan.Shard.Members.Working.Count(), plan.Step.Shard))];
     }
 
     private static TimeSpan TimeoutFor(TimeSpan? replaceAfter) =>
@@ -118,7 +142,7 @@ internal sealed class Placer(
 
     private PlacementStep? NextStep(LedShard shard, Fleet fleet)
     {
-        // To end an epoch of async, the leader needs every voter. A swap would wait for the silent one.
+        // In mode async, a change of members needs an answer from every voter, so it would wait for the silent voter.
         var waitsForSilent = shard.Route.Facts is { Mode: ShardMode.Async, IsOpen: true } && shard.Members.Silent.Count > 0;
         if (!shard.IsSettled || waitsForSilent || !shard.Configuration.Copy.IsNone)
         {
@@ -127,9 +151,14 @@ internal sealed class Placer(
 
         var step = PlacementRule.Next(shard.Members, fleet);
 
-        // Before the format level with swaps, the only possible step is to add a missing replica.
-        var mayCopy = shard.HasSwaps && shard.Local.Status.Divergence is null && KnowsCluster(shard);
-        return mayCopy || (!shard.HasSwaps && step is { Reason: PlacementReason.Missing }) ? step : null;
+        if (!shard.HasSwaps)
+        {
+            // Before the format level with swaps, the only possible step is to add a missing replica.
+            return step is { Reason: PlacementReason.Missing } ? step : null;
+        }
+
+        var mayCopy = shard.Local.Status.Divergence is null && KnowsCluster(shard);
+        return mayCopy ? step : null;
     }
 
     // Whether the routing table is known to be current. That takes a gossip exchange with another node that has a replica, and the only
@@ -141,14 +170,18 @@ internal sealed class Placer(
         var learner = new Member(step.To, Suffrage.Learner, fleet.Find(step.To)!.Directory, cluster.Nodes[step.To].Rpc ?? "");
 
         // First the target node must agree. If it refuses this shard outright, it is not asked again for a while.
-        if (shard.HasSwaps && await RequestGrantAsync(shard, learner, fleet.CountOf(step.To)) is not ChangeCode.Done and var refusal)
+        if (shard.HasSwaps)
         {
-            if (refusal == ChangeCode.Refused)
+            var grant = await RequestGrantAsync(shard, learner, fleet.CountOf(step.To));
+            if (grant == ChangeCode.Refused)
             {
                 _refusals[(step.Shard, step.To)] = NodeClock.Now;
             }
 
-            return false;
+            if (grant != ChangeCode.Done)
+            {
+                return false;
+            }
         }
 
         var outcome = await ChangeAsync(shard, (raft, now) => shard.HasSwaps
@@ -167,7 +200,8 @@ internal sealed class Placer(
         // In the modes quorum and async, a change of members is held back until the shard has interrupted its mode. If that takes
         // too long, the target counts as refusing, so that this shard does not keep the grant and the turn from other shards.
         var isHeld = outcome == ChangeOutcome.HeldBack;
-        if (_heldBack.Of(step.Shard, (isHeld, step.To)) >= HeldBackTimeout && isHeld)
+        var unchangedFor = _heldBack.Of(step.Shard, (isHeld, step.To));
+        if (isHeld && unchangedFor >= HeldBackTimeout)
         {
             _refusals[(step.Shard, step.To)] = NodeClock.Now;
             _heldBack.KeepOnly([]);
@@ -181,7 +215,7 @@ internal sealed class Placer(
     {
         if (shard.Configuration.Find(shard.Configuration.Copy) is not { } learner)
         {
-            // Below the level of swaps, the learner of an addition has no mark.
+            // Before the format level with swaps, the configuration does not name the copy. Any learner that answers counts as one.
             return !shard.HasSwaps && shard.Members.Learners.Except(shard.Members.Silent).Any();
         }
 
@@ -193,8 +227,12 @@ internal sealed class Placer(
         {
             var answers = !shard.Members.Silent.Contains(learner.Id);
 
-            // Renew the grant. The highest possible count keeps the target from declining because of its number of replicas.
-            _ = answers ? await RequestGrantAsync(shard, learner, believed: int.MaxValue) : default;
+            if (answers)
+            {
+                // Renew the grant. The highest possible count keeps the target from declining because of its number of replicas.
+                _ = await RequestGrantAsync(shard, learner, believedReplicas: int.MaxValue);
+            }
+
             return answers;
         }
 
@@ -221,9 +259,10 @@ internal sealed class Placer(
     }
 
     /// <summary>Finishes an operator's removal of a voter that needs no successor after all, or finds none.</summary>
-    private async Task FollowDrainAsync(ShardRoute route, Fleet earlier)
+    private async Task FollowDrainAsync(ShardRoute route, Fleet fleetAtTickStart)
     {
-        // Each removal takes a while, so what was known at the beginning of the tick may be long out of date.
+        // Each removal takes a while, so what was known at the start of the tick may be long out of date. That is why the shard is read
+        // again here, and why the lack of a successor is checked a second time below.
         if (LedShardOf(route) is not { IsSettled: true, Members.Drained: [var drained, ..] } shard)
         {
             return;
@@ -231,13 +270,13 @@ internal sealed class Placer(
 
         var directory = shard.Configuration.Find(drained)!.Value.Incarnation;
         var removal = new RemoveMember(drained, directory);
-        if (!MemberRemoval.NeedsSuccessor(shard.Members, drained, earlier.Replicas)
+        if (!MemberRemoval.NeedsSuccessor(shard.Members, drained, fleetAtTickStart.Replicas)
             || MemberRemoval.IsLost(survey.Silences, route, drained, directory))
         {
             await client.CallLeaderAsync(route, removal);
         }
         else if (shard.WaitsForSuccessor
-            && FindsNoSuccessor(shard, drained, earlier)
+            && FindsNoSuccessor(shard, drained, fleetAtTickStart)
             && FindsNoSuccessor(shard, drained, survey.Take())
             && !shard.Members.NeedsForWrites(drained))
         {
@@ -247,25 +286,28 @@ internal sealed class Placer(
 
     private bool FindsNoSuccessor(LedShard shard, NodeId drained, Fleet fleet)
     {
-        // A copy that has failed is no reason to give up a healthy one. Nor is a restart of the node that could take it.
+        // Nodes that have refused or failed a copy still count as candidates, and so do nodes that may only be restarting. Neither is a
+        // reason to give up a healthy replica.
         var others = cluster.Nodes.Keys.Where(node => !shard.Members.Has(node)).ToList();
-        var hasTarget = !PlacementRule.BestAddition(shard.Members with { Refusing = [] }, fleet).IsNone
+        var hasCandidate = !PlacementRule.BestAddition(shard.Members with { Refusing = [] }, fleet).IsNone
             || others.Exists(node => !fleet.IsDrained(node) && IsAway(node));
-        var waited = _withoutSuccessor.Of(shard.Route.Shard, hasTarget ? default : drained);
+
+        // The timer restarts whenever its state changes. So without a candidate, it tells how long this voter has lacked one.
+        var waited = _withoutSuccessor.Of(shard.Route.Shard, hasCandidate ? default : drained);
         var mayFindOne = !KnowsCluster(shard) || others.Exists(node => fleet.Find(node) is not { TakesReplicas: true });
-        return !hasTarget && (!mayFindOne || waited >= _timeout);
+        return !hasCandidate && (!mayFindOne || waited >= _timeout);
 
         bool IsAway(NodeId node) => survey.Silences.IsInMaintenance(node) || (!cluster.IsAlive(node) && !survey.Silences.IsGivenUp(node));
     }
 
-    private async Task<ChangeCode> RequestGrantAsync(LedShard shard, Member learner, int believed)
+    private async Task<ChangeCode> RequestGrantAsync(LedShard shard, Member learner, int believedReplicas)
     {
-        var request = new GrantCopy(learner.Id, learner.Incarnation, believed);
+        var request = new GrantCopy(learner.Id, learner.Incarnation, believedReplicas);
         var result = await calls.CallAsync(learner.Id, shard.Route.Shard, request, AdminClient.CallTimeout);
         return result.Reply?.Code ?? ChangeCode.Unreachable;
     }
 
-    // The decision was made for this configuration only.
+    // Runs a change of members on the shard's loop, unless the configuration has changed since the change was decided.
     private static Task<ChangeOutcome> ChangeAsync(
         LedShard shard, Func<Raft.Raft, Instant, ChangeOutcome> change) => shard.Local.RunOnLoopAsync(
         (replica, clock) => replica.Raft.Configuration.Equals(shard.Configuration)

@@ -34,51 +34,60 @@ internal sealed class RemovedReplicas(
     /// <summary>How long a removed replica is kept, so that requests and watches that are under way there can finish.</summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
-    private readonly Queue<DeletedReplica> _unfinished = new(deletedBefore.Where(static replica => !replica.IsErased));
+    private readonly Queue<DeletedReplica> _unfinishedDeletions = new(deletedBefore.Where(static replica => !replica.IsErased));
     private readonly StallTimer<GroupId> _removedFor = new();
-    private readonly HashSet<HostedReplica> _staying = [];
+    private readonly HashSet<HostedReplica> _staying = []; // Removed replicas that must not be deleted, and are not asked about again.
     private volatile ShardId[] _stayingShards = [];
 
     /// <summary>About the bytes of the replicas that will be deleted soon. Any thread.</summary>
     public long DoomedBytes { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>A warning if replicas stay at a node with a zone, since their shards can't return to it. Any thread.</summary>
-    public IEnumerable<StatusProblem> Problems => _stayingShards is not [_, ..] shards || cluster.ZoneOf(cluster.Self) is null ? [] :
-    [
-        new(
-            StatusProblem.Warning,
-            $"node {cluster.Self} keeps old replicas that may have writes which their shards lack, and takes no copies of these: "
-                + $"{string.Join(", ", shards)}. Once you need none of them, remove the node, and start it with an empty data directory",
-            ShellLine.Flotilla("remove-node", cluster.Self.Value))
-        { Kind = StatusKinds.OldReplicas, Node = cluster.Self.Value },
-    ];
+    public IEnumerable<StatusProblem> Problems
+    {
+        get
+        {
+            var shards = _stayingShards;
+            if (shards.Length == 0 || cluster.ZoneOf(cluster.Self) is null)
+            {
+                return [];
+            }
+
+            var text =
+                $"node {cluster.Self} keeps old replicas that may have writes which their shards lack, and takes no copies of these: "
+                + $"{string.Join(", ", shards)}. Once you need none of them, remove the node, and start it with an empty data directory";
+            var command = ShellLine.Flotilla("remove-node", cluster.Self.Value);
+            return [new(StatusProblem.Warning, text, command) { Kind = StatusKinds.OldReplicas, Node = cluster.Self.Value }];
+        }
+    }
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        while (_unfinished.TryDequeue(out var deleted))
+        while (_unfinishedDeletions.TryDequeue(out var deleted))
         {
             await replicas.Eraser.FinishAsync(deleted, hosted: null, stop);
         }
 
+        // The candidates for deletion: local replicas of shards that, according to gossip, no longer have this node as a member.
         var removed = cluster.Table.Shards
             .Where(route => route.Members.Level >= FormatLevel.Placement && !route.Members.Contains(cluster.Self))
             .Select(static route => (Route: route, Hosted: route.Hosted!))
-            .Where(static one => one.Hosted is not null)
+            .Where(static candidate => candidate.Hosted is not null)
             .ToList();
-        _staying.IntersectWith(removed.Select(static one => one.Hosted));
+        _staying.IntersectWith(removed.Select(static candidate => candidate.Hosted));
         _stayingShards = [.. _staying.Select(static hosted => hosted.Genesis.Shard).Order()];
-        removed.RemoveAll(one => _staying.Contains(one.Hosted));
-        _removedFor.KeepOnly(removed.Select(static one => one.Route.Shard));
-        DoomedBytes = removed.Where(one => !LacksCopies(one.Hosted)).Sum(static one => one.Hosted.Status.Bytes);
+        removed.RemoveAll(candidate => _staying.Contains(candidate.Hosted));
+        _removedFor.KeepOnly(removed.Select(static candidate => candidate.Route.Shard));
+        DoomedBytes = removed.Where(candidate => !LacksCopies(candidate.Hosted)).Sum(static candidate => candidate.Hosted.Status.Bytes);
 
-        var due = removed.FindAll(one => _removedFor.Of(one.Route.Shard, one.Route.Group) >= Timeout);
+        var due = removed.FindAll(candidate => _removedFor.Of(candidate.Route.Shard, candidate.Route.Group) >= Timeout);
         var requestedAt = NodeClock.Now;
         var request = new ConfirmRemoval(cluster.Self, cluster.DirectoryOf(cluster.Self));
-        var answers = await Task.WhenAll(due.Select(one => client.CallLeaderAsync(one.Route, request)));
+        var answers = await Task.WhenAll(due.Select(candidate => client.CallLeaderAsync(candidate.Route, request)));
         foreach (var ((_, hosted), answer) in due.Zip(answers))
         {
-            await FollowAsync(hosted, answer as RemovalVerdictReply, requestedAt, stop);
+            await ApplyVerdictAsync(hosted, answer as RemovalVerdictReply, requestedAt, stop);
         }
 
         return Period;
@@ -92,12 +101,14 @@ internal sealed class RemovedReplicas(
             return false;
         }
 
-        // Full nodes must not wait for each other to free their space.
+        // A node that is short of space counts all voters, working or not. Otherwise full nodes would wait for each other to free space.
         var needsSpace = cluster.TraitsOf(cluster.Self) is { IsFull: true } or { IsCrowded: true };
-        return (needsSpace ? route.Voters.Count : survey.Of(route).Working.Count()) < wantedVoters;
+        var copies = needsSpace ? route.Voters.Count : survey.Of(route).Working.Count();
+        return copies < wantedVoters;
     }
 
-    // Clusters that began with the same flags have the same groups. Only the data directories of their nodes differ.
+    // Clusters that began with the same flags have the same Raft group ids, and differ only in the data directories of their nodes. So a
+    // replica is suspect if it knows all its peers under other directories than this cluster does.
     private bool MayBeOfAnotherCluster(HostedReplica hosted)
     {
         var known = hosted.Members.Members
@@ -106,22 +117,29 @@ internal sealed class RemovedReplicas(
         return known.Count > 0 && !known.Exists(member => member.Incarnation == cluster.DirectoryOf(member.Id));
     }
 
-    private async Task FollowAsync(HostedReplica hosted, RemovalVerdictReply? answer, Instant requestedAt, CancellationToken stop)
+    /// <summary>Deletes or keeps a replica, as its leader has answered. Without a verdict, the next tick asks again.</summary>
+    private async Task ApplyVerdictAsync(HostedReplica hosted, RemovalVerdictReply? answer, Instant requestedAt, CancellationToken stop)
     {
-        var stays = answer?.Verdict == RemovalVerdict.Keep || (answer?.Verdict == RemovalVerdict.Delete && MayBeOfAnotherCluster(hosted));
-        if (!stays && answer is { Verdict: RemovalVerdict.Delete, Term: var term, CommitIndex: var committed })
+        if (answer is not { Verdict: RemovalVerdict.Keep or RemovalVerdict.Delete })
+        {
+            return;
+        }
+
+        var stays = answer.Verdict == RemovalVerdict.Keep || MayBeOfAnotherCluster(hosted);
+        if (!stays)
         {
             await replicas.Eraser.DeleteAsync(
                 hosted,
                 replica =>
                 {
-                    // A replica that has just started does not know the state of its registers yet.
-                    stays = !replica.IsBehind && replica.MustStay(term);
+                    // Returning null keeps the replica. Returning a tombstone, which is what must remain of the replica, deletes it.
+                    if (replica.IsBehind)
+                    {
+                        return null; // The replica has just started, and does not know yet which writes it holds.
+                    }
 
-                    // Null keeps the replica. A tombstone, which is what must remain of it, lets the deletion go ahead.
-                    return stays || replica.IsBehind || LacksCopies(hosted)
-                        ? null
-                        : replica.Raft.TombstoneAfter(term, committed, requestedAt);
+                    stays = replica.MustStay(answer.Term);
+                    return stays || LacksCopies(hosted) ? null : replica.Raft.TombstoneAfter(answer.Term, answer.CommitIndex, requestedAt);
                 },
                 stop);
         }

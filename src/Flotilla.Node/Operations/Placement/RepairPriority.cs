@@ -15,30 +15,34 @@ namespace Flotilla.Node.Operations.Placement;
 /// </param>
 internal sealed class RepairPriority(TimeSpan timeout)
 {
-    private HashSet<ShardId> _awaited = [];
-    private Instant _changedAt;
+    private HashSet<ShardId> _expectedRepairs = [];
+    private Instant _changedAt; // When the set of expected repairs last changed.
 
     /// <summary>Notes the present state of all shards, and returns whether voluntary moves must wait.</summary>
     public bool HoldsBack(IEnumerable<SurveyedShard> shards, Fleet fleet, Instant now)
     {
-        var degraded = shards.Where(static one => one.CanChange).Select(static one => one.Shard)
+        var degraded = shards.Where(static surveyed => surveyed.CanChange).Select(static surveyed => surveyed.Shard)
             .Where(shard => shard.Working.Count() < Math.Max(shard.Voters.Count, fleet.Replicas))
             .ToList();
         var underWay = degraded.FindAll(shard => IsBeingRepaired(shard, fleet));
-        var awaited = degraded.Where(shard => PlacementRule.Next(shard, fleet) is { IsRepair: true })
+        var expectedRepairs = degraded.Where(shard => PlacementRule.Next(shard, fleet) is { IsRepair: true })
             .Concat(underWay).Select(static shard => shard.Shard).ToHashSet();
-        if (!awaited.SetEquals(_awaited))
+        if (!expectedRepairs.SetEquals(_expectedRepairs))
         {
-            _awaited = awaited;
+            _expectedRepairs = expectedRepairs;
             _changedAt = now;
         }
 
-        return underWay.Count > 0 || (awaited.Count > 0 && now.MsSince(_changedAt) < timeout.TotalMilliseconds);
+        return underWay.Count > 0 || (expectedRepairs.Count > 0 && now.MsSince(_changedAt) < timeout.TotalMilliseconds);
     }
 
     // A repair is a copy to a learner that answers, which adds a missing voter or replaces one that does not work. A copy that stalls
     // is dropped by its leader, so none is under way for ever.
-    private static bool IsBeingRepaired(ShardMembership shard, Fleet fleet) =>
-        shard.Learners.Intersect(shard.Moving).Except(shard.Silent).Any()
-        && (shard.Voters.Count < fleet.Replicas || shard.Voters.Intersect(shard.Moving).Except(shard.Working).Any());
+    private static bool IsBeingRepaired(ShardMembership shard, Fleet fleet)
+    {
+        var hasLiveCopy = shard.Learners.Intersect(shard.Moving).Except(shard.Silent).Any();
+        var lacksVoter = shard.Voters.Count < fleet.Replicas;
+        var replacesFailedVoter = shard.Voters.Intersect(shard.Moving).Except(shard.Working).Any();
+        return hasLiveCopy && (lacksVoter || replacesFailedVoter);
+    }
 }

@@ -15,13 +15,14 @@ internal sealed record SurveyedShard(ShardMembership Shard, bool IsAsync)
     /// <summary>The shard can change its members now.</summary>
     public bool CanChange => Shard.HasMajority && !(IsAsync && Shard.Silent.Count > 0);
 
-    /// <summary>All shards. One without a replica here gets the mean size of the others, since the ring keeps shards similar.</summary>
+    /// <summary>All shards. One without a replica here gets the mean size of the others, since shards are of similar size.</summary>
     public static List<SurveyedShard> All(ClusterState cluster, FleetSurvey survey)
     {
         var routes = cluster.Table.Shards.Where(static route => route.Voters.Count > 0).ToList();
-        var usualBytes = (long)(routes.Average(BytesOf) ?? 0);
+        var meanBytes = (long)(routes.Average(BytesOf) ?? 0);
         return routes.ConvertAll(route => new SurveyedShard(
-            survey.Of(route) with { Bytes = BytesOf(route) ?? usualBytes }, route.Facts is { Mode: ShardMode.Async, IsOpen: true }));
+            Shard: survey.Of(route) with { Bytes = BytesOf(route) ?? meanBytes },
+            IsAsync: route.Facts is { Mode: ShardMode.Async, IsOpen: true }));
 
         static long? BytesOf(ShardRoute route) => route.ReadsHere && route.Local is { } local ? MemoryMonitor.BytesOf(local.Status) : null;
     }

@@ -13,8 +13,8 @@ namespace Flotilla.Node.Operations.Quotas;
 /// </summary>
 internal static class CacheCapacity
 {
-    /// <summary>A cache, and a checkpoint, may have this much on any disk.</summary>
-    private const long LeastBytes = 1 << 20;
+    /// <summary>The size limits of a cache and of a checkpoint are never lower than this, however small the disk is.</summary>
+    private const long MinLimitBytes = 1 << 20;
 
     /// <summary>The files of all records should stay within this fraction of their disk capacity.</summary>
     private const double UsableFraction = 0.9;
@@ -28,7 +28,7 @@ internal static class CacheCapacity
     /// How many checkpoints should fit into the space that live records leave. Writes are throttled for compactions before there are that
     /// many.
     /// </summary>
-    private const int Checkpoints = 32;
+    private const int CheckpointsThatFit = 32;
 
     /// <summary>
     /// Adapts a node with caches to its disk space, in three steps. It limits the size of checkpoints (the batches of changes that are
@@ -66,9 +66,9 @@ internal static class CacheCapacity
     /// <param name="majority">How many voters make a majority of the shard.</param>
     public static long LimitOf(IReadOnlyList<NodeTraits> voters, int majority)
     {
-        var ofOwnDisks = voters.Where(static voter => !voter.IsDiskShared).Select(Limit);
-        var ofMajority = voters.Select(Limit).OrderDescending().Take(majority);
-        return ofOwnDisks.Concat(ofMajority).DefaultIfEmpty(long.MaxValue).Min();
+        var ofUnsharedDisks = voters.Where(static voter => !voter.IsDiskShared).Select(Limit);
+        var ofLargestMajority = voters.Select(Limit).OrderDescending().Take(majority);
+        return ofUnsharedDisks.Concat(ofLargestMajority).DefaultIfEmpty(long.MaxValue).Min();
 
         static long Limit(NodeTraits voter) => voter.CacheBytes > 0 ? voter.CacheBytes : long.MaxValue;
     }
@@ -79,21 +79,24 @@ internal static class CacheCapacity
     private static void LimitCheckpoints(LocalReplicas node, long maxFileBytes)
     {
         // The checkpoints of all event loops may go into one file, so each loop gets an equal part.
-        var bytesPerCheckpoint = (maxFileBytes - node.Records.Stores.LiveBytes) / Checkpoints;
-        node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, bytesPerCheckpoint / node.Host.Loops.Count);
+        var bytesPerCheckpoint = (maxFileBytes - node.Records.Stores.LiveBytes) / CheckpointsThatFit;
+        node.Records.MaxCheckpointBytes = Math.Max(MinLimitBytes, bytesPerCheckpoint / node.Host.Loops.Count);
     }
 
     /// <summary>How much all caches together may hold, in the unit of quotas: the bytes of keys and values.</summary>
     private static double QuotaBytesThatFit(LocalReplicas node, List<ReplicaStatus> replicas, List<QuotaUse> caches, long maxFileBytes)
     {
         // Besides its key and value, each record has an overhead on the disk.
-        var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
+        var cachedBytes = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
         var cachedWithOverhead = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));
-        var otherRecords = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - cachedWithOverhead;
+        var otherRecordBytes = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - cachedWithOverhead;
 
         // The records outside caches may be compressed, so they take no more than the files do.
-        var diskBytesForCaches = FractionForCaches * ((UsableFraction * maxFileBytes) - Math.Clamp(otherRecords, 0, node.Disk.RecordBytes));
-        return cached > 0 && cachedWithOverhead > 0 ? diskBytesForCaches * cached / cachedWithOverhead : diskBytesForCaches;
+        var otherBytesOnDisk = Math.Clamp(otherRecordBytes, 0, node.Disk.RecordBytes);
+        var diskBytesForCaches = FractionForCaches * ((UsableFraction * maxFileBytes) - otherBytesOnDisk);
+
+        // Take the overhead out again, at the ratio that the caches have now.
+        return cachedBytes > 0 && cachedWithOverhead > 0 ? diskBytesForCaches * cachedBytes / cachedWithOverhead : diskBytesForCaches;
     }
 
     // Returns the common size limit, or 0 if all caches fit at their full quotas. Each small cache keeps enough space to double, and the
@@ -119,6 +122,6 @@ internal static class CacheCapacity
             cachesLeft--;
         }
 
-        return Math.Max(LeastBytes, (long)(bytesLeft / cachesLeft));
+        return Math.Max(MinLimitBytes, (long)(bytesLeft / cachesLeft));
     }
 }

@@ -31,7 +31,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var table = cluster.Quotas();
-        var routes = cluster.Table.Shards.Where(route => route.Hosted is { Status: var status } && IsConcerned(status, table)).ToList();
+        var routes = cluster.Table.Shards.Where(route => route.Hosted is { Status: var status } && HasQuotaWork(status, table)).ToList();
         if (table.HasCaches && disk.UsableSpace < disk.RecordSpace / 2)
         {
             disk.Wake(); // Caches can fill the remaining space within a second.
@@ -39,7 +39,8 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
 
         var visits = (await Task.WhenAll(routes.Select(route => VisitAsync(route, table)))).OfType<Visit>().ToList();
 
-        // No answer is awaited here, so a silent node holds up nothing else.
+        // Send each follower's reads to its leader, one report per shard at a time. Only finished reports are awaited, to pass their
+        // exceptions on, so a silent leader holds up nothing else.
         foreach (var (route, _) in _readReports.Where(static report => report.Value.IsCompleted).ToList())
         {
             await _readReports[route];
@@ -55,13 +56,14 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
         if (_confirming.IsCompleted)
         {
             await _confirming;
-            _confirming = ConfirmAsync(visits.FindAll(visit => visit.Unconfirmed is not null || visit.Table.Version > table.Version));
+            var needConfirmation = visits.FindAll(visit => visit.Unconfirmed is not null || visit.Table.Version > table.Version);
+            _confirming = ConfirmAsync(needConfirmation);
         }
 
         return routes.Count == 0 ? Timeout : Period;
     }
 
-    private static bool IsConcerned(ReplicaStatus replica, QuotaTable table) =>
+    private static bool HasQuotaWork(ReplicaStatus replica, QuotaTable table) =>
         replica.Quotas.Count > 0 || (replica.Role == Role.Leader && replica.QuotaVersion != table.Version);
 
     private Task<Visit?> VisitAsync(ShardRoute route, QuotaTable table)
@@ -69,15 +71,15 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
         var voters = route.Voters.Where(cluster.IsAlive).Select(voter => cluster.TraitsOf(voter) ?? default).ToList();
         var diskLimit = CacheCapacity.LimitOf(voters, majority: (route.Voters.Count / 2) + 1);
         return route.Hosted is { } local
-            ? local.RunOnLoopAsync<Visit?>((replica, _) => Check(replica), otherwise: null, Timeout)
+            ? local.RunOnLoopAsync<Visit?>((replica, _) => UpdateAndReport(replica), otherwise: null, Timeout)
             : Task.FromResult<Visit?>(null);
 
-        Visit Check(Replica replica)
+        Visit UpdateAndReport(Replica replica)
         {
             replica.Quotas.DiskLimit = diskLimit;
             replica.Quotas.IsDiskShort = disk.IsShort;
 
-            // A new shard takes the mode of the others first, which quotas could forbid.
+            // A joining shard gets no quotas yet: it must first adopt the replication mode of the other shards, which quotas could forbid.
             if (replica.Ownership.State is ShardState.Active or ShardState.Leaving)
             {
                 replica.Quotas.Follow(table);
@@ -101,7 +103,8 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ad
         }
 
         // A shard's log may have a newer table than the cluster's document of users and quotas. The document then adopts that table.
-        if (visits.Select(static visit => visit.Table).MaxBy(static known => known.Version) is { } newest && newest.Version > table.Version)
+        var newest = visits.Select(static visit => visit.Table).MaxBy(static known => known.Version);
+        if (newest is not null && newest.Version > table.Version)
         {
             _ = await _document.AdoptQuotasAsync(newest, Timeout);
         }

@@ -14,12 +14,12 @@ internal static class QuotaWarnings
 
     public static IEnumerable<StatusProblem> Of(IEnumerable<ReplicaStatus> replicas, QuotaTable table) => replicas
         .Where(static replica => replica.Role == Role.Leader)
-        .SelectMany(replica => replica.Quotas.Select(quota => TextOf(quota, replica)).Append(TextOf(replica, table)))
+        .SelectMany(replica => replica.Quotas.Select(quota => WarningForQuota(quota, replica)).Append(WarningForShard(replica, table)))
         .OfType<string>()
         .Select(static text => new StatusProblem(StatusProblem.Warning, text, ShellLine.Flotilla("quota list"))
         { Kind = StatusKinds.Quota });
 
-    private static string? TextOf(ReplicaStatus replica, QuotaTable table) => replica switch
+    private static string? WarningForShard(ReplicaStatus replica, QuotaTable table) => replica switch
     {
         { IsEvictionStuck: true } =>
             $"shard {replica.Shard} evicts nothing, since the shard that keeps the quotas does not answer. Its full caches refuse writes",
@@ -28,7 +28,7 @@ internal static class QuotaWarnings
         _ => null,
     };
 
-    private static string? TextOf(QuotaUse quota, ReplicaStatus replica)
+    private static string? WarningForQuota(QuotaUse quota, ReplicaStatus replica)
     {
         var name = $"the quota for {Quota.NameOf(quota.Quota.Prefix)}";
         var percent = (quota.Use?.Bytes ?? 0) * 100 / quota.LimitBytes;
@@ -40,8 +40,10 @@ internal static class QuotaWarnings
 
         if (quota.Quota.Evicts)
         {
-            // Warn if the disks have lowered the limit below the shard's share of the quota, and the cache is nearly half full or more.
-            return quota.LimitBytes < quota.ShareBytes && 2 * percent >= NearlyFullPercent
+            // The shard's share of the quota is its limit, unless the disks are too small for that.
+            var isLimitedByDisks = quota.LimitBytes < quota.ShareBytes;
+            var isNearlyHalfFull = 2 * percent >= NearlyFullPercent;
+            return isLimitedByDisks && isNearlyHalfFull
                 ? $"{name} evicts early in shard {replica.Shard}: the disks have space for {ByteSize.Text(quota.LimitBytes)} of its "
                     + $"{ByteSize.Text(quota.ShareBytes)}. Add disk space, or lower the quota"
                 : null;

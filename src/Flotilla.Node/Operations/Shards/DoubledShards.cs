@@ -14,14 +14,15 @@ internal static class DoubledShards
     /// <summary>One or two sentences for each number.</summary>
     public static IEnumerable<string> Warnings(OwnershipView view) => view.Doubled.Select(shard =>
     {
-        var groups = view.Shards.Where(d => d.Shard == shard && d.State != ShardState.Retired).ToArray();
-        var words = string.Join(" and ", groups.Select(d => string.Create(
+        var groups = view.Shards.Where(group => group.Shard == shard && group.State != ShardState.Retired).ToArray();
+        var details = string.Join(" and ", groups.Select(static group => string.Create(
             CultureInfo.InvariantCulture,
-            $"group {d.Key.Group:x16} ({ClusterState.NameOf(d.State)}, {d.Slots.Count} slots, "
-                + $"on {string.Join(", ", d.Voters.Select(static v => v.Node))})")));
-        return groups.Count(static d => d.Slots.Count > 0) > 1
-            ? $"Two groups own slots under the number of shard {shard}: {words}. Both go on serving and neither takes part in a move. "
+            $"group {group.Key.Group:x16} ({ClusterState.NameOf(group.State)}, {group.Slots.Count} slots, "
+                + $"on {string.Join(", ", group.Voters.Select(static voter => voter.Node))})")));
+        var groupsWithSlots = groups.Count(static group => group.Slots.Count > 0);
+        return groupsWithSlots > 1
+            ? $"Two groups own slots under the number of shard {shard}: {details}. Both go on serving and neither takes part in a move. "
                 + "Back both up, and put the records of one into the other by hand."
-            : $"Two groups have the number of shard {shard}: {words}. One that owns no slots retires by itself.";
+            : $"Two groups have the number of shard {shard}: {details}. One that owns no slots retires by itself.";
     });
 }

@@ -12,7 +12,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Operations.Shards;
 
 /// <summary>
-/// Creates the shards that <c>--shards-per-node</c> requires, so that a new node gets a part of the ring. Shards that began here
+/// Creates the shards that <c>--shards-per-node</c> requires, so that a new node gets some of the slots. Shards that began here
 /// still count after an operator has removed them. If the cluster already has enough shards for its number of nodes, none is
 /// created. So a node that replaces another one, or returns with an empty disk, uses the existing shards.
 /// </summary>
@@ -22,7 +22,8 @@ namespace Flotilla.Node.Operations.Shards;
 /// this task never ends.
 /// </remarks>
 internal sealed class NodeShards(
-    int target, ClusterState cluster, Gossip gossip, ClusterStatusSource statusSource, ReplicaHost host, AdminServer admin, ILogger log)
+    int shardsPerNode, ClusterState cluster, Gossip gossip, ClusterStatusSource statusSource, ReplicaHost host, AdminServer admin,
+    ILogger log)
     : PeriodicTask("the creation of this node's shards")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(500);
@@ -38,20 +39,25 @@ internal sealed class NodeShards(
 
     private async Task ReconcileAsync()
     {
-        if (!gossip.IsCompared
-            || !cluster.MayHoldReplicas(cluster.Self)
-            || host.BeganHere.Count(shard => !IsReplaced(shard.Shard, shard.Group)) >= target)
+        if (!gossip.IsCompared || !cluster.MayHoldReplicas(cluster.Self))
+        {
+            return; // This node may not know all shards yet, or has not been admitted.
+        }
+
+        var createdHere = host.BeganHere.Count(shard => !IsReplaced(shard.Shard, shard.Group));
+        if (createdHere >= shardsPerNode)
         {
             return;
         }
 
         var status = statusSource.Now;
-        if (status.Shards.Count >= target * status.Nodes.Count)
+        if (status.Shards.Count >= shardsPerNode * status.Nodes.Count)
         {
             return;
         }
 
-        var (code, detail) = await admin.HandleAsync(new ShardId(cluster.HighestShard.Value + 1), new CreateShard(cluster.Self), Period);
+        var nextShard = new ShardId(cluster.HighestShard.Value + 1);
+        var (code, detail) = await admin.HandleAsync(nextShard, new CreateShard(cluster.Self), Period);
         if (code != ChangeCode.Done && !string.Equals(_loggedDetail, detail, StringComparison.Ordinal))
         {
             _loggedDetail = detail;

@@ -1,5 +1,6 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas;
+using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Topology.Descriptors;
 
@@ -28,7 +29,7 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
-    private readonly Dictionary<ShardKey, Instant> _since = [];
+    private readonly Dictionary<ShardKey, Instant> _retiredSince = [];
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -37,19 +38,20 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
         foreach (var hosted in replicas.Host.Replicas)
         {
             var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
-            if (!cluster.IsRetired(key) || (hosted.News.State != ShardState.Retired && !hosted.Status.Leader.IsNone))
+            if (!cluster.IsRetired(key) || AwaitsRetirementFromLeader(hosted))
             {
-                _since.Remove(key);
+                _retiredSince.Remove(key);
                 continue;
             }
 
-            if (!_since.TryGetValue(key, out var since))
+            if (!_retiredSince.TryGetValue(key, out var since))
             {
                 since = now;
-                _since.Add(key, since);
+                _retiredSince.Add(key, since);
             }
 
-            if (now.MsSince(since) >= timeout.TotalMilliseconds && cluster.Access.IsKept)
+            var anotherShardHasUsers = cluster.Access.IsKept;
+            if (now.MsSince(since) >= timeout.TotalMilliseconds && anotherShardHasUsers)
             {
                 await replicas.Eraser.RetireAsync(hosted, stop);
             }
@@ -57,4 +59,8 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
 
         return Period;
     }
+
+    /// <summary>The replica has not applied the retirement, and follows a leader (point 4 above).</summary>
+    private static bool AwaitsRetirementFromLeader(HostedReplica hosted) =>
+        hosted.News.State != ShardState.Retired && !hosted.Status.Leader.IsNone;
 }

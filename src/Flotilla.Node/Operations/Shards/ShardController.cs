@@ -43,9 +43,9 @@ internal sealed class ShardController(
     private readonly MoveAllowances _allowances = new(replicas.Throttle);
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _surplus = new();
-    private Ring? _ring;
+    private Ring? _toldRing;
     private IReadOnlyCollection<HostedReplica>? _toldReplicas;
-    private IReadOnlyList<ShardId> _doubled = [];
+    private IReadOnlyList<ShardId> _toldDoubled = [];
     private Instant _nextReconcileAt = NodeClock.Now;
     private bool _isIdle;
 
@@ -78,8 +78,8 @@ internal sealed class ShardController(
     /// <summary>Returns true if every shard led here has its slots.</summary>
     private bool Reconcile()
     {
-        // Read first, so that the view includes what these nodes have reported.
-        var compared = gossip.Comparisons.Within(MissedMoves.TimeoutMs);
+        // The nodes with which this node has recently exchanged gossip. Read them before the view, so that it includes their reports.
+        var recentlyCompared = gossip.Comparisons.Within(MissedMoves.TimeoutMs);
         var view = gossip.View;
         var hosted = replicas.Host.Replicas;
         TellRing(view, hosted);
@@ -88,7 +88,7 @@ internal sealed class ShardController(
         {
             if (replica.Status.Role == Role.Leader)
             {
-                isSettled &= Reconcile(replica, view, compared);
+                isSettled &= Reconcile(replica, view, recentlyCompared);
             }
         }
 
@@ -96,19 +96,24 @@ internal sealed class ShardController(
     }
 
     /// <summary>Posts the next steps of one shard to its loop. Returns true if the shard needs none.</summary>
-    private bool Reconcile(HostedReplica hosted, OwnershipView view, NodeId[] compared)
+    private bool Reconcile(HostedReplica hosted, OwnershipView view, NodeId[] recentlyCompared)
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var (configuration, isCommitted) = hosted.Configuration;
 
         // A joining shard becomes active once no other group with its number outranks it, and it has its replicas. A process for one
         // shard does not wait for replicas, but only for another shard from which slots can come.
-        var mayActivate = isCommitted && hosted.News.State == ShardState.Joining && !SurplusShards.Above(key, view).Any()
-            && (isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view, cluster.IsSingle));
+        var isJoining = hosted.News.State == ShardState.Joining;
+        var mayActivate = isCommitted && isJoining && !SurplusShards.Above(key, view).Any() && IsReadyForSlots();
         var isSurplus = hosted.News.State != ShardState.Retired && _surplus.ShouldGo(key, view, NodeClock.Now);
         var isOverruled = IsOverruled(key);
-        if (hosted.News.State == ShardState.Retired
-            || (hosted.News.State == ShardState.Active && hosted.News.IsAtHome(view.Ring) && !isSurplus && !isOverruled))
+        if (hosted.News.State == ShardState.Retired)
+        {
+            return true;
+        }
+
+        var isAtHome = hosted.News.State == ShardState.Active && hosted.News.IsAtHome(view.Ring);
+        if (isAtHome && !isSurplus && !isOverruled)
         {
             return true;
         }
@@ -119,31 +124,13 @@ internal sealed class ShardController(
             var steps = isSurplus && replica.Ownership.Slots.Count == 0
                 ? SurplusShards.Steps(replica.Ownership)
                 : Steps(replica, hosted, key, view, mayActivate);
-            foreach (var step in steps)
-            {
-                if (replica.Moves.Propose(step) && step is ShardLogEntry.SetState(var state))
-                {
-                    if (isSurplus)
-                    {
-                        log.SurplusShardRetires(key.Shard, key.Group);
-                    }
-
-                    var name = ClusterState.NameOf(state);
-                    log.ShardStateChanged(key.Shard, name);
-                }
-            }
+            ProposeSteps(replica, key, steps, isSurplus);
 
             // Repair the effects of missed moves: give up slots that another shard owns, or serve frozen slots whose move is over.
             var corrections = isOverruled
                 ? MissedMoves.Yield(replica.Ownership, view)
                 : MissedMoves.Unfreeze(replica.Ownership, view, replica.Moves.MoveStatus(), IsInSyncWithLeaderOf);
-            foreach (var step in corrections)
-            {
-                if (replica.Moves.Propose(step) && step is ShardLogEntry.Yield { OwnerShard: var owner, Slots: var left })
-                {
-                    log.GivesUpSlots(key.Shard, left.Count, owner);
-                }
-            }
+            ProposeCorrections(replica, key, corrections);
 
             foreach (var group in gone)
             {
@@ -152,8 +139,41 @@ internal sealed class ShardController(
         }));
         return false;
 
+        bool IsReadyForSlots() =>
+            isSingle ? HasPeer(key.Shard) : ShardLife.HasReplicas(configuration, replication, view, cluster.IsSingle);
+
         bool IsInSyncWithLeaderOf(ShardId shard) => cluster.Table.Of(shard)?.Leader.Leader is { } leader
-            && (leader == cluster.Self ? gossip.IsComparedOrAlone : compared.Contains(leader));
+            && (leader == cluster.Self ? gossip.IsComparedOrAlone : recentlyCompared.Contains(leader));
+    }
+
+    private void ProposeSteps(Replica replica, ShardKey key, IEnumerable<ShardLogEntry> steps, bool isSurplus)
+    {
+        foreach (var step in steps)
+        {
+            var isProposed = replica.Moves.Propose(step);
+            if (isProposed && step is ShardLogEntry.SetState(var state))
+            {
+                if (isSurplus)
+                {
+                    log.SurplusShardRetires(key.Shard, key.Group);
+                }
+
+                var name = ClusterState.NameOf(state);
+                log.ShardStateChanged(key.Shard, name);
+            }
+        }
+    }
+
+    private void ProposeCorrections(Replica replica, ShardKey key, IEnumerable<ShardLogEntry> corrections)
+    {
+        foreach (var correction in corrections)
+        {
+            var isProposed = replica.Moves.Propose(correction);
+            if (isProposed && correction is ShardLogEntry.Yield { OwnerShard: var owner, Slots: var givenUp })
+            {
+                log.GivesUpSlots(key.Shard, givenUp.Count, owner);
+            }
+        }
     }
 
     /// <summary>
@@ -180,11 +200,11 @@ internal sealed class ShardController(
         // Each move scans the shard, so a large shard makes few large moves. That needs bookmarks, from which a new leader resumes a move.
         // Without them, an election would lose all progress of the move.
         var scansOnce = replica.Moves.IsCostlyToScan && replica.Raft.Level >= FormatLevel.Bookmarks;
-        var sources = view.Shards.Count(static shard => shard.Slots.Count > 0);
+        var shardsWithSlots = view.Shards.Count(static shard => shard.Slots.Count > 0);
         var limits = Limits with
         {
             FreeSpace = FreeSpaceAt,
-            ShareForMore = scansOnce ? 1.0 / (Limits.Moves * Math.Max(1, sources)) : 0,
+            ShareForMore = scansOnce ? 1.0 / (Limits.Moves * Math.Max(1, shardsWithSlots)) : 0,
             BytesOf = slot => Math.Max(1, replica.Moves.BytesOf(slot) + overlayPerSlot),
         };
         var steps = ShardLife.Next(replica.Ownership, key, view, mayActivate, shard => GroupOf(shard, view), limits);
@@ -217,9 +237,13 @@ internal sealed class ShardController(
     private bool IsReachable(ShardRoute route)
     {
         var leader = route.Leader.Leader;
-        return !leader.IsNone
-            && (cluster.IsAlive(leader)
-                || route.Voters.Count(voter => voter != leader && cluster.IsAlive(voter)) * 2 > route.Voters.Count);
+        if (leader.IsNone)
+        {
+            return false;
+        }
+
+        return cluster.IsAlive(leader)
+            || route.Voters.Count(voter => voter != leader && cluster.IsAlive(voter)) * 2 > route.Voters.Count;
     }
 
     /// <summary>Another shard has a leader, so slots may come from there.</summary>
@@ -229,12 +253,14 @@ internal sealed class ShardController(
     /// <summary>Tells every replica which slots its shard should own, because any of them may lead next.</summary>
     private void TellRing(OwnershipView view, IReadOnlyCollection<HostedReplica> all)
     {
-        if (ReferenceEquals(_ring, view.Ring) && ReferenceEquals(_toldReplicas, all) && _doubled.SequenceEqual(view.Doubled))
+        if (ReferenceEquals(_toldRing, view.Ring) && ReferenceEquals(_toldReplicas, all) && _toldDoubled.SequenceEqual(view.Doubled))
         {
             return;
         }
 
-        (_ring, _toldReplicas, _doubled) = (view.Ring, all, view.Doubled);
+        _toldRing = view.Ring;
+        _toldReplicas = all;
+        _toldDoubled = view.Doubled;
         foreach (var hosted in all)
         {
             var desired = ShardLife.DesiredSlotsOf(hosted.Genesis.Shard, view);

@@ -22,7 +22,7 @@ internal sealed class SurplusShards
     /// <summary>The time for gossip to spread which group owns slots, in milliseconds.</summary>
     private const double TimeoutMs = 2000;
 
-    private readonly Dictionary<ShardKey, Instant> _since = [];
+    private readonly Dictionary<ShardKey, Instant> _outrankedSince = [];
 
     /// <summary>The groups with the same number that make a group surplus.</summary>
     public static IEnumerable<ShardDescriptor> Above(ShardKey key, OwnershipView view) =>
@@ -35,12 +35,12 @@ internal sealed class SurplusShards
     {
         if (!Above(key, view).Any())
         {
-            _since.Remove(key);
+            _outrankedSince.Remove(key);
             return false;
         }
 
-        _since.TryAdd(key, now);
-        return now.MsSince(_since[key]) >= TimeoutMs && Above(key, view).Any(static other => other.State != ShardState.Joining);
+        _outrankedSince.TryAdd(key, now);
+        return now.MsSince(_outrankedSince[key]) >= TimeoutMs && Above(key, view).Any(static other => other.State != ShardState.Joining);
     }
 
     /// <summary>The next steps of the group that retires; none while it owns slots, or while a move is not settled.</summary>

@@ -44,13 +44,13 @@ public sealed class Head
 
     internal Head(StateImage image, StateMachine machine, bool withEvents)
     {
+        _image = image;
+        _counts = machine.Store.Counts.ToArray();
         var moves = machine.Ownership.Incoming.Where(static move => move.IsUndecided);
-        (_image, _counts) = (image, machine.Store.Counts.ToArray());
         _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray(), move.HighestKey))];
-        _quotas = machine.Store.Quotas.Any ? Encode(machine.Store.Quotas) : null;
+        _quotas = machine.Store.Quotas.Any ? EncodeQuotas(machine.Store.Quotas) : null;
         _events = withEvents ? machine.Events!.Save() : [];
-        Level = machine.Level >= FormatLevel.HeadSections ? FormatLevel.HeadSections : FormatLevel.RecordsOnDisk;
-        Level = machine.Ownership.Time == default ? Level : FormatLevel.AgreedTime;
+        Level = LevelOf(machine);
     }
 
     /// <summary>The format level that a release must support to read this head.</summary>
@@ -69,7 +69,7 @@ public sealed class Head
         {
             if (image.IsComplete)
             {
-                Read(part, image);
+                ReadPartAfterImage(part, image);
             }
             else
             {
@@ -87,9 +87,11 @@ public sealed class Head
         var keys = HasSections ? new KeyImage([], 0) : _image.Keys;
 
         // First the blocks of an image with no records. The buffer is reused for each block.
-        for (var blocks = new ImageWriter(_image, new BTree(), keys); blocks.TryWrite(buffer); buffer.ResetWrittenCount())
+        var blocks = new ImageWriter(_image, new BTree(), keys);
+        while (blocks.TryWrite(buffer))
         {
             yield return buffer.WrittenMemory;
+            buffer.ResetWrittenCount();
         }
 
         var part = new EncodedWriter();
@@ -114,8 +116,12 @@ public sealed class Head
             yield return part.Written;
         }
 
-        // A head with sections has its events there, and not here.
-        foreach (var bytes in HasSections ? [] : _events.SelectMany(events => Encode(events, part)))
+        if (HasSections)
+        {
+            yield break; // The events are in the sections.
+        }
+
+        foreach (var bytes in _events.SelectMany(events => EncodeEvents(events, part)))
         {
             yield return bytes;
         }
@@ -132,19 +138,29 @@ public sealed class Head
         var sections = new List<HeadSection>();
         foreach (var run in _image.Keys.Runs)
         {
-            sections.Add(new HeadSection(new SectionId(run.Page.Token, run.From, run.To), Encode(run, buffer)));
+            sections.Add(new HeadSection(new SectionId(run.Page.Token, run.From, run.To), EncodeKeys(run, buffer)));
         }
 
         var part = new EncodedWriter();
         foreach (var events in _events)
         {
-            sections.Add(new HeadSection(new SectionId(events.Token, 0, events.Segment.Length), Encode(events, part)));
+            sections.Add(new HeadSection(new SectionId(events.Token, 0, events.Segment.Length), EncodeEvents(events, part)));
         }
 
         return sections;
     }
 
-    private static byte[] Encode(QuotaCounts quotas)
+    private static int LevelOf(StateMachine machine)
+    {
+        if (machine.Ownership.Time != default)
+        {
+            return FormatLevel.AgreedTime;
+        }
+
+        return machine.Level >= FormatLevel.HeadSections ? FormatLevel.HeadSections : FormatLevel.RecordsOnDisk;
+    }
+
+    private static byte[] EncodeQuotas(QuotaCounts quotas)
     {
         var part = new EncodedWriter();
         part.Byte(QuotasPart);
@@ -156,7 +172,7 @@ public sealed class Head
         return part.ToArray();
     }
 
-    private static IEnumerable<ReadOnlyMemory<byte>> Encode(KeyImage.Run run, ArrayBufferWriter<byte> buffer)
+    private static IEnumerable<ReadOnlyMemory<byte>> EncodeKeys(KeyImage.Run run, ArrayBufferWriter<byte> buffer)
     {
         buffer.ResetWrittenCount();
         var part = buffer.GetMemory(ImageWriter.MaxBlockBytes)[..ImageWriter.MaxBlockBytes];
@@ -168,7 +184,7 @@ public sealed class Head
         }
     }
 
-    private static IEnumerable<ReadOnlyMemory<byte>> Encode(SavedEvents events, EncodedWriter part)
+    private static IEnumerable<ReadOnlyMemory<byte>> EncodeEvents(SavedEvents events, EncodedWriter part)
     {
         BeginPart(part, EventsPart, events.Before.Through.Value, events.Before.Next);
         part.Bytes(events.Segment.Span);
@@ -184,43 +200,48 @@ public sealed class Head
         part.Varint(second);
     }
 
-    private static void Read(byte[] part, ImageReader image)
+    private static void ReadPartAfterImage(byte[] part, ImageReader image)
     {
         var machine = image.Machine;
         var reader = new EncodedReader<MalformedImageException>(part);
         var kind = reader.Byte();
-        if (kind == KeysPart)
+        switch (kind)
         {
-            image.ReadLaterKeys(ref reader);
-            return;
+            case KeysPart:
+                image.ReadLaterKeys(ref reader);
+                break;
+            case CountsPart:
+                machine.Store.Counts.Read(reader.Bytes());
+                break;
+            case QuotasPart:
+                foreach (var count in machine.Store.Quotas.All)
+                {
+                    count.Read(ref reader);
+                }
+
+                break;
+            case EventsPart:
+                ReadEvents(ref reader, machine);
+                break;
+            default:
+                ReadStaged(ref reader, machine, kind); // This also refuses unknown kinds.
+                break;
         }
+    }
 
-        if (kind == CountsPart)
-        {
-            machine.Store.Counts.Read(reader.Bytes());
-            return;
-        }
+    private static void ReadEvents(ref EncodedReader<MalformedImageException> reader, StateMachine machine)
+    {
+        var before = new EventPosition(new LogIndex(reader.Varint(ulong.MaxValue)), (uint)reader.Varint(ulong.MaxValue));
+        var saved = new SavedEvents(before, Segment: reader.Bytes(), LongValue: reader.Bytes());
+        machine.Events ??= new EventLog(long.MaxValue, machine.LastApplied, machine.Renewal.EventsFrom);
+        machine.Events.Restore(saved);
+    }
 
-        if (kind == QuotasPart)
-        {
-            foreach (var count in machine.Store.Quotas.All)
-            {
-                count.Read(ref reader);
-            }
-
-            return;
-        }
-
-        // The other two kinds begin with two numbers: a position for events, and the move's ID for staged records.
-        var (first, second) = (reader.Varint(ulong.MaxValue), reader.Varint(ulong.MaxValue));
-        if (kind == EventsPart)
-        {
-            var saved = new SavedEvents(new EventPosition(new LogIndex(first), (uint)second), reader.Bytes(), reader.Bytes());
-            (machine.Events ??= new EventLog(long.MaxValue, machine.LastApplied, machine.Renewal.EventsFrom)).Restore(saved);
-            return;
-        }
-
-        var move = machine.Ownership.IncomingById.GetValueOrDefault(new MoveId(new GroupId(first), new LogIndex(second)));
+    // Restores what an incoming slot move knows about the records that it has stored so far.
+    private static void ReadStaged(ref EncodedReader<MalformedImageException> reader, StateMachine machine, byte kind)
+    {
+        var id = new MoveId(new GroupId(reader.Varint(ulong.MaxValue)), new LogIndex(reader.Varint(ulong.MaxValue)));
+        var move = machine.Ownership.IncomingById.GetValueOrDefault(id);
         reader.Require(kind == StagedPart && move is not null, "a part of the head is unknown");
         move!.StagedRecords = (long)reader.Varint(long.MaxValue);
         foreach (ref var digest in move.Digests.AsSpan())

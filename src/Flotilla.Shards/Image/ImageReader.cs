@@ -25,6 +25,9 @@ namespace Flotilla.Shards.Image;
 /// <remarks>Memory is not allocated for lengths and counts in advance. It grows with the bytes that arrive.</remarks>
 public sealed class ImageReader
 {
+    private const byte FirstFormatWithOwnership = 3;
+    private const byte FirstFormatWithEpochs = 5;
+
     private readonly SessionTable _sessions = new();
     private readonly RecordLoader _records;
     private readonly bool _passesToHandlers; // whether records and idempotency keys go to handlers instead of being kept
@@ -44,11 +47,12 @@ public sealed class ImageReader
     private bool _isBroken;
     private bool _isComplete;
     private StateMachine? _machine;
+    private readonly ImageRecordHandler? _recordHandler;
     private readonly Action<RestoredKey>? _keyHandler;
     private readonly long _nowMs;
 
     /// <summary>Creates a reader at the first block.</summary>
-    /// <param name="store">An empty store for the records, which the reader takes over. Null for a tree.</param>
+    /// <param name="store">An empty store for the records, which the reader takes over. Null for a new B-tree in memory.</param>
     public ImageReader(IRecordStore? store = null)
     {
         _records = new RecordLoader(store ?? new BTree());
@@ -59,13 +63,8 @@ public sealed class ImageReader
         _passesToHandlers = true;
         _keyHandler = keyHandler;
         _nowMs = nowMs;
-        _records = new RecordLoader(new BTree(), passes: true, handler is null ? null : (key, value, version, expiresAtMs) =>
-        {
-            if (OwnedSlots.Contains(Slot.Of(key)))
-            {
-                handler(key, value, version, expiresAtMs);
-            }
-        });
+        _recordHandler = handler;
+        _records = new RecordLoader(new BTree(), passes: true, handler is null ? null : PassRecordToHandler);
     }
 
     /// <summary>
@@ -142,7 +141,7 @@ public sealed class ImageReader
     /// <exception cref="MalformedImageException">A block is missing.</exception>
     public void EndOwnership()
     {
-        _ownership ??= _header.Format < 3
+        _ownership ??= _header.Format < FirstFormatWithOwnership
             ? new Ownership(_slots)
             : OwnershipCodec.Decode(_ownershipBytes.WrittenMemory, _slots, _header.Format);
         _records.Expect(_ownership);
@@ -218,15 +217,34 @@ public sealed class ImageReader
         BlockKind.Header => kind == BlockKind.Slots,
         _ when _largeRecord is not null => kind == BlockKind.Fragment,
         BlockKind.Sessions when !_sessionBlocks!.IsComplete => kind == BlockKind.Sessions,
-        BlockKind.Slots when _header.Format > 2 => kind == BlockKind.Ownership,
-        BlockKind.Ownership when kind == BlockKind.Ownership => true,
-        BlockKind.Ownership or BlockKind.Transactions when kind == BlockKind.Transactions => true,
-        BlockKind.Ownership or BlockKind.Transactions or BlockKind.Guards when kind == BlockKind.Guards => true,
-        BlockKind.Slots or BlockKind.Ownership or BlockKind.Transactions or BlockKind.Guards or BlockKind.Sessions =>
-            kind is BlockKind.Sessions or BlockKind.Keys or BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
-        BlockKind.Keys => kind is BlockKind.Keys or BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
-        _ => kind is BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
+        BlockKind.Slots when _header.Format >= FirstFormatWithOwnership => kind == BlockKind.Ownership,
+
+        // Images from before that format have no ownership, transactions or guards.
+        BlockKind.Slots => RankOf(kind) >= RankOf(BlockKind.Sessions),
+        BlockKind.Fragment => RankOf(kind) >= RankOf(BlockKind.Records),
+        _ => RankOf(kind) >= RankOf(_lastKind.Value),
     };
+
+    // The place of a kind in the order of the blocks after the slots. 0 for all other kinds, which only the special cases above allow.
+    private static int RankOf(BlockKind kind) => kind switch
+    {
+        BlockKind.Ownership => 1,
+        BlockKind.Transactions => 2,
+        BlockKind.Guards => 3,
+        BlockKind.Sessions => 4,
+        BlockKind.Keys => 5,
+        BlockKind.Records or BlockKind.LargeRecord => 6,
+        BlockKind.End => 7,
+        _ => 0,
+    };
+
+    private void PassRecordToHandler(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        if (OwnedSlots.Contains(Slot.Of(key)))
+        {
+            _recordHandler!(key, value, version, expiresAtMs);
+        }
+    }
 
     private void PassKeyToHandler(int lane, in KeyRecord key)
     {
@@ -266,7 +284,9 @@ public sealed class ImageReader
     {
         var key = ReadKey(ref reader, _records).ToArray();
         var version = reader.Version();
-        _largeRecord = (key, version, (long)reader.Varint(long.MaxValue), reader.Int32(1, int.MaxValue));
+        var expiresAtMs = (long)reader.Varint(long.MaxValue);
+        var valueBytes = reader.Int32(1, int.MaxValue);
+        _largeRecord = (key, version, expiresAtMs, valueBytes);
         _largeValue.ResetWrittenCount();
         ReadFragment(ref reader);
     }
@@ -336,18 +356,24 @@ public sealed class ImageReader
             var header = ReadCounts(ref reader);
             header = header with { Configuration = reader.Bytes().ToArray() };
             reader.Require(header.Configuration.Length <= StateImage.MaxConfigurationBytes, "the configuration is too long");
-            header = header.Format < 5
-                ? header
-                : header with { Epochs = EpochStateCodec.Decode(reader.Bytes(), header.LastApplied, header.Format) };
+            if (header.Format >= FirstFormatWithEpochs)
+            {
+                header = header with { Epochs = EpochStateCodec.Decode(reader.Bytes(), header.LastApplied, header.Format) };
+            }
+
             if (header.Format > ImageFormat.WithoutChecksum)
             {
                 header = header with { Checksum = reader.Varint(ulong.MaxValue) };
                 reader.Require(header.Checksum != 0, "the checksum is 0");
             }
 
-            return reader.Remaining == 0
-                ? header
-                : header with { Renewal = reader.Renewal() with { EventsFrom = reader.Varint(ulong.MaxValue) } };
+            if (reader.Remaining > 0)
+            {
+                var renewal = reader.Renewal();
+                header = header with { Renewal = renewal with { EventsFrom = reader.Varint(ulong.MaxValue) } };
+            }
+
+            return header;
         }
 
         /// <summary>Reads the fields between magic and configuration.</summary>
@@ -359,14 +385,14 @@ public sealed class ImageReader
                 $"the format is {format}, and this program knows 1 to {ImageFormat.Version}");
             return new Header(
                 format,
-                new LogIndex(reader.Varint(ulong.MaxValue)),
-                new Term(reader.Varint(ulong.MaxValue)),
-                (long)reader.Varint(long.MaxValue),
-                (long)reader.Varint(int.MaxValue),
-                (long)reader.Varint(long.MaxValue),
-                (long)reader.Varint(long.MaxValue),
-                (long)reader.Varint(long.MaxValue),
-                default);
+                LastApplied: new LogIndex(reader.Varint(ulong.MaxValue)),
+                LastTerm: new Term(reader.Varint(ulong.MaxValue)),
+                LogTimeMs: (long)reader.Varint(long.MaxValue),
+                Sessions: (long)reader.Varint(int.MaxValue),
+                Results: (long)reader.Varint(long.MaxValue),
+                Keys: (long)reader.Varint(long.MaxValue),
+                Records: (long)reader.Varint(long.MaxValue),
+                Configuration: default);
         }
 
         public override string ToString() => $"{Sessions} sessions, {Results} results, {Keys} keys and {Records} records";

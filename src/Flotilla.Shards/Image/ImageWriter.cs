@@ -35,9 +35,9 @@ public sealed class ImageWriter
     private readonly long _recordCount;
     private readonly long _keyCount;
     private int _kindIndex; // in Order
-    private ReadOnlyMemory<byte> _ownership; // the bytes that are not written yet
-    private ReadOnlyMemory<byte> _transactions; // likewise
-    private ReadOnlyMemory<byte> _guards; // likewise
+    private ReadOnlyMemory<byte> _unwrittenOwnership;
+    private ReadOnlyMemory<byte> _unwrittenTransactions;
+    private ReadOnlyMemory<byte> _unwrittenGuards;
     private long _blockNumber;
 
     /// <summary>Creates a writer at the first block.</summary>
@@ -49,9 +49,11 @@ public sealed class ImageWriter
     /// <summary>Creates a writer of an image with other records and idempotency keys.</summary>
     internal ImageWriter(StateImage image, IRecordView records, KeyImage keys)
     {
-        (_image, _recordCount) = (image, records.Count);
-        (_ownership, _transactions) = (image.Ownership, image.Transactions.Encode());
-        _guards = image.Guards;
+        _image = image;
+        _recordCount = records.Count;
+        _unwrittenOwnership = image.Ownership;
+        _unwrittenTransactions = image.Transactions.Encode();
+        _unwrittenGuards = image.Guards;
         _sessions = new SessionBlocks(image.Sessions, image.ShiftMs);
         _keys = new KeyBlocks(keys, image.ShiftMs);
         _keyCount = keys.Count;
@@ -87,9 +89,9 @@ public sealed class ImageWriter
             {
                 BlockKind.Header => WriteHeader(block.Span, at),
                 BlockKind.Slots => WriteSlots(block.Span, at),
-                BlockKind.Ownership => WriteFragment(block.Span, at, ref _ownership),
-                BlockKind.Transactions => WriteFragment(block.Span, at, ref _transactions),
-                BlockKind.Guards => WriteFragment(block.Span, at, ref _guards),
+                BlockKind.Ownership => WriteNextBytes(block.Span, at, ref _unwrittenOwnership),
+                BlockKind.Transactions => WriteNextBytes(block.Span, at, ref _unwrittenTransactions),
+                BlockKind.Guards => WriteNextBytes(block.Span, at, ref _unwrittenGuards),
                 BlockKind.Sessions => _sessions.Write(block.Span, at),
                 BlockKind.Keys => _keys.Write(block.Span, at),
                 BlockKind.Records => _records.Write(block, at),
@@ -129,7 +131,11 @@ public sealed class ImageWriter
         at = Encoded.WriteVarint(to, at, (ulong)_recordCount);
         at = Encoded.WriteBytes(to, at, _image.Configuration.Span);
         at = Encoded.WriteBytes(to, at, _image.Epochs);
-        at = _image.Checksum == 0 ? at : Encoded.WriteVarint(to, at, _image.Checksum);
+        if (_image.Checksum != 0)
+        {
+            at = Encoded.WriteVarint(to, at, _image.Checksum);
+        }
+
         if (_image.Renewal is { IsNone: false } renewal)
         {
             at = Encoded.WriteVarint(to, at, renewal.ModeEpoch);
@@ -153,17 +159,18 @@ public sealed class ImageWriter
         return at;
     }
 
-    private int WriteFragment(Span<byte> to, int at, ref ReadOnlyMemory<byte> rest)
+    // Fills a block of the current kind with the next bytes of an encoding that may span several blocks.
+    private int WriteNextBytes(Span<byte> to, int at, ref ReadOnlyMemory<byte> unwritten)
     {
-        if (rest.IsEmpty)
+        if (unwritten.IsEmpty)
         {
             return 0;
         }
 
         to[at++] = (byte)Order[_kindIndex];
-        var chunk = rest.Span[..Math.Min(rest.Length, to.Length - at)];
+        var chunk = unwritten.Span[..Math.Min(unwritten.Length, to.Length - at)];
         chunk.CopyTo(to[at..]);
-        rest = rest[chunk.Length..];
+        unwritten = unwritten[chunk.Length..];
         return at + chunk.Length;
     }
 

@@ -32,7 +32,7 @@ internal sealed class KeyBlocks(KeyImage image, long shiftMs = 0)
     // the version are varints.
     private const int MaxItemBytes = 3 + 3 + NameBytes + sizeof(ulong) + 1 + (6 * Encoded.MaxVarintBytes);
 
-    private int _run;
+    private int _runIndex;
     private int _writtenOfRun;
 
     /// <summary>
@@ -41,44 +41,52 @@ internal sealed class KeyBlocks(KeyImage image, long shiftMs = 0)
     public int Write(Span<byte> to, int at)
     {
         var runs = image.Runs;
-        if (_run == runs.Length)
+        if (_runIndex == runs.Length)
         {
             return 0;
         }
 
         to[at++] = (byte)BlockKind.Keys;
-        while (_run < runs.Length && at + MaxItemBytes <= to.Length)
+        while (_runIndex < runs.Length && at + MaxItemBytes <= to.Length)
         {
-            var run = runs[_run];
+            var run = runs[_runIndex];
             var key = run.Page[run.From + _writtenOfRun];
             if (key.Batch is not null && at + MaxItemBytes + Encoded.BytesSize(key.Batch.Length) > to.Length)
             {
                 break;
             }
 
-            at = Encoded.WriteVarint(to, at, (ulong)run.Lane);
-            at = Encoded.WriteVarint(to, at, (ulong)ShardTime.Shift(key.DueMs, shiftMs));
-            at = Encoded.WriteVarint(to, at, key.Slot.Value);
-            BinaryPrimitives.WriteUInt128LittleEndian(to[at..], key.Name);
-            BinaryPrimitives.WriteUInt64LittleEndian(to[(at + NameBytes)..], key.Digest);
-            at += NameBytes + sizeof(ulong);
-            to[at++] = (byte)((byte)key.Code | (key.Number is null ? 0 : WithNumber) | (key.Batch is null ? 0 : OfBatch));
-            at = VersionEncoding.Write(to, at, key.Version);
-            if (key.Number is { } number)
-            {
-                at = Encoded.WriteVarint(to, at, Encoded.ZigZag(number));
-            }
-            else if (key.Batch is { } batch)
-            {
-                at = Encoded.WriteBytes(to, at, batch);
-            }
-
+            at = WriteKey(to, at, run.Lane, in key);
             _writtenOfRun++;
             if (_writtenOfRun == run.To - run.From)
             {
-                _run++;
+                _runIndex++;
                 _writtenOfRun = 0;
             }
+        }
+
+        return at;
+    }
+
+    private int WriteKey(Span<byte> to, int at, int lane, in KeyRecord key)
+    {
+        at = Encoded.WriteVarint(to, at, (ulong)lane);
+        at = Encoded.WriteVarint(to, at, (ulong)ShardTime.Shift(key.DueMs, shiftMs));
+        at = Encoded.WriteVarint(to, at, key.Slot.Value);
+        BinaryPrimitives.WriteUInt128LittleEndian(to[at..], key.Name);
+        at += NameBytes;
+        BinaryPrimitives.WriteUInt64LittleEndian(to[at..], key.Digest);
+        at += sizeof(ulong);
+        var flags = (key.Number is null ? 0 : WithNumber) | (key.Batch is null ? 0 : OfBatch);
+        to[at++] = (byte)((byte)key.Code | flags);
+        at = VersionEncoding.Write(to, at, key.Version);
+        if (key.Number is { } number)
+        {
+            at = Encoded.WriteVarint(to, at, Encoded.ZigZag(number));
+        }
+        else if (key.Batch is { } batch)
+        {
+            at = Encoded.WriteBytes(to, at, batch);
         }
 
         return at;
@@ -130,15 +138,13 @@ internal sealed class KeyBlocksReader(KeyHandler handler, byte format, long logT
     }
 
     // item = key:bytes (slot:u16 big-endian, idempotency key)  version  expiry:varint  value:bytes (digest:16 × u8  code:u8  text)
-    // Items are ordered by key. They contain everything that the name and the record need, except the requested lifetime. The remaining
-    // lifetime is used instead, which also places the key in a lane by its expiry time.
+    // Format 1 has the keys in clear text and in sorted order, so their hashes are computed here. It lacks the lifetime that the client
+    // requested, so the remaining lifetime chooses the lane.
     private KeyRecord ReadOfFormat1(ref EncodedReader<MalformedImageException> reader, out int lane)
     {
         var key = reader.Bytes().Span;
-        reader.Require(
-            key.Length > sizeof(ushort) && key.Length <= _lastKey.Length
-                && BinaryPrimitives.ReadUInt16BigEndian(key) < Slot.Count,
-            "an idempotency key is empty or too long");
+        var hasValidLength = key.Length > sizeof(ushort) && key.Length <= _lastKey.Length;
+        reader.Require(hasValidLength && BinaryPrimitives.ReadUInt16BigEndian(key) < Slot.Count, "an idempotency key is empty or too long");
         reader.Require(key.SequenceCompareTo(_lastKey.AsSpan(0, _lastKeyBytes)) > 0, "idempotency keys are out of order");
         key.CopyTo(_lastKey);
         _lastKeyBytes = key.Length;
@@ -148,10 +154,8 @@ internal sealed class KeyBlocksReader(KeyHandler handler, byte format, long logT
         const int NumberAt = DigestBytesOfFormat1 + 1; // after the digest and the result code
         long number = 0;
         var hasNumber = value.Length > NumberAt;
-        reader.Require(
-            value.Length > DigestBytesOfFormat1
-                && (!hasNumber || IntegerText.TryParse(value[NumberAt..], out number)),
-            "an idempotency key cannot have been recorded");
+        var hasValidNumber = !hasNumber || IntegerText.TryParse(value[NumberAt..], out number);
+        reader.Require(value.Length >= NumberAt && hasValidNumber, "an idempotency key cannot have been recorded");
         var slot = new Slot(BinaryPrimitives.ReadUInt16BigEndian(key));
         lane = KeyLane.For(Math.Max(1, dueMs - logTimeMs));
         return new KeyRecord(

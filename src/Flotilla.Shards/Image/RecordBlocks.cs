@@ -17,9 +17,9 @@ namespace Flotilla.Shards.Image;
 /// </code></remarks>
 internal sealed class RecordBlocks(IRecordView view, long shiftMs)
 {
-    private byte[] _from = []; // the key at which the next block begins
+    private byte[] _nextKey = []; // the key at which the next block begins
     private bool _isDone;
-    private ReadOnlyMemory<byte> _rest; // the bytes of the current large value that are not written yet
+    private ReadOnlyMemory<byte> _restOfValue; // the bytes of the current large value that are not written yet
 
     /// <inheritdoc cref="ImageWriter.RecordBlockBytes"/>
     public int EnoughBytes { get; set; } = ImageWriter.MaxBlockBytes;
@@ -36,7 +36,7 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
     public int Write(Memory<byte> block, int at)
     {
         ScannedBytes = 0;
-        if (!_rest.IsEmpty)
+        if (!_restOfValue.IsEmpty)
         {
             block.Span[at] = (byte)BlockKind.Fragment;
             return WriteFragment(block.Span, at + 1);
@@ -49,9 +49,9 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
 
         block.Span[at] = (byte)BlockKind.Records;
         var writer = new BlockWriter(this, block, at + 1);
-        view.Visit(_from, ref writer);
-        _isDone = writer.NoSpaceFor is null;
-        _from = writer.NoSpaceFor ?? [];
+        view.Visit(_nextKey, ref writer);
+        _isDone = writer.FirstUnwrittenKey is null;
+        _nextKey = writer.FirstUnwrittenKey ?? [];
         var hasWrittenRecords = writer.At > at + 1;
         if (hasWrittenRecords)
         {
@@ -66,7 +66,7 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
 
     private int WriteLarge(Span<byte> to, int at)
     {
-        if (!view.TryGet(_from, out var record))
+        if (!view.TryGet(_nextKey, out var record))
         {
             throw new InvalidOperationException("A record of a snapshot is there in a visit and not in a get.");
         }
@@ -76,16 +76,16 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         at = VersionEncoding.Write(to, at, record.Version);
         at = Encoded.WriteVarint(to, at, (ulong)Shifted(record.ExpiresAtMs));
         at = Encoded.WriteVarint(to, at, (uint)record.Value.Length);
-        _rest = record.Value;
-        _from = [.. _from, 0]; // the lowest key above this one
+        _restOfValue = record.Value;
+        _nextKey = [.. _nextKey, 0]; // the lowest key above this one
         return WriteFragment(to, at);
     }
 
     private int WriteFragment(Span<byte> to, int at)
     {
-        var length = Math.Min(_rest.Length, to.Length - at);
-        _rest.Span[..length].CopyTo(to[at..]);
-        _rest = _rest[length..];
+        var length = Math.Min(_restOfValue.Length, to.Length - at);
+        _restOfValue.Span[..length].CopyTo(to[at..]);
+        _restOfValue = _restOfValue[length..];
         return at + length;
     }
 
@@ -94,7 +94,7 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         public int At { get; private set; } = at;
 
         /// <summary>The key that did not fit; null if all did.</summary>
-        public byte[]? NoSpaceFor { get; private set; }
+        public byte[]? FirstUnwrittenKey { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
@@ -112,7 +112,7 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
             var to = block.Span;
             if (size > to.Length - At || blocks.ScannedBytes >= blocks.EnoughBytes)
             {
-                NoSpaceFor = key.ToArray();
+                FirstUnwrittenKey = key.ToArray();
                 return false;
             }
 

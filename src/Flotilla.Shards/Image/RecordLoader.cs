@@ -40,14 +40,14 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
     /// <summary>The store.</summary>
     public IRecordStore Store => store;
 
-    /// <summary>Passes the shard's moves to the loader. Call it before the first record.</summary>
+    /// <summary>Tells the loader about the slot moves that are bringing records here. Call it before the first record.</summary>
     public void Expect(Ownership ownership)
     {
         _moves = [.. ownership.Incoming.Where(static move => move.IsUndecided)];
         foreach (var move in _moves)
         {
             move.Digests = new UInt128[move.Slots.Count];
-            move.HighestKey = [];
+            move.HighestKey = []; // The keys arrive in ascending order, so Keep raises this bound with each record of the move.
         }
     }
 

@@ -24,33 +24,34 @@ namespace Flotilla.Shards.Image;
 /// </remarks>
 internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
 {
+    private const int HeadOfSession = -1; // in place of a result's index: the session's own fields come before its results
     private const int MaxItemBytes = 176; // a session's head, or a result without its value
 
-    private int _session;
-    private int _result = -1; // -1 if the session's head comes next
-    private ReadOnlyMemory<byte> _rest; // the bytes of the last result's value that are not written yet
+    private int _sessionIndex;
+    private int _resultIndex = HeadOfSession;
+    private ReadOnlyMemory<byte> _restOfValue; // the bytes of the last result's value that are not written yet
 
     /// <summary>
     /// Writes the kind and content of the next block after <paramref name="at"/>. Returns the end position, or 0 if there is no block.
     /// </summary>
     public int Write(Span<byte> to, int at)
     {
-        if (_session == sessions.Length && _rest.IsEmpty)
+        if (_sessionIndex == sessions.Length && _restOfValue.IsEmpty)
         {
             return 0;
         }
 
         to[at++] = (byte)BlockKind.Sessions;
-        at = WriteRest(to, at);
-        while (_session < sessions.Length && at + BytesNeededForNextItem() <= to.Length)
+        at = WriteRestOfValue(to, at);
+        while (_sessionIndex < sessions.Length && at + BytesNeededForNextItem() <= to.Length)
         {
-            var session = sessions[_session];
-            at = _result < 0 ? WriteHead(to, at, session) : WriteResult(to, at, session, _result);
-            _result++;
-            if (_result == session.Count)
+            var session = sessions[_sessionIndex];
+            at = _resultIndex == HeadOfSession ? WriteHead(to, at, session) : WriteResult(to, at, session, _resultIndex);
+            _resultIndex++;
+            if (_resultIndex == session.Count)
             {
-                _session++;
-                _result = -1;
+                _sessionIndex++;
+                _resultIndex = HeadOfSession;
             }
         }
 
@@ -60,7 +61,7 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
     // Only the first MaxValueBytes of a value must fit into the current block. The rest may continue in the next blocks.
     private int BytesNeededForNextItem()
     {
-        var value = _result < 0 ? null : sessions[_session].Results[_result].Value;
+        var value = _resultIndex == HeadOfSession ? null : sessions[_sessionIndex].Results[_resultIndex].Value;
         return MaxItemBytes + Math.Min(value?.Length ?? 0, RecordedResult.MaxValueBytes);
     }
 
@@ -82,19 +83,21 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
     private int WriteResult(Span<byte> to, int at, Session session, int index)
     {
         ref readonly var result = ref session.Results[index];
-        at = Encoded.WriteVarint(to, at, result.Sequence - (index == 0 ? session.Mark : session.Results[index - 1].Sequence));
+        var previousSequence = index == 0 ? session.Mark : session.Results[index - 1].Sequence;
+        at = Encoded.WriteVarint(to, at, result.Sequence - previousSequence);
         at = Encoded.WriteVarint(to, at, result.Slot.Value);
         to[at++] = (byte)result.Code;
         at = VersionEncoding.Write(to, at, result.Version);
-        _rest = result.Value;
-        return WriteRest(to, Encoded.WriteVarint(to, at, (uint)_rest.Length));
+        _restOfValue = result.Value;
+        at = Encoded.WriteVarint(to, at, (uint)_restOfValue.Length);
+        return WriteRestOfValue(to, at);
     }
 
-    private int WriteRest(Span<byte> to, int at)
+    private int WriteRestOfValue(Span<byte> to, int at)
     {
-        var count = Math.Min(_rest.Length, to.Length - at);
-        _rest.Span[..count].CopyTo(to[at..]);
-        _rest = _rest[count..];
+        var count = Math.Min(_restOfValue.Length, to.Length - at);
+        _restOfValue.Span[..count].CopyTo(to[at..]);
+        _restOfValue = _restOfValue[count..];
         return at + count;
     }
 }
@@ -102,58 +105,61 @@ internal sealed class SessionBlocks(Session[] sessions, long shiftMs)
 /// <summary>Decodes the output of <see cref="SessionBlocks"/> into a table.</summary>
 internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIndex lastApplied, long logTimeMs)
 {
-    private Session? _open; // the session whose results continue
+    private const byte FirstFormatWithLineages = 3;
+
+    private Session? _currentSession; // the session whose results continue
     private int _resultsLeft;
     private ulong _lastSequence;
-    private SessionKey _last;
-    private Memory<byte> _rest; // the part of the last result's value that is still to be filled
+    private SessionKey _lastKey;
+    private Memory<byte> _restOfValue; // the part of the last result's value that is still to be filled
 
     /// <summary>Whether no session is partly read.</summary>
-    public bool IsComplete => _open is null;
+    public bool IsComplete => _currentSession is null;
 
     /// <summary>Reads the content of one block.</summary>
     public void Read(ref EncodedReader<MalformedImageException> reader)
     {
         while (reader.Remaining > 0)
         {
-            if (_open is null)
+            if (_currentSession is null)
             {
                 ReadHead(ref reader);
             }
-            else if (_rest.IsEmpty)
+            else if (_restOfValue.IsEmpty)
             {
-                ReadResult(ref reader, _open);
+                ReadResult(ref reader, _currentSession);
             }
 
             // Fills the last result's value with as many bytes as this block has.
-            var part = reader.Take(Math.Min(_rest.Length, reader.Remaining));
-            part.CopyTo(_rest);
-            _rest = _rest[part.Length..];
-            if (_open is { } session && _resultsLeft == 0 && _rest.IsEmpty)
+            var part = reader.Take(Math.Min(_restOfValue.Length, reader.Remaining));
+            part.CopyTo(_restOfValue);
+            _restOfValue = _restOfValue[part.Length..];
+            if (_currentSession is { } session && _resultsLeft == 0 && _restOfValue.IsEmpty)
             {
                 table.Install(session);
-                _open = null;
+                _currentSession = null;
             }
         }
     }
 
     private void ReadHead(ref EncodedReader<MalformedImageException> reader)
     {
-        var lineage = format < 3 ? 0 : reader.Int32(0, int.MaxValue);
-        var origin = new GroupId(format < 3 ? 0 : reader.Varint(ulong.MaxValue));
+        var hasLineage = format >= FirstFormatWithLineages;
+        var lineage = hasLineage ? reader.Int32(0, int.MaxValue) : 0;
+        var origin = new GroupId(hasLineage ? reader.Varint(ulong.MaxValue) : 0);
         reader.Require(lineage > 0 || origin == default, "an own session has an origin");
-        var key = new SessionKey(
-            lineage, origin,
-            new SessionId(
-                new LogIndex(reader.Varint(lineage == 0 ? lastApplied.Value : ulong.MaxValue)),
-                (uint)reader.Varint(uint.MaxValue)));
-        reader.Require(key.CompareTo(_last) > 0, "sessions are out of order");
+
+        // A session's ID is the log index at which it was opened. Only for the shard's own sessions is that an index of this log.
+        var maxIndex = lineage == 0 ? lastApplied.Value : ulong.MaxValue;
+        var id = new SessionId(new LogIndex(reader.Varint(maxIndex)), (uint)reader.Varint(uint.MaxValue));
+        var key = new SessionKey(lineage, origin, id);
+        reader.Require(key.CompareTo(_lastKey) > 0, "sessions are out of order");
         var terms = CommandCodec.ReadSessionTerms(ref reader);
-        _open = table.NewSession(key, terms, (long)reader.Varint((ulong)logTimeMs));
-        _open.MoveMark(reader.Varint(ulong.MaxValue));
+        _currentSession = table.NewSession(key, terms, (long)reader.Varint((ulong)logTimeMs));
+        _currentSession.MoveMark(reader.Varint(ulong.MaxValue));
         _resultsLeft = (int)reader.Varint((ulong)terms.Window);
-        _last = key;
-        _lastSequence = _open.Mark;
+        _lastKey = key;
+        _lastSequence = _currentSession.Mark;
     }
 
     private void ReadResult(ref EncodedReader<MalformedImageException> reader, Session session)
@@ -161,15 +167,14 @@ internal sealed class SessionBlocksReader(SessionTable table, byte format, LogIn
         var sequenceDelta = reader.Varint((ulong)session.Terms.Window);
         reader.Require(sequenceDelta > 0 || session.Count == 0, "two results have one sequence");
         var aboveMark = _lastSequence - session.Mark + sequenceDelta;
-        reader.Require(
-            aboveMark < (ulong)session.Terms.Window && sequenceDelta <= ulong.MaxValue - _lastSequence,
-            "a result is outside its session's window");
+        var overflows = sequenceDelta > ulong.MaxValue - _lastSequence;
+        reader.Require(aboveMark < (ulong)session.Terms.Window && !overflows, "a result is outside its session's window");
         _lastSequence += sequenceDelta;
         var slot = new Slot((ushort)reader.Varint(Slot.Count - 1));
         var code = (ResultCode)reader.Byte();
         var version = reader.Version();
         var value = new byte[reader.Int32(0, RedisBatch.MaxResultBytes)];
-        _rest = value;
+        _restOfValue = value;
         reader.Require(RecordedResult.MayBeKept(code, value.Length), "a result cannot have been recorded");
         session.Record(new RecordedResult(_lastSequence, slot, code, version, value.Length == 0 ? null : value));
         _resultsLeft--;

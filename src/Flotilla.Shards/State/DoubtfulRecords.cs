@@ -8,7 +8,7 @@ namespace Flotilla.Shards.State;
 /// <summary>
 /// Finds the records that need new versions after a forced recovery. The last entries in the surviving replica's log are <em>doubtful</em>:
 /// they may never have been committed, so the lost replicas may have given the same versions to other writes (see <see cref="Renewal"/>).
-/// One instance visits a limited number of records.
+/// One instance makes one <em>pass</em>, which visits a limited number of records.
 /// <para>A record was written by a doubtful entry if its version has the slot's current epoch, and a counter that is a log index above
 /// <c>after</c> and up to <c>last</c>. No other record matches: writes of the leaderless modes have clock-based counters far above all log
 /// indexes, and records from other shards have earlier slot epochs. The mode epoch is not compared, because a doubtful entry may have
@@ -37,7 +37,8 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
             return false;
         }
 
-        if (version.Counter > after.Value && version.Counter <= last.Value && version.SlotEpoch == slots[Slot.Of(key)].Value)
+        var isOfDoubtfulEntry = version.Counter > after.Value && version.Counter <= last.Value;
+        if (isOfDoubtfulEntry && version.SlotEpoch == slots[Slot.Of(key)].Value)
         {
             Keys.Add(key.ToArray());
             _doubtfulBytes += value.Length;

@@ -14,6 +14,8 @@ namespace Flotilla.Shards.State;
 /// <para>A slot's <em>epoch</em> rises by one with each new owner. A move is <em>settled</em> once both shards know its outcome and have
 /// dropped it. A <em>lineage</em> is a number for slots that arrived together with the same copies of client sessions, which deduplicate
 /// the retries of writes to these slots.</para>
+/// <para>In a move, the target shard <em>stages</em> the data: it stores the data without serving it. The source then <em>freezes</em> the
+/// slots, which means that it stops serving them, and the target takes them over.</para>
 /// </summary>
 public sealed class Ownership
 {
@@ -173,7 +175,8 @@ public sealed class Ownership
     {
         foreach (var (slot, epoch) in slots.Entries())
         {
-            if (Slots.Slots.Contains(slot) || (DepartureOf(slot) is { } left && left.Epoch > epoch))
+            var hasLeftSince = DepartureOf(slot) is { } departure && departure.Epoch > epoch;
+            if (Slots.Slots.Contains(slot) || hasLeftSince)
             {
                 return false;
             }
@@ -227,17 +230,23 @@ public sealed class Ownership
         return _accessChanges.Contains((version, HashOf(change)));
     }
 
-    /// <summary>See <see cref="ShardLogEntry.SetAccess"/>. False if it has no effect.</summary>
+    /// <summary>Replaces pages of the document of users and permissions. False if the change has no effect.</summary>
     internal bool SetAccess(ulong version, ReadOnlyMemory<byte> change)
     {
-        if (version <= AccessVersion || State == ShardState.Retired || AccessPages.Read(version, change) is not { } pages)
+        if (version <= AccessVersion || State == ShardState.Retired)
         {
             return false;
         }
 
+        if (AccessPages.Read(version, change) is not { } pages)
+        {
+            return false; // The change is malformed.
+        }
+
         // Each page must be newer, and the resulting version must match. Otherwise the change was based on another document.
         var next = Access.With(pages);
-        if (next.Version != version || pages.Any(page => page.Version <= (Access[page.Number]?.Version ?? 0)))
+        var hasOutdatedPage = pages.Any(page => page.Version <= (Access[page.Number]?.Version ?? 0));
+        if (next.Version != version || hasOutdatedPage)
         {
             return false;
         }

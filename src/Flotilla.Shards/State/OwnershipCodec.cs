@@ -31,6 +31,7 @@ internal static class OwnershipCodec
 {
     // Releases up to 1.6.0 stored the shard's weight on the ring in the second byte. No command changed it, so it is always 100.
     private const int FormerWeight = 100;
+    private const byte FirstFormatWithMode = 4;
 
     public static byte[] Encode(Ownership ownership, byte format = StateImage.Format, bool forBackup = false)
     {
@@ -59,64 +60,14 @@ internal static class OwnershipCodec
         }
 
         WritePurge(to, ownership.Purge);
-
-        // A departure says to which shard a slot went. Slots with the same departure, or below with the same lineage, are written as a set.
-        var departures = ownership.Departures.OrderBy(d => d.Key).GroupBy(d => d.Value, d => new Slot(d.Key)).ToArray();
-        to.Varint((uint)departures.Length);
-        foreach (var departure in departures)
-        {
-            to.Varint(departure.Key.Epoch.Value);
-            to.Varint((uint)departure.Key.Shard.Value);
-            to.Varint(departure.Key.Group.Value);
-            to.Varint(departure.Key.FrozenAt.Value);
-            to.Set(SlotSet.Of(departure));
-        }
-
-        var lineages = ownership.Lineages.GroupBy(l => l.Value, l => new Slot(l.Key)).OrderBy(g => g.Key).ToArray();
-        to.Varint((uint)lineages.Length);
-        foreach (var lineage in lineages)
-        {
-            to.Varint((uint)lineage.Key);
-            to.Set(SlotSet.Of(lineage));
-        }
-
-        if (format > 3)
+        WriteDepartures(to, ownership);
+        WriteLineages(to, ownership);
+        if (format >= FirstFormatWithMode)
         {
             WriteMode(to, ownership);
         }
 
-        // The remaining fields are optional and have no tags. So if one of them is written, all fields before it must be written too.
-        // Earlier releases never read these fields, because they need a format level that those releases refuse.
-        var withTime = !forBackup && ownership.Time != default;
-        var withQuotas = withTime || (!forBackup && ownership.Quotas.Version > 0);
-        if (ownership.RingVersion > Ring.First || ownership.IsPaused || ownership.AccessVersion > 0 || withQuotas)
-        {
-            to.Varint((uint)ownership.RingVersion);
-            to.Byte(ownership.IsPaused ? (byte)1 : (byte)0);
-        }
-
-        if (ownership.AccessVersion > 0)
-        {
-            to.Varint(ownership.AccessVersion);
-            to.Bytes(ownership.Access.Write().Span);
-        }
-        else if (withQuotas)
-        {
-            to.Varint(0); // There is no document of users.
-        }
-
-        if (withQuotas)
-        {
-            ownership.Quotas.Write(to);
-        }
-
-        if (withTime)
-        {
-            to.Varint(Encoded.ZigZag(ownership.Time.OffsetMs));
-            to.Varint((ulong)ownership.Time.SetBackFromMs);
-            to.Varint((ulong)ownership.Time.SetBackByMs);
-        }
-
+        WriteOptionalFields(to, ownership, forBackup);
         return to.ToArray();
     }
 
@@ -151,6 +102,38 @@ internal static class OwnershipCodec
         }
 
         ReadPurge(ref reader, ownership.Purge);
+        ReadDepartures(ref reader, ownership);
+        ReadLineages(ref reader, ownership);
+        if (format >= FirstFormatWithMode)
+        {
+            ReadMode(ref reader, ownership);
+        }
+
+        ReadOptionalFields(ref reader, ownership);
+        reader.Require(reader.Remaining == 0, "bytes follow the ownership");
+        reader.Require(Encode(ownership, format).AsSpan().SequenceEqual(bytes.Span), "the ownership is not written as such a one is");
+        ownership.Recount();
+        return ownership;
+    }
+
+    // A departure says to which shard a slot went when it last left. All slots with the same departure are written as one set.
+    private static void WriteDepartures(EncodedWriter to, Ownership ownership)
+    {
+        var slotsByDeparture = ownership.Departures.OrderBy(d => d.Key).GroupBy(d => d.Value, d => new Slot(d.Key)).ToArray();
+        to.Varint((uint)slotsByDeparture.Length);
+        foreach (var slots in slotsByDeparture)
+        {
+            var departure = slots.Key;
+            to.Varint(departure.Epoch.Value);
+            to.Varint((uint)departure.Shard.Value);
+            to.Varint(departure.Group.Value);
+            to.Varint(departure.FrozenAt.Value);
+            to.Set(SlotSet.Of(slots));
+        }
+    }
+
+    private static void ReadDepartures(ref EncodedReader<MalformedImageException> reader, Ownership ownership)
+    {
         for (var count = reader.Int32(0, Slot.Count); count > 0; count--)
         {
             var departure = new Departure(
@@ -163,7 +146,22 @@ internal static class OwnershipCodec
                 ownership.RestoreDeparture(slot, departure);
             }
         }
+    }
 
+    // A lineage is a number for the slots that have arrived with the same copies of client sessions.
+    private static void WriteLineages(EncodedWriter to, Ownership ownership)
+    {
+        var slotsByLineage = ownership.Lineages.GroupBy(l => l.Value, l => new Slot(l.Key)).OrderBy(g => g.Key).ToArray();
+        to.Varint((uint)slotsByLineage.Length);
+        foreach (var slots in slotsByLineage)
+        {
+            to.Varint((uint)slots.Key);
+            to.Set(SlotSet.Of(slots));
+        }
+    }
+
+    private static void ReadLineages(ref EncodedReader<MalformedImageException> reader, Ownership ownership)
+    {
         for (var count = reader.Int32(0, Slot.Count); count > 0; count--)
         {
             var lineage = reader.Int32(1, ownership.LastLineage);
@@ -172,12 +170,46 @@ internal static class OwnershipCodec
                 ownership.RestoreLineage(slot, lineage);
             }
         }
+    }
 
-        if (format > 3)
+    private static void WriteOptionalFields(EncodedWriter to, Ownership ownership, bool forBackup)
+    {
+        // These fields have no tags. So if one of them is written, all fields before it must be written too.
+        // Earlier releases never read these fields, because they need a format level that those releases refuse.
+        var withTime = !forBackup && ownership.Time != default;
+        var withQuotas = withTime || (!forBackup && ownership.Quotas.Version > 0);
+        var hasRingSettings = ownership.RingVersion > Ring.First || ownership.IsPaused;
+        if (hasRingSettings || ownership.AccessVersion > 0 || withQuotas)
         {
-            ReadMode(ref reader, ownership);
+            to.Varint((uint)ownership.RingVersion);
+            to.Byte(ownership.IsPaused ? (byte)1 : (byte)0);
         }
 
+        if (ownership.AccessVersion > 0)
+        {
+            to.Varint(ownership.AccessVersion);
+            to.Bytes(ownership.Access.Write().Span);
+        }
+        else if (withQuotas)
+        {
+            to.Varint(0); // There is no document of users.
+        }
+
+        if (withQuotas)
+        {
+            ownership.Quotas.Write(to);
+        }
+
+        if (withTime)
+        {
+            to.Varint(Encoded.ZigZag(ownership.Time.OffsetMs));
+            to.Varint((ulong)ownership.Time.SetBackFromMs);
+            to.Varint((ulong)ownership.Time.SetBackByMs);
+        }
+    }
+
+    private static void ReadOptionalFields(ref EncodedReader<MalformedImageException> reader, Ownership ownership)
+    {
         if (reader.Remaining > 0)
         {
             ownership.RingVersion = reader.Int32(Ring.First, Ring.Newest);
@@ -200,11 +232,6 @@ internal static class OwnershipCodec
             var offsetMs = Encoded.UnZigZag(reader.Varint(long.MaxValue));
             ownership.Time = new ShardTime(offsetMs, (long)reader.Varint(long.MaxValue), (long)reader.Varint(long.MaxValue));
         }
-
-        reader.Require(reader.Remaining == 0, "bytes follow the ownership");
-        reader.Require(Encode(ownership, format).AsSpan().SequenceEqual(bytes.Span), "the ownership is not written as such a one is");
-        ownership.Recount();
-        return ownership;
     }
 
     private static void Write(EncodedWriter to, OutgoingMove move)
@@ -325,9 +352,9 @@ internal static class OwnershipCodec
     {
         purge.Walk = (uint)reader.Varint(uint.MaxValue);
         purge.Pending = reader.Set();
-        var walks = reader.Byte();
-        reader.Require(walks <= 1, "it is neither walking nor not");
-        if (walks == 1)
+        var isWalkingFlag = reader.Byte();
+        reader.Require(isWalkingFlag <= 1, "it is neither walking nor not");
+        if (isWalkingFlag == 1)
         {
             purge.Walking = reader.Set();
             purge.At = reader.Bytes().ToArray();

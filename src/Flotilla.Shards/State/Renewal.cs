@@ -25,9 +25,9 @@ namespace Flotilla.Shards.State;
 /// survivor can't serve without it, even if it crashes at once. In a leaderless mode (a <em>register epoch</em>), the mode epoch
 /// rises only when that period ends. That is safe, because its versions contain the process that issued them, and lost processes issue no
 /// more.</item>
-/// <item><b>Moves keep 1 and 2.</b> With its slots, a renewed shard hands over its renewal (<see cref="ShardLogEntry.Accept"/>).
-/// A target with an older one adopts it. Otherwise a new shard would begin with mode epoch 0, and repeat versions that a lost shard
-/// gave for the same slot epoch.</item>
+/// <item><b>Moves keep rules 1 and 2.</b> A shard hands over its renewal with its slots (<see cref="ShardLogEntry.Accept"/>).
+/// A target shard with an older renewal adopts it. Otherwise a new shard would begin with mode epoch 0, and repeat versions that a lost
+/// shard gave for the same slot epoch.</item>
 /// <item><b>Watch positions rise too.</b> Events are counted from <see cref="EventsFrom"/>, which allows for more entries than any
 /// log can have. So an old cursor is before the first event that is kept, however far either log has grown. The log of a target goes
 /// on, so a move does not change its positions.</item>
@@ -53,10 +53,10 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// The highest mode epoch taken from a clock. It leaves 268 million mode epochs for the time after the year 2097, and for clocks that
     /// wrongly show such a date.
     /// </summary>
-    private const uint LastByClock = uint.MaxValue - (1 << 28);
+    private const uint MaxModeEpochByClock = uint.MaxValue - (1 << 28);
 
     /// <summary>The highest mode epoch that a renewal can be asked to exceed.</summary>
-    public const uint MaxAbove = LastByClock;
+    public const uint MaxAbove = MaxModeEpochByClock;
 
     /// <summary>
     /// A watch position is a time of <see cref="MsBits"/> bits, followed by this many bits for the log entries after that time.
@@ -65,7 +65,10 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     private const int MsBits = 43;
     private const ulong LongestLog = 1UL << 40; // more entries than any log can have
     private const int MarkBits = 16;
-    private const int RenamedShift = 32 + MarkBits; // Renamed puts its mark above the 32 bits of an offset and the 16 of a mark.
+
+    // The last number of a version (Sub) has three fields after a renewal. From the highest bits down:
+    // 16 bits for the mark of the renewal that renamed the version (or 0), 32 for the command's offset in its entry, and 16 for the mark.
+    private const int RenamedShift = 32 + MarkBits;
 
     /// <summary>The shard was never renewed.</summary>
     public bool IsNone => Id == 0;
@@ -83,10 +86,12 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <param name="timeMs">The time, in milliseconds since the Unix epoch.</param>
     public Renewal Next(uint present, uint above, ulong id, long timeMs)
     {
-        var seconds = (uint)Math.Clamp(timeMs / 1000, 0, LastByClock);
-        var lowestAllowed = Math.Max(Math.Max(present, ModeEpoch), Math.Min(above, MaxAbove)) + 1;
+        var modeEpochByClock = (uint)Math.Clamp(timeMs / 1000, 0, MaxModeEpochByClock);
+        var highestUsed = Math.Max(present, ModeEpoch);
+        var lowestAllowed = Math.Max(highestUsed, Math.Min(above, MaxAbove)) + 1;
         var firstEventPosition = (ulong)Math.Clamp(timeMs, 0, (1L << MsBits) - 1) << EntriesPerMsBits;
-        return new Renewal(Math.Max(lowestAllowed, seconds), id, Math.Max(firstEventPosition, EventsFrom + LongestLog));
+        var eventsFrom = Math.Max(firstEventPosition, EventsFrom + LongestLog);
+        return new Renewal(Math.Max(lowestAllowed, modeEpochByClock), id, eventsFrom);
     }
 
     /// <summary>The last part of the version of the command at this offset in its entry.</summary>

@@ -75,40 +75,40 @@ public static class ShardLogCodec
         switch (step)
         {
             case ShardLogEntry.Begin s:
-                writer.Byte(1);
+                writer.Byte(Kind.Begin);
                 writer.Varint(s.Source.Value);
                 writer.Varint((uint)s.TargetShard.Value);
                 writer.Varint(s.Target.Value);
                 writer.Slots(s.Slots);
                 break;
             case ShardLogEntry.Cancel s:
-                WriteMove(writer, 2, s.Move);
+                WriteMove(writer, Kind.Cancel, s.Move);
                 break;
             case ShardLogEntry.Freeze s:
-                WriteMove(writer, 3, s.Move);
+                WriteMove(writer, Kind.Freeze, s.Move);
                 break;
             case ShardLogEntry.Cede s:
-                WriteMove(writer, 4, s.Move);
+                WriteMove(writer, Kind.Cede, s.Move);
                 break;
             case ShardLogEntry.Unfreeze s:
-                WriteMove(writer, 5, s.Move);
+                WriteMove(writer, Kind.Unfreeze, s.Move);
                 break;
             case ShardLogEntry.Close s:
-                WriteMove(writer, 6, s.Move);
+                WriteMove(writer, Kind.Close, s.Move);
                 break;
             case ShardLogEntry.Receive s:
-                WriteHead(writer, 7, s.Id, s.Attempt);
+                WriteHead(writer, Kind.Receive, s.Id, s.Attempt);
                 writer.Varint((uint)s.SourceShard.Value);
                 writer.Slots(s.Slots);
                 writer.Sets(s.Lineages);
                 break;
             case ShardLogEntry.Stage s:
-                WriteHead(writer, 8, s.Id, s.Attempt);
+                WriteHead(writer, Kind.Stage, s.Id, s.Attempt);
                 writer.Varint(s.Number);
                 writer.Bytes(s.Items.Span);
                 break;
             case ShardLogEntry.Prepare s:
-                WriteHead(writer, 9, s.Id, s.Attempt);
+                WriteHead(writer, Kind.Prepare, s.Id, s.Attempt);
                 break;
             case ShardLogEntry.Accept s:
                 WriteHead(writer, KindOf(s), s.Id, s.Attempt);
@@ -123,74 +123,74 @@ public static class ShardLogCodec
 
                 break;
             case ShardLogEntry.Abort s:
-                writer.Byte(11);
+                writer.Byte(Kind.Abort);
                 writer.Id(s.Id);
                 break;
             case ShardLogEntry.Settle s:
-                writer.Byte(12);
+                writer.Byte(Kind.Settle);
                 writer.Varint(s.Source.Value);
                 writer.Varint(s.Floor.Value);
                 break;
             case ShardLogEntry.Purge s:
-                writer.Byte(13);
+                writer.Byte(Kind.Purge);
                 writer.Varint(s.Walk);
                 writer.Bytes(s.From.Span);
                 writer.Bytes(s.To.Span);
                 break;
             case ShardLogEntry.SetState s:
-                writer.Byte(14);
+                writer.Byte(Kind.SetState);
                 writer.Byte((byte)s.State);
                 break;
             case ShardLogEntry.SetMode s:
-                writer.Byte(16);
+                writer.Byte(Kind.SetMode);
                 writer.Byte((byte)s.Mode);
                 break;
             case ShardLogEntry.SetInSync s:
-                writer.Byte(17);
+                writer.Byte(Kind.SetInSync);
                 writer.Node(s.Node);
                 writer.Byte(s.IsIn ? (byte)1 : (byte)0);
                 break;
             case ShardLogEntry.SetRing s:
-                writer.Byte(18);
+                writer.Byte(Kind.SetRing);
                 writer.Varint((uint)s.Version);
                 writer.Byte(s.IsPaused ? (byte)1 : (byte)0);
                 break;
             case ShardLogEntry.SetAccess s:
-                writer.Byte(19);
+                writer.Byte(Kind.SetAccess);
                 writer.Varint(s.Version);
                 writer.Bytes(s.Document.Span);
                 break;
             case ShardLogEntry.Renew s:
-                writer.Byte(20);
+                writer.Byte(Kind.Renew);
                 writer.Varint(s.Above);
                 writer.Varint(s.Id);
                 break;
             case ShardLogEntry.Yield s:
-                writer.Byte(22);
+                writer.Byte(Kind.Yield);
                 writer.Varint((uint)s.OwnerShard.Value);
                 writer.Varint(s.Owner.Value);
                 writer.Slots(s.Slots);
                 break;
             case ShardLogEntry.Bookmark s:
-                WriteMove(writer, 23, s.Move);
+                WriteMove(writer, Kind.Bookmark, s.Move);
                 writer.Varint(s.Through.Value);
                 writer.Bytes(s.From.Span);
                 break;
             case ShardLogEntry.Hold s:
-                writer.Byte(24);
+                writer.Byte(Kind.Hold);
                 writer.Varint(s.Slot.Value);
                 writer.Varint((ulong)s.UntilMs);
                 break;
             case ShardLogEntry.SetQuotas s:
-                writer.Byte(25);
+                writer.Byte(Kind.SetQuotas);
                 s.Table.Write(writer);
                 break;
             case ShardLogEntry.SetOffset s:
-                writer.Byte(27);
+                writer.Byte(Kind.SetOffset);
                 writer.Varint(Encoded.ZigZag(s.OffsetMs));
                 break;
             case ShardLogEntry.Evict s:
-                writer.Byte(26);
+                writer.Byte(Kind.Evict);
                 writer.Varint((ulong)s.Victims.Count);
                 foreach (var (key, version) in s.Victims)
                 {
@@ -224,10 +224,10 @@ public static class ShardLogCodec
     // An Accept has four kinds, one for each combination of its two optional fields.
     private static byte KindOf(ShardLogEntry.Accept accept) => accept switch
     {
-        { ReachedWallMs: 0, Renewal.IsNone: true } => 10,
-        { ReachedWallMs: 0 } => 21,
-        { Renewal.IsNone: true } => 28,
-        _ => 29,
+        { ReachedWallMs: 0, Renewal.IsNone: true } => Kind.Accept,
+        { ReachedWallMs: 0 } => Kind.AcceptWithRenewal,
+        { Renewal.IsNone: true } => Kind.AcceptWithWallTime,
+        _ => Kind.AcceptWithBoth,
     };
 
     private static void WriteMove(EncodedWriter writer, byte kind, LogIndex move)
@@ -248,84 +248,94 @@ public static class ShardLogCodec
         var kind = reader.Byte();
         switch (kind)
         {
-            case 1:
+            case Kind.Begin:
                 var source = new GroupId(reader.Varint(ulong.MaxValue));
                 var targetShard = new ShardId(reader.Int32(1, int.MaxValue));
                 return new ShardLogEntry.Begin(source, targetShard, new GroupId(reader.Varint(ulong.MaxValue)), reader.Slots());
-            case 2:
+            case Kind.Cancel:
                 return new ShardLogEntry.Cancel(reader.Index());
-            case 3:
+            case Kind.Freeze:
                 return new ShardLogEntry.Freeze(reader.Index());
-            case 4:
+            case Kind.Cede:
                 return new ShardLogEntry.Cede(reader.Index());
-            case 5:
+            case Kind.Unfreeze:
                 return new ShardLogEntry.Unfreeze(reader.Index());
-            case 6:
+            case Kind.Close:
                 return new ShardLogEntry.Close(reader.Index());
-            case 7:
+            case Kind.Receive:
                 return ReadReceive(ref reader);
-            case 8:
+            case Kind.Stage:
                 return new ShardLogEntry.Stage(reader.Id(), reader.Attempt(), (uint)reader.Varint(uint.MaxValue), reader.Bytes());
-            case 9:
+            case Kind.Prepare:
                 return new ShardLogEntry.Prepare(reader.Id(), reader.Attempt());
-            case 10 or 21 or 28 or 29:
-                var accept = new ShardLogEntry.Accept(
-                    reader.Id(), reader.Attempt(), (uint)reader.Varint(uint.MaxValue),
-                    reader.UInt128(), (long)reader.Varint(long.MaxValue));
-                var hasRenewal = kind is 21 or 29;
-                var hasWallTime = kind is 28 or 29;
-                accept = hasRenewal ? accept with { Renewal = reader.Renewal() } : accept;
-                accept = hasWallTime ? accept with { ReachedWallMs = (long)reader.Varint(long.MaxValue) } : accept;
-                reader.Require(kind == KindOf(accept), "a wall time is 0");
-                return accept;
-            case 11:
+            case Kind.Accept or Kind.AcceptWithRenewal or Kind.AcceptWithWallTime or Kind.AcceptWithBoth:
+                return ReadAccept(ref reader, kind);
+            case Kind.Abort:
                 return new ShardLogEntry.Abort(reader.Id());
-            case 12:
+            case Kind.Settle:
                 return new ShardLogEntry.Settle(new GroupId(reader.Varint(ulong.MaxValue)), reader.Index());
-            case 13:
+            case Kind.Purge:
                 return new ShardLogEntry.Purge((uint)reader.Varint(uint.MaxValue), reader.Bytes(), reader.Bytes());
-            case 14:
+            case Kind.SetState:
                 var state = (ShardState)reader.Byte();
                 reader.Require(state is >= ShardState.Joining and <= ShardState.Retired, "there is no such state of a shard");
                 return new ShardLogEntry.SetState(state);
-            case 16:
+            case Kind.SetMode:
                 var mode = (ShardMode)reader.Byte();
                 reader.Require(mode is >= ShardMode.Raft and <= ShardMode.Async, "there is no such mode");
                 return new ShardLogEntry.SetMode(mode);
-            case 17:
+            case Kind.SetInSync:
                 var node = reader.Node();
                 var isIn = reader.Byte();
                 reader.Require(isIn <= 1, "a member is neither in sync nor out of it");
                 return new ShardLogEntry.SetInSync(node, isIn == 1);
-            case 18:
+            case Kind.SetRing:
                 var version = reader.Int32(Ring.First, Ring.Newest);
                 var isPaused = reader.Byte();
                 reader.Require(isPaused <= 1, "moves are neither paused nor not");
                 return new ShardLogEntry.SetRing(version, isPaused == 1);
-            case 19:
+            case Kind.SetAccess:
                 var access = new ShardLogEntry.SetAccess(reader.Varint(ulong.MaxValue), reader.Bytes());
                 reader.Require(access.Document.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");
                 return access;
-            case 20:
+            case Kind.Renew:
                 var renew = new ShardLogEntry.Renew((uint)reader.Varint(uint.MaxValue), reader.Varint(ulong.MaxValue));
                 reader.Require(renew.Id != 0, "a renewal has no id");
                 return renew;
-            case 22:
+            case Kind.Yield:
                 var owner = new ShardId(reader.Int32(1, int.MaxValue));
                 return new ShardLogEntry.Yield(owner, new GroupId(reader.Varint(ulong.MaxValue)), reader.Slots());
-            case 23:
+            case Kind.Bookmark:
                 return new ShardLogEntry.Bookmark(reader.Index(), reader.Index(), reader.Bytes());
-            case 24:
+            case Kind.Hold:
                 return new ShardLogEntry.Hold(new Slot((ushort)reader.Varint(Slot.Count - 1)), (long)reader.Varint(long.MaxValue));
-            case 25:
+            case Kind.SetQuotas:
                 return new ShardLogEntry.SetQuotas(QuotaTable.Read(ref reader));
-            case 26:
+            case Kind.Evict:
                 return ReadEvict(ref reader);
-            case 27:
+            case Kind.SetOffset:
                 return new ShardLogEntry.SetOffset(Encoded.UnZigZag(reader.Varint(long.MaxValue)));
             default:
                 throw new MalformedPayloadException($"there is no step of kind {kind}", reader.At - 1);
         }
+    }
+
+    private static ShardLogEntry.Accept ReadAccept(ref EncodedReader<MalformedPayloadException> reader, byte kind)
+    {
+        var accept = new ShardLogEntry.Accept(
+            reader.Id(), reader.Attempt(), (uint)reader.Varint(uint.MaxValue), reader.UInt128(), (long)reader.Varint(long.MaxValue));
+        if (kind is Kind.AcceptWithRenewal or Kind.AcceptWithBoth)
+        {
+            accept = accept with { Renewal = reader.Renewal() };
+        }
+
+        if (kind is Kind.AcceptWithWallTime or Kind.AcceptWithBoth)
+        {
+            accept = accept with { ReachedWallMs = (long)reader.Varint(long.MaxValue) };
+        }
+
+        reader.Require(kind == KindOf(accept), "a wall time is 0");
+        return accept;
     }
 
     private static ShardLogEntry.Evict ReadEvict(ref EncodedReader<MalformedPayloadException> reader)
@@ -346,11 +356,43 @@ public static class ShardLogCodec
         var shard = new ShardId(reader.Int32(1, int.MaxValue));
         var slots = reader.Slots();
         var lineages = reader.Sets();
-        reader.Require(
-            lineages.Count > 0
-                && lineages.Aggregate(SlotSet.Empty, (a, b) => a.Union(b)).Equals(slots.Slots)
-                && lineages.Sum(s => s.Count) == slots.Count,
-            "the lineages do not split the slots");
+
+        // Each slot of the move must be in exactly one of the sets.
+        var coversAllSlots = lineages.Count > 0 && lineages.Aggregate(SlotSet.Empty, (a, b) => a.Union(b)).Equals(slots.Slots);
+        reader.Require(coversAllSlots && lineages.Sum(set => set.Count) == slots.Count, "the lineages do not split the slots");
         return new ShardLogEntry.Receive(id, attempt, shard, slots, lineages);
+    }
+
+    // The byte that says which step an entry holds. An Accept has four kinds, depending on its optional fields.
+    private static class Kind
+    {
+        public const byte Begin = 1;
+        public const byte Cancel = 2;
+        public const byte Freeze = 3;
+        public const byte Cede = 4;
+        public const byte Unfreeze = 5;
+        public const byte Close = 6;
+        public const byte Receive = 7;
+        public const byte Stage = 8;
+        public const byte Prepare = 9;
+        public const byte Accept = 10;
+        public const byte Abort = 11;
+        public const byte Settle = 12;
+        public const byte Purge = 13;
+        public const byte SetState = 14;
+        public const byte SetMode = 16;
+        public const byte SetInSync = 17;
+        public const byte SetRing = 18;
+        public const byte SetAccess = 19;
+        public const byte Renew = 20;
+        public const byte AcceptWithRenewal = 21;
+        public const byte Yield = 22;
+        public const byte Bookmark = 23;
+        public const byte Hold = 24;
+        public const byte SetQuotas = 25;
+        public const byte Evict = 26;
+        public const byte SetOffset = 27;
+        public const byte AcceptWithWallTime = 28;
+        public const byte AcceptWithBoth = 29;
     }
 }

@@ -18,25 +18,25 @@ internal static class StateHash
             hash.Add(machine.Checksum.Value);
         }
 
-        foreach (var (epoch, slots) in machine.Ownership.Slots.Runs())
+        foreach (var (epoch, slotCount) in machine.Ownership.Slots.Runs())
         {
-            hash.Add(((ulong)epoch.Value << 32) | (uint)slots);
+            hash.Add(((ulong)epoch.Value << 32) | (uint)slotCount);
         }
 
-        // The shard's metadata comes first, then its sessions and idempotency keys, and last its records.
         hash.Add([.. machine.Ownership.Encoded, .. machine.Transactions.Snapshot().Encode().Span, .. machine.Guards.Encode().Span]);
-        hash.Add((machine.ConfigurationIndex.Value << 1) | (machine.IsConfigurationJoint ? 1UL : 0));
+        var jointBit = machine.IsConfigurationJoint ? 1UL : 0;
+        hash.Add((machine.ConfigurationIndex.Value << 1) | jointBit);
         machine.Epochs.AddTo(ref hash);
         hash.Add(((ulong)machine.Renewal.ModeEpoch << 32) | machine.Renewal.Mark);
         hash.Add(machine.Renewal.EventsFrom);
         machine.Sessions.AddTo(ref hash);
         machine.IdempotencyKeys.AddTo(ref hash);
-        var visitor = new Visitor(hash);
-        records.Visit([], ref visitor);
-        return visitor.Hash.Value;
+        var recordHasher = new RecordHasher(hash);
+        records.Visit([], ref recordHasher);
+        return recordHasher.Hash.Value;
     }
 
-    private struct Visitor(StableHash hash) : IRecordVisitor
+    private struct RecordHasher(StableHash hash) : IRecordVisitor
     {
         public StableHash Hash = hash;
 

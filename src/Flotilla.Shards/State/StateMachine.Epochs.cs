@@ -16,13 +16,14 @@ namespace Flotilla.Shards.State;
 /// <content>
 /// <para>What the log does in the leaderless modes, quorum and async (docs/internals/registers.md). A <em>register epoch</em> is a period
 /// in which writes bypass the log: each voter stores them in its <em>overlay</em>, a table on top of the unchanging records. An Open entry
-/// starts the epoch, and Merge entries end it by copying the overlays into the records. The <em>mode epoch</em> and the <em>slot epoch</em>
-/// are something else: counters in each version. The mode epoch rises when a register epoch begins or ends, and the slot
-/// epoch rises when the slot moves to another shard. The invariants:</para>
+/// starts the epoch, and Merge entries end it by copying the overlays into the records.</para>
+/// <para>The <em>mode epoch</em> and the <em>slot epoch</em> are something else: counters in each version. The mode epoch rises when a
+/// register epoch begins or ends, and the slot epoch rises when the slot moves to another shard. A <em>stretch</em> is a period in which
+/// neither counter changes. Some idempotency keys are valid only in one stretch (<see cref="LogKeys"/>). The invariants:</para>
 /// <list type="number">
 /// <item>While a register epoch runs, only its merge changes records. Log time is paused, so nothing expires. Slot moves, mode switches
 /// and commands in the log have no effect (<see cref="WhileEpochRuns"/>). So all replicas have the same records below their overlays,
-/// however far each has applied the log, and acknowledged writes of the old mode remain (hazard 52).</item>
+/// however far each has applied the log, and no acknowledged write of the old mode is lost.</item>
 /// <item>The end of a register epoch ends all client sessions. So if a session's write has no stored result during the epoch, the write
 /// will never be executed: no command runs until the epoch ends, and afterwards the session is unknown.</item>
 /// <item>Users and permissions can change at any time (<see cref="ShardLogEntry.SetAccess"/>), since an epoch may run for weeks. This is
@@ -48,7 +49,7 @@ public sealed partial class StateMachine
     public bool IsConfigurationJoint { get; private set; }
 
     /// <summary>
-    /// False in the middle of an entry or of a merge, when a snapshot would lack the tombstones of the merge (hazard 51).
+    /// False in the middle of an entry or of a merge, when a snapshot would lack the tombstones of the merge.
     /// </summary>
     public bool MayTakeImage => !Epochs.IsMerging && !IsPaused;
 
@@ -75,35 +76,64 @@ public sealed partial class StateMachine
     public CommandResult WhileEpochRuns(in Command command)
     {
         var slot = Slot.Of(command.Key.Span);
-        switch (command.WriteIdentity)
+        return command.WriteIdentity switch
         {
-            case WriteIdentity.InSession once
-                when MoveRules.SessionKeyOf(once, slot) is { } key && Sessions.TryRecall(key, once, slot, LogTimeMs, out var answer):
-                return answer;
-            // The stored results have moved away with the slot, so the answer points to the new owner.
-            case WriteIdentity.InSession or WriteIdentity.ByKey when SlotRefusal(slot, stale: false) is { } away:
-                return away;
-            // The session is newer than this epoch's Open, or comes from another shard. This replica's state may be too old to know it.
-            case WriteIdentity.InSession once
-                when once.Session.Index.Value > Epochs.State.Origin.Value || (once.Origin != default && once.Origin != Ownership.Group):
-                return CommandResult.Of(ResultCode.NotLeader);
-            // The session has ended and its results are gone, so nobody knows whether an earlier attempt was executed.
-            case WriteIdentity.InSession { IsRetry: true } once
-                when MoveRules.SessionKeyOf(once, slot) is not { } known || !Sessions.IsOpen(known, LogTimeMs):
-                return CommandResult.Of(ResultCode.SessionExpired);
-            case WriteIdentity.ByKey once when IdempotencyKeys.TryRecall(once, in command, slot, LogTimeMs, out var answer):
-                return answer;
-            // The key names a stretch (see below). If that stretch is not over here, this replica may be behind.
-            case WriteIdentity.ByKey once when LogKeys.TryRead(once.Key.Span, out _):
-                return RefusalOfEarlierStretch(in command) ?? CommandResult.Of(ResultCode.NotLeader);
-            default:
-                return CommandResult.Of(ResultCode.InOtherMode);
+            WriteIdentity.InSession write => AnswerSessionWrite(write, slot),
+            WriteIdentity.ByKey write => AnswerKeyedWrite(write, in command, slot),
+            _ => CommandResult.Of(ResultCode.InOtherMode),
+        };
+    }
+
+    private CommandResult AnswerSessionWrite(WriteIdentity.InSession write, Slot slot)
+    {
+        var session = MoveRules.SessionKeyOf(write, slot);
+        if (session is not null && Sessions.TryRecall(session.Value, write, slot, LogTimeMs, out var storedResult))
+        {
+            return storedResult;
         }
+
+        if (SlotRefusal(slot, stale: false) is { } slotIsElsewhere)
+        {
+            return slotIsElsewhere; // The stored results have moved away with the slot, so the answer points to the new owner.
+        }
+
+        var isNewerThanEpoch = write.Session.Index.Value > Epochs.State.Origin.Value;
+        var isFromOtherShard = write.Origin != default && write.Origin != Ownership.Group;
+        if (isNewerThanEpoch || isFromOtherShard)
+        {
+            return CommandResult.Of(ResultCode.NotLeader); // This replica's state may be too old to know the session.
+        }
+
+        // The results of an ended session are gone, so nobody knows whether an earlier attempt of a retry was executed.
+        var hasEnded = session is null || !Sessions.IsOpen(session.Value, LogTimeMs);
+        return CommandResult.Of(write.IsRetry && hasEnded ? ResultCode.SessionExpired : ResultCode.InOtherMode);
+    }
+
+    private CommandResult AnswerKeyedWrite(WriteIdentity.ByKey write, in Command command, Slot slot)
+    {
+        if (SlotRefusal(slot, stale: false) is { } slotIsElsewhere)
+        {
+            return slotIsElsewhere;
+        }
+
+        if (IdempotencyKeys.TryRecall(write, in command, slot, LogTimeMs, out var storedResult))
+        {
+            return storedResult;
+        }
+
+        var namesStretch = LogKeys.TryRead(write.Key.Span, out _);
+        if (!namesStretch)
+        {
+            return CommandResult.Of(ResultCode.InOtherMode);
+        }
+
+        // If the key's stretch is not over here, this replica may be behind, so the client must ask another.
+        return RefusalOfEarlierStretch(in command) ?? CommandResult.Of(ResultCode.NotLeader);
     }
 
     /// <summary>
-    /// Refuses a write whose idempotency key is valid only in a <em>stretch</em> that is over. A stretch is a period in which a slot keeps
-    /// its shard and its mode (<see cref="LogKeys"/>). Null for other writes, and if the write's result is stored. Changes nothing.
+    /// Refuses a write whose idempotency key is valid only in a stretch that is over. Null for other writes, and if the write's result is
+    /// stored. Changes nothing.
     /// </summary>
     /// <remarks>
     /// The refusal holds for all attempts, even if this replica lags: it has applied the whole stretch, and no log runs the write later.
@@ -124,9 +154,16 @@ public sealed partial class StateMachine
         }
 
         // After the idempotency key has expired, its result may have been deleted, so the refusal must not claim that the write never ran.
-        return once.UntilMs != 0 && once.WallTimeAt(LogTimeMs, Ownership.Time) is var wallMs && once.UntilMs <= wallMs
-            ? CommandResult.Of(new Reason.KeyEnded(wallMs))
-            : CommandResult.Of(new Reason.StretchEnded(Epochs.State.IsRunning ? Version.None : StretchOf(slot)));
+        if (once.UntilMs != 0)
+        {
+            var wallMs = once.WallTimeAt(LogTimeMs, Ownership.Time);
+            if (once.UntilMs <= wallMs)
+            {
+                return CommandResult.Of(new Reason.KeyEnded(wallMs));
+            }
+        }
+
+        return CommandResult.Of(new Reason.StretchEnded(Epochs.State.IsRunning ? Version.None : StretchOf(slot)));
     }
 
     /// <summary>
@@ -142,22 +179,27 @@ public sealed partial class StateMachine
             return null; // The slot has moved, or the attempt's slot epoch shows a later owner.
         }
 
-        if (Ownership.EpochOf(slot) == attempt.SlotEpoch && LastEnd?.WasDone(attempt, key) is { } wasDone)
+        var slotHasStayed = Ownership.EpochOf(slot) == attempt.SlotEpoch;
+        if (slotHasStayed && LastEnd?.WasDone(attempt, key) is { } wasDone)
         {
             return wasDone;
         }
 
-        // Versions of a key only rise. So an older version shows that the write did not take effect. So does a missing
-        // record, if no record was removed since.
         if (!_store.TryGet(key, out var record))
         {
-            return Ownership.EpochOf(slot) == attempt.SlotEpoch && Removals.NoneFrom(attempt.ModeEpoch, slot) ? false : null;
+            // A missing record proves that the write did not take effect, but only if no record was removed since.
+            var noneWasRemoved = slotHasStayed && Removals.NoneFrom(attempt.ModeEpoch, slot);
+            return noneWasRemoved ? false : null;
         }
 
-        // An older record proves failure, and a record from the same register epoch proves success. A later record proves nothing.
-        return record.Version.CompareTo(attempt) < 0 ? false
-            : record.Version.SlotEpoch == attempt.SlotEpoch && record.Version.ModeEpoch == attempt.ModeEpoch ? true
-            : null;
+        if (record.Version.CompareTo(attempt) < 0)
+        {
+            return false; // The versions of a key only rise, so the write has never replaced this older record.
+        }
+
+        // A record from the same register epoch is this write or a newer one. A record from a later time proves nothing.
+        var isOfSameEpoch = record.Version.SlotEpoch == attempt.SlotEpoch && record.Version.ModeEpoch == attempt.ModeEpoch;
+        return isOfSameEpoch ? true : null;
     }
 
     /// <summary>Whether a version is of the register epoch that ended last.</summary>
@@ -170,9 +212,12 @@ public sealed partial class StateMachine
     internal Version InSlotOf(ReadOnlySpan<byte> key, Version version) => version with { SlotEpoch = Ownership.EpochOf(Slot.Of(key)) };
 
     // The slots and voters of an epoch are fixed, so nothing that would change them may be under way.
-    private bool MayOpen(RegisterKind kind, LogIndex configuration) =>
-        configuration == ConfigurationIndex && !IsConfigurationJoint
-        && !Ownership.HasMoves && Ownership.State == ShardState.Active && KindOf(Ownership.Mode) == kind && !Transactions.HasParts;
+    private bool MayOpen(RegisterKind kind, LogIndex configuration)
+    {
+        var votersAreStable = configuration == ConfigurationIndex && !IsConfigurationJoint;
+        var slotsAreStable = !Ownership.HasMoves && Ownership.State == ShardState.Active;
+        return votersAreStable && slotsAreStable && KindOf(Ownership.Mode) == kind && !Transactions.HasParts;
+    }
 
     /// <summary>Applies a step of a register epoch.</summary>
     internal IEnumerable<Pause> StepEpoch((EpochStep Step, LogIndex Configuration) entry, LogIndex index)
@@ -189,14 +234,14 @@ public sealed partial class StateMachine
         }
 
         var nextMode = Epochs.State.Next;
-        LastEpochChange = Epochs.Apply(
-            entry.Step, index.Value,
-            entry.Step is EpochStep.Open open && MayOpen(open.Kind, entry.Configuration));
+        var mayOpen = entry.Step is EpochStep.Open open && MayOpen(open.Kind, entry.Configuration);
+        LastEpochChange = Epochs.Apply(entry.Step, index.Value, mayOpen);
         if (LastEpochChange != EpochChange.Ended)
         {
             yield break;
         }
 
+        // The epoch has ended. A key that it removed has no record, so retries need the version of its tombstone.
         LastEnd = new LastEnd(Epochs.State.ModeEpoch);
         foreach (var (key, stamp) in Epochs.Tombstones)
         {

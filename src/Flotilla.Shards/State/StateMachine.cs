@@ -12,14 +12,17 @@ using Flotilla.Shards.State.Transactions;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
-using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State;
 
 /// <summary>
 /// The replicated state of a shard, to which <c>EntryRun</c> applies the log. Deterministic: the state and every result depend on
-/// the entries alone. It reads no clock, since clocks differ between replicas (hazard 8). Time is the <b>log time</b>, the highest
+/// the entries alone. It reads no clock, since clocks differ between replicas. Time is the <b>log time</b>, the highest
 /// timestamp in the applied entries. So a record expires at the same entry on every replica. Not thread-safe.
+/// <para>An <em>image</em> is a snapshot of the state. A record is <em>fetched</em> once it has been brought from the disk into memory. A
+/// slot is <em>frozen</em> at the end of its move to another shard. A <em>register epoch</em> is a period in a leaderless mode (quorum or
+/// async), in which writes bypass the log. A <em>hold</em> pauses expiry in one slot while a script runs. Members that are "not part of
+/// the state" are local to this replica: they are neither replicated nor in images.</para>
 /// </summary>
 public sealed partial class StateMachine
 {
@@ -43,14 +46,14 @@ public sealed partial class StateMachine
         : this(
             store ?? throw new ArgumentNullException(nameof(store)),
             new ExpiryIndex(store.OpenIndex(KeySpace.Expiry)), new StagedKeys(store.OpenIndex(KeySpace.Staged)),
-            new Ownership(First(slots)) { Mode = mode, RingVersion = ring },
+            new Ownership(WithFirstEpoch(slots)) { Mode = mode, RingVersion = ring },
             new SessionTable(), new IdempotencyTable(), LogIndex.Zero, Term.Zero, 0,
             (EpochState.None, LogIndex.Zero, false))
     {
         Level = level;
     }
 
-    /// <summary>The state from an image. The machine takes over all parts.</summary>
+    /// <summary>The state from an image. The machine takes ownership of all arguments.</summary>
     internal StateMachine(
         IRecordStore store, ExpiryIndex expiry, StagedKeys staged, Ownership ownership, SessionTable sessions, IdempotencyTable keys,
         LogIndex lastApplied, Term lastTerm, long logTimeMs,
@@ -75,7 +78,7 @@ public sealed partial class StateMachine
         IsConfigurationJoint = epochs.IsJoint;
         Renewal = renewal;
         MoveRules = new MoveRules(_store, expiry, staged, sessions, Lifetimes, ownership, Transactions);
-        expiry.IsLocked = key => Transactions.HolderOf(key) is not null || (Guards.Holds.Any && Guards.Holds.Has(Slot.Of(key)));
+        expiry.IsLocked = key => Transactions.HolderOf(key) is not null || IsHeldByScript(key);
         expiry.Held = ownership.Held;
     }
 
@@ -160,7 +163,7 @@ public sealed partial class StateMachine
     /// <summary>Record versions at the end of the last register epoch; null if none has ended here. Not part of the state.</summary>
     internal LastEnd? LastEnd { get; private set; }
 
-    /// <summary>Counts the reads that pick at random, so that they differ. Not part of the state.</summary>
+    /// <summary>Counts the reads that pick at random, so that each gets another seed. Not part of the state.</summary>
     internal ulong ReadPicks { get; set; }
 
     /// <summary>The current idempotency keys, in a view that later entries do not change.</summary>
@@ -197,12 +200,12 @@ public sealed partial class StateMachine
 
         if (LastEpochChange == EpochChange.Ended)
         {
-            Epochs.Forget();
+            Epochs.Forget(); // Drops the tombstones of the register epoch that the previous entry has ended.
         }
 
         if (entry.Term != LastTerm)
         {
-            Guards.Holds.EndAll();
+            Guards.Holds.EndAll(); // The holds were for scripts of the previous leader.
         }
 
         Events?.Begin(entry.Index);
@@ -293,34 +296,16 @@ public sealed partial class StateMachine
     }
 
     /// <summary>Reads a page like <c>Scan</c>, but returns null if it has requested records from the disk.</summary>
-    internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs, ref EmptyRange? empty)
-    {
-        var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
-        nowMs = Math.Max(LogTimeMs, nowMs);
-        return (!request.Counts || Expiry.FindFirst())
-            && ScanPages.Read(_store, slots, nowMs, stale ? null : Guards.Holds, in request, ref empty) is { } page
-            ? page with
-            {
-                Slots = slots,
-                Count = request.Counts && !Expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null,
-                Moment = request.TellsMoment ? ShardMoment.Of(this, slots) : default,
-                Absences = request.Keys is { } keys && Level >= FormatLevel.Transactions ? AbsencesOf(keys, page) | 1 : 0, // 0 means none
-            }
-            : null;
-    }
+    internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs, ref EmptyRange? empty) =>
+        ShardScans.TryRead(this, in request, stale, nowMs, ref empty);
 
     /// <summary>Whether a read of one key must wait for a transaction that has locked it; see <see cref="Part.HoldsUp"/>.</summary>
     internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstBlockedAt) =>
         Transactions.HolderOf(key)?.HoldsUp(firstBlockedAt, LogTimeMs) == true;
 
-    /// <summary>Prepared writes that a scan must wait for; null for none. They lock a requested key, or any key from the scan's start to
-    /// the end of the page, even one without a record. A scan that counts records waits for the locks on all keys.</summary>
-    internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstBlockedAt) => request.Keys is { } keys
-        ? keys.Where(key => HoldsUp(key, firstBlockedAt)).Select(Transactions.HolderOf).FirstOrDefault()
-        : Transactions.Parts.FirstOrDefault(part =>
-            part.HoldsUp(firstBlockedAt, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
-                key.Span.StartsWith(request.Prefix.Span) && BytewiseOrder.Instance.Compare(key, request.From) >= 0
-                && (!page.More || BytewiseOrder.Instance.Compare(key, page.Records[^1].Key) <= 0))));
+    /// <summary>The prepared writes of a transaction whose locks make a scan wait; null for none.</summary>
+    internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstBlockedAt) =>
+        ShardScans.BlockingPartOf(this, request, page, firstBlockedAt);
 
     /// <summary>
     /// Why the applied state refuses a request for a slot; null if it does not. If the slot has left or is frozen, the refusal
@@ -365,7 +350,11 @@ public sealed partial class StateMachine
                 || (outlived && Lifetimes.TryRecallOutlived(once, in command, slot, LogTimeMs, out answer)),
             _ => false,
         };
-        answer = isKnown && KnowsVersionOf(in command) ? Renamed(in answer, in command) : answer;
+        if (isKnown && KnowsVersionOf(in command))
+        {
+            answer = Renamed(in answer, in command); // A forced recovery may have given the record a new version.
+        }
+
         return isKnown;
     }
 
@@ -376,31 +365,9 @@ public sealed partial class StateMachine
     /// <param name="records">A view of all records, if some are on disk.</param>
     public ulong StateDigest(IRecordView? records = null) => StateHash.Of(this, records ?? _store);
 
-    // Hashes a substitute version (a mark) for each requested key that is missing (ScanPage.Absences). No key is hashed if the page is
-    // incomplete, has failed, or has all keys. The page has its records in the order of the keys, so one pass finds the missing ones.
-    private ulong AbsencesOf(IReadOnlyList<ReadOnlyMemory<byte>> keys, ScanPage page)
-    {
-        var (hash, nextRecord) = (new StableHash(0), 0);
-        foreach (var key in page.More || page.Code != ResultCode.Ok || page.Records.Count == keys.Count ? [] : keys)
-        {
-            if (nextRecord < page.Records.Count && page.Records[nextRecord].Key.Span.SequenceEqual(key.Span))
-            {
-                nextRecord++;
-                continue;
-            }
+    private bool IsHeldByScript(ReadOnlySpan<byte> key) => Guards.Holds.Any && Guards.Holds.Has(Slot.Of(key));
 
-            // A pinned key cannot change, so it uses the pin's version, whatever happens to the keys that share its removal mark.
-            var mark = _store.TryGet(key.Span, out var expired) ? expired.Version
-                : Transactions.HolderOf(key)?.Version ?? StretchOf(Slot.Of(key.Span)) with { Sub = RemovalMarks.Of(key.Span) };
-            hash.Add(((ulong)mark.SlotEpoch << 32) | mark.ModeEpoch);
-            hash.Add(mark.Counter);
-            hash.Add(mark.Sub);
-        }
-
-        return hash.Value;
-    }
-
-    private static SlotEpochs First(IReadOnlyList<Slot> slots)
+    private static SlotEpochs WithFirstEpoch(IReadOnlyList<Slot> slots)
     {
         ArgumentNullException.ThrowIfNull(slots);
         return SlotEpochs.Of(SlotSet.Of(slots), SlotEpoch.First);

@@ -60,9 +60,9 @@ internal static class EpochStateCodec
             var kind = reader.Kind();
             var isSealed = reader.Flag();
             var next = reader.Mode();
-            reader.Require(
-                origin != RegisterEpoch.None && state.ModeEpoch > 0 && (isSealed || next is null),
-                "an epoch runs that nothing began");
+            var wasOpened = origin != RegisterEpoch.None && state.ModeEpoch > 0;
+            var isNextModeValid = isSealed || next is null; // Only the seal names the mode that follows.
+            reader.Require(wasOpened && isNextModeValid, "an epoch runs that nothing began");
             state = state with { Origin = origin, Kind = kind, IsSealed = isSealed, Next = next, Voters = reader.Voters() };
         }
 

@@ -53,7 +53,8 @@ public static class EpochStepCodec
     public static byte[] Encode(EpochStep step, LogIndex configuration = default)
     {
         ArgumentNullException.ThrowIfNull(step);
-        var writer = new EncodedWriter(step is EpochStep.Merge { Items: var all } ? RegisterEncoding.CostOf(all) : 128);
+        var initialCapacity = step is EpochStep.Merge merge ? RegisterEncoding.CostOf(merge.Items) : 128;
+        var writer = new EncodedWriter(initialCapacity);
         writer.Byte(Format);
         switch (step)
         {
@@ -68,18 +69,16 @@ public static class EpochStepCodec
                 writer.Epoch(s.Epoch);
                 writer.Mode(s.Next);
                 break;
-            case EpochStep.Merge s:
-                writer.Byte(s.Lost.Count == 0 ? MergeTag : MergeWithLostVotersTag);
+            case EpochStep.Merge { Lost.Count: 0 } s:
+                writer.Byte(MergeTag);
                 writer.Epoch(s.Epoch);
-                if (s.Lost.Count == 0)
-                {
-                    writer.Flag(s.IsLast);
-                }
-                else
-                {
-                    writer.Voters(s.Lost);
-                }
-
+                writer.Flag(s.IsLast);
+                writer.Items(s.Items);
+                break;
+            case EpochStep.Merge s:
+                writer.Byte(MergeWithLostVotersTag);
+                writer.Epoch(s.Epoch);
+                writer.Voters(s.Lost);
                 writer.Items(s.Items);
                 break;
             case EpochStep.Reopen s:
@@ -108,8 +107,8 @@ public static class EpochStepCodec
         {
             case OpenTag:
                 configuration = reader.Index();
-                var registers = reader.Kind();
-                step = new EpochStep.Open(registers, reader.Voters());
+                var registerKind = reader.Kind();
+                step = new EpochStep.Open(registerKind, reader.Voters());
                 break;
             case SealTag:
                 var epoch = reader.Epoch();

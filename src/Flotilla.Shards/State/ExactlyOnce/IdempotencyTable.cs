@@ -12,7 +12,9 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// until the key expires in log time. Part of the state machine.
 /// <para>In this class, a <em>key</em> is an idempotency key, and its <em>name</em> is its 128-bit hash. Keys with similar lifetimes share
 /// a queue, called a <em>lane</em> (<see cref="KeyLane"/>), which stores them in pages. A key's <em>location</em> is its page and its
-/// offset there. A <em>wide</em> result is one that needs extra space.</para>
+/// offset there. A <em>wide</em> result is one that needs extra space. A key is <em>due</em> when it expires.</para>
+/// <para>A <em>step</em> is the most log time that one entry may deduct from a key's lifetime. A longer jump counts as an outage, and
+/// extends the lifetimes (<see cref="Lifetimes"/>).</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -51,8 +53,8 @@ internal sealed class IdempotencyTable
 
     private readonly KeyPages _pages = new();
     private readonly KeyIndex _index;
-    private readonly List<KeyLane> _lanes = []; // by number, none empty
-    private long _wideBytes; // of results that don't fit, as counted
+    private readonly List<KeyLane> _lanes = []; // sorted by lane number; an empty lane is removed
+    private long _wideBytes; // the size that is charged for all wide results
 
     /// <summary>An empty table.</summary>
     public IdempotencyTable() => _index = new KeyIndex(_pages);
@@ -69,22 +71,25 @@ internal sealed class IdempotencyTable
         out (UInt128 Name, ulong Digest) identity, out CommandResult answer, ShardTime time = default)
     {
         identity = (Digest128.OfKey(slot, once.Key.Span), (ulong)Digest128.Of(in command));
-        var location = _index.Find(identity.Name);
-        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var stored && stored.DueMs > logTimeMs)
+        if (TryFindLive(identity.Name, logTimeMs, out var stored))
         {
             answer = stored.Digest == identity.Digest ? AnswerOf(in stored) : CommandResult.Of(ResultCode.KeyReused);
             return false;
         }
 
-        // A write with an end time is refused if that time has passed, or lies further ahead than its result would be stored.
+        // A client may name an end time for its write (UntilMs). It must lie in the future, and within the lifetime of the stored result.
         var wallMs = once.WallTimeAt(logTimeMs, time);
-        if (once.UntilMs != 0 && (wallMs >= once.UntilMs || once.UntilMs - wallMs > once.Terms.LifeMs))
+        var hasEnded = wallMs >= once.UntilMs;
+        var endsTooLate = once.UntilMs - wallMs > once.Terms.LifeMs;
+        if (once.UntilMs != 0 && (hasEnded || endsTooLate))
         {
             answer = CommandResult.Of(new Reason.KeyEnded(wallMs));
             return false;
         }
 
-        var isFull = ((Count + 1) * CountedBytes) + _wideBytes + CountedWideBytes > once.Terms.MaxBytes;
+        // The result is not known yet, so the new key counts as a wide one.
+        var bytesWithNewKey = ((Count + 1) * CountedBytes) + _wideBytes + CountedWideBytes;
+        var isFull = bytesWithNewKey > once.Terms.MaxBytes;
         answer = isFull ? CommandResult.Of(ResultCode.Overloaded) : default;
         return !isFull;
     }
@@ -92,9 +97,8 @@ internal sealed class IdempotencyTable
     /// <summary>Finds the stored result of a write that was executed under this key. Changes nothing. False if there is none.</summary>
     public bool TryRecall(WriteIdentity.ByKey once, in Command command, Slot slot, long logTimeMs, out CommandResult answer)
     {
-        var location = _index.Find(Digest128.OfKey(slot, once.Key.Span));
-        if (location >= 0 && _pages[location][KeyPages.OffsetOf(location)] is var stored
-            && stored.DueMs > logTimeMs && stored.Digest == (ulong)Digest128.Of(in command))
+        var name = Digest128.OfKey(slot, once.Key.Span);
+        if (TryFindLive(name, logTimeMs, out var stored) && stored.Digest == (ulong)Digest128.Of(in command))
         {
             answer = AnswerOf(in stored);
             return true;
@@ -109,9 +113,8 @@ internal sealed class IdempotencyTable
         WriteIdentity.ByKey once, (UInt128 Name, ulong Digest) identity, Slot slot, in CommandResult result, long logTimeMs,
         ShardTime time = default)
     {
-        // The key expires at the end time that the client has named, or else after its lifetime. The sum is capped against overflow.
-        var dueMs = once.UntilMs != 0 ? time.ToLog(once.UntilMs)
-            : once.Terms.LifeMs > long.MaxValue - logTimeMs ? long.MaxValue : logTimeMs + once.Terms.LifeMs;
+        // The key expires at the end time that the client has named, or else after its lifetime.
+        var dueMs = once.UntilMs != 0 ? time.ToLog(once.UntilMs) : SaturatingSum(logTimeMs, once.Terms.LifeMs);
 
         // The result of an increment is stored compactly as a number. Any other value is the result of a batch.
         long? number = result.Code == ResultCode.Ok && IntegerText.TryParse(result.Value.Span, out var parsed) ? parsed : null;
@@ -137,13 +140,13 @@ internal sealed class IdempotencyTable
         Count++;
         _wideBytes += WideBytesOf(in key);
         var existingLocation = _index.Find(key.Name);
-        if (existingLocation >= 0 && _pages[existingLocation].DueOf(KeyPages.OffsetOf(existingLocation)) > key.DueMs)
-        {
-            return;
-        }
-
         if (existingLocation >= 0)
         {
+            if (DueAt(existingLocation) > key.DueMs)
+            {
+                return;
+            }
+
             _index.Remove(key.Name, existingLocation);
         }
 
@@ -161,15 +164,18 @@ internal sealed class IdempotencyTable
     public void Learn(int lane, in KeyRecord key, long restartAtMs = 0)
     {
         var location = _index.Find(key.Name);
-        var knownUntilMs = location < 0 ? 0 : _pages[location].DueOf(KeyPages.OffsetOf(location));
-        if (knownUntilMs < key.DueMs || knownUntilMs <= restartAtMs)
+        var knownUntilMs = location < 0 ? 0 : DueAt(location);
+        var isAlreadyKnown = knownUntilMs >= key.DueMs && knownUntilMs > restartAtMs;
+        if (isAlreadyKnown)
         {
-            var lifeMs = restartAtMs == 0 ? 0 : Math.Min(KeyLane.ShortestOf(lane), long.MaxValue - restartAtMs);
-            Add(lane, key with { DueMs = Math.Max(key.DueMs, restartAtMs + lifeMs) });
+            return;
         }
+
+        var earliestDueMs = restartAtMs == 0 ? 0 : SaturatingSum(restartAtMs, KeyLane.ShortestOf(lane));
+        Add(lane, key with { DueMs = Math.Max(key.DueMs, earliestDueMs) });
     }
 
-    /// <summary>Adds the keys of a command, except expired ones. Their ends are wall times.</summary>
+    /// <summary>Adds the keys that a command restores from a backup, except expired ones. Their expiry times are wall times.</summary>
     public void LearnRestored(in Command command, long logTimeMs, ShardTime time)
     {
         foreach (var key in RestoredKeys.Read(in command))
@@ -231,12 +237,13 @@ internal sealed class IdempotencyTable
         var skippedMs = SkippedMs(fromMs, toMs);
         for (var i = 0; skippedMs > 0 && i < _lanes.Count; i++)
         {
-            var first = _lanes[i].First;
+            var first = _lanes[i].First; // Only the first page of a lane may begin with keys that were removed.
             for (var page = _lanes[i].Head; page is not null; page = page.After)
             {
                 for (var offset = first; offset < page.Count && page.DueOf(offset) <= toMs; offset++)
                 {
-                    if (page.DueOf(offset) > toMs - skippedMs)
+                    var wouldHaveSurvived = page.DueOf(offset) > toMs - skippedMs;
+                    if (wouldHaveSurvived)
                     {
                         into.Add(_lanes[i].Number, page[offset] with { DueMs = page.DueOf(offset) + skippedMs });
                     }
@@ -254,13 +261,10 @@ internal sealed class IdempotencyTable
         for (var i = 0; i < _lanes.Count && removalsLeft > 0;)
         {
             var lane = _lanes[i];
-            for (; removalsLeft > 0 && !lane.IsEmpty && lane.DueMs <= logTimeMs; removalsLeft--)
+            while (removalsLeft > 0 && !lane.IsEmpty && lane.DueMs <= logTimeMs)
             {
-                var key = lane.Head![lane.First];
-                _index.Remove(key.Name, KeyPages.LocationOf(lane.Head.Id, lane.First));
-                lane.RemoveFirst(_pages);
-                Count--;
-                _wideBytes -= WideBytesOf(in key);
+                RemoveFirstOf(lane);
+                removalsLeft--;
             }
 
             if (lane.IsEmpty)
@@ -305,6 +309,33 @@ internal sealed class IdempotencyTable
         }
     }
 
+    private bool TryFindLive(UInt128 name, long logTimeMs, out KeyRecord stored)
+    {
+        var location = _index.Find(name);
+        if (location < 0)
+        {
+            stored = default;
+            return false;
+        }
+
+        stored = _pages[location][KeyPages.OffsetOf(location)];
+        return stored.DueMs > logTimeMs;
+    }
+
+    private long DueAt(int location) => _pages[location].DueOf(KeyPages.OffsetOf(location));
+
+    private void RemoveFirstOf(KeyLane lane)
+    {
+        var key = lane.Head![lane.First];
+        _index.Remove(key.Name, KeyPages.LocationOf(lane.Head.Id, lane.First));
+        lane.RemoveFirst(_pages);
+        Count--;
+        _wideBytes -= WideBytesOf(in key);
+    }
+
+    private static long SaturatingSum(long timeMs, long lifeMs) => lifeMs > long.MaxValue - timeMs ? long.MaxValue : timeMs + lifeMs;
+
+    // The lane with this number, which is created if it does not exist.
     private KeyLane LaneOf(int number)
     {
         var at = 0;
@@ -357,7 +388,7 @@ internal sealed class KeyImage(KeyImage.Run[] runs, long count)
     /// <summary>The number of keys.</summary>
     public long Count { get; } = count;
 
-    /// <summary>The keys that were added after an older image. Keys that are missing here had expired.</summary>
+    /// <summary>The keys that were added after an older image. With null, all keys.</summary>
     public IEnumerable<Run> Since(KeyImage? older)
     {
         var endInOlderImage = new Dictionary<KeyPage, int>();

@@ -12,7 +12,7 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// </summary>
 /// <remarks>
 /// The bucket of a name depends on numbers that are drawn when the process starts. Clients choose the keys, and must
-/// not be able to put thousands into one bucket, which would make every lookup slow (hazard 64).
+/// not be able to put thousands into one bucket, which would make every lookup slow (hash flooding).
 /// This is the only use of randomness in the state machine, and it has no effect on results: a lookup succeeds or not in any bucket, and
 /// the index is never enumerated.
 /// </remarks>
@@ -26,8 +26,8 @@ internal sealed class KeyIndex(KeyPages pages)
     private const double MaxLoad = 0.8;
     private const double NewLoad = 0.6;
 
-    private static readonly ulong Seed0 = RandomOddNumber();
-    private static readonly ulong Seed1 = RandomOddNumber();
+    private static readonly ulong LowFactor = RandomOddNumber();
+    private static readonly ulong HighFactor = RandomOddNumber();
 
     // Empty until the first key, because a node may have many tables that are never used.
     private Partition[] _partitions = [];
@@ -110,7 +110,9 @@ internal sealed class KeyIndex(KeyPages pages)
     {
         for (var at = NextBucket(hole, buckets); !buckets[at].IsFree; at = NextBucket(at, buckets))
         {
-            if (Distance(HomeOf(buckets[at].Hash, buckets), at, buckets) >= Distance(hole, at, buckets))
+            var home = HomeOf(buckets[at].Hash, buckets);
+            var probesThroughHole = Distance(home, at, buckets) >= Distance(hole, at, buckets);
+            if (probesThroughHole)
             {
                 buckets[hole] = buckets[at];
                 hole = at;
@@ -148,7 +150,7 @@ internal sealed class KeyIndex(KeyPages pages)
     // Multiply-shift hashing with secret odd factors. The upper bits are mixed best. The hash is odd, since 0 marks a free bucket.
     private static uint HashOf(UInt128 name, out int partition)
     {
-        var mixed = ((ulong)name * Seed0) + ((ulong)(name >> 64) * Seed1);
+        var mixed = ((ulong)name * LowFactor) + ((ulong)(name >> 64) * HighFactor);
         partition = (int)(mixed >> 56); // the top 8 bits
         return (uint)(mixed >> 24) | 1; // the next 32 bits
     }

@@ -20,6 +20,8 @@ internal sealed class KeyPage
     /// <summary>The most keys of a page.</summary>
     public const int MaxKeys = 1 << Shift;
 
+    private const int MinWideCapacity = 4;
+
     private readonly Packed[] _keys;
     private WideResult[] _wide = [];
     private byte[]?[] _batches = []; // the results of batches, with the same indexes as _wide; may be shorter than _wide
@@ -34,7 +36,10 @@ internal sealed class KeyPage
 
     private KeyPage(KeyPage page, long baseMs)
     {
-        (_keys, _wide, _batches, _wideCount) = (page._keys, page._wide, page._batches, page._wideCount);
+        _keys = page._keys;
+        _wide = page._wide;
+        _batches = page._batches;
+        _wideCount = page._wideCount;
         After = page.After;
         Id = page.Id;
         Count = page.Count;
@@ -86,18 +91,7 @@ internal sealed class KeyPage
         };
         if (isWide)
         {
-            if (_wideCount == _wide.Length)
-            {
-                Array.Resize(ref _wide, Math.Min(Capacity, Math.Max(4, _wideCount * 2)));
-            }
-
-            if (key.Batch is not null)
-            {
-                Array.Resize(ref _batches, _wide.Length);
-                _batches[_wideCount] = key.Batch;
-            }
-
-            _wide[_wideCount++] = new WideResult(key.Version, key.Number.GetValueOrDefault());
+            AddWide(in key);
         }
 
         Count++;
@@ -105,7 +99,7 @@ internal sealed class KeyPage
     }
 
     /// <summary>
-    /// Whether a result needs extra space: it has a number, belongs to a batch, or has a version that the log-based modes do not assign.
+    /// Whether a result needs extra space: it has a number, belongs to a batch, or has a version that does not fit into the 48 bytes.
     /// </summary>
     public static bool IsWide(in KeyRecord key) =>
         key.Number is not null || key.Batch is not null || key.Version.ModeEpoch != 0 || key.Version.Sub > uint.MaxValue;
@@ -154,6 +148,24 @@ internal sealed class KeyPage
                 Batch = isWide ? _batches.ElementAtOrDefault(wideIndex) : null,
             };
         }
+    }
+
+    private void AddWide(in KeyRecord key)
+    {
+        if (_wideCount == _wide.Length)
+        {
+            var doubled = Math.Max(MinWideCapacity, _wideCount * 2);
+            Array.Resize(ref _wide, Math.Min(Capacity, doubled));
+        }
+
+        if (key.Batch is not null)
+        {
+            Array.Resize(ref _batches, _wide.Length);
+            _batches[_wideCount] = key.Batch;
+        }
+
+        _wide[_wideCount] = new WideResult(key.Version, key.Number.GetValueOrDefault());
+        _wideCount++;
     }
 
     private readonly record struct NameHalves(ulong Low, ulong High);

@@ -36,15 +36,16 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
 {
     private const long ShortestStepMs = 10_000;
-    private const int StepsOfLongLife = 16;
+    private const int StepsPerLifetime = 16;
 
-    private readonly IdempotencyTable _outlived = new(); // see item 7 of the remarks; not part of the state
+    // The keys that only a jump of log time has expired, in a group with members of earlier releases. Not part of the replicated state.
+    private readonly IdempotencyTable _outlived = new();
 
     /// <summary>The group's format level.</summary>
     public int Level { get; set; } = FormatLevel.First;
 
     /// <summary>The most log time that one entry can deduct from a lifetime of this length.</summary>
-    public static long StepMs(long lifeMs) => Math.Max(ShortestStepMs, lifeMs / StepsOfLongLife);
+    public static long StepMs(long lifeMs) => Math.Max(ShortestStepMs, lifeMs / StepsPerLifetime);
 
     /// <summary>The log time at which the leader must append a time entry, unless another entry comes first.</summary>
     public long NextMs(long logTimeMs) => keys.NextStepMs(logTimeMs);
@@ -71,10 +72,10 @@ internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
         return toMs;
     }
 
-    /// <summary>Adds a key that arrived with its slot.</summary>
+    /// <summary>Adds a key that arrived with its slot. Its lifetime starts again, if the format level allows that.</summary>
     public void Learn(int lane, in KeyRecord key, long logTimeMs) => keys.Learn(lane, in key, KnowsOutages ? logTimeMs : 0);
 
-    /// <summary>The last use of a session that arrived with slots.</summary>
+    /// <summary>The time of last use for a session that arrived with slots: now, if the format level allows a new lifetime.</summary>
     public long LastUseOf(CopiedSession session, long logTimeMs) => KnowsOutages ? logTimeMs : session.LastUsedMs;
 
     /// <summary>Removes expired keys and sessions, before an entry with this many commands is applied.</summary>

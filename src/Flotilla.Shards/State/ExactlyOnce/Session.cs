@@ -36,10 +36,10 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     /// <summary>The number of stored results.</summary>
     public int Count { get; private set; }
 
-    /// <summary>The total <see cref="RecordedResult.Weight"/> of the stored results.</summary>
+    /// <summary>The number of stored results for the table's limit, where a long result counts as several.</summary>
     public int Weight { get; private set; }
 
-    /// <summary>The total <see cref="RecordedResult.LongBytes"/> of the stored results.</summary>
+    /// <summary>The bytes by which the stored results exceed the usual maximum length, as long Redis replies can.</summary>
     public long LongBytes { get; private set; }
 
     /// <summary>The results, by sequence.</summary>
@@ -77,9 +77,10 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
 
         // Most sequences come in order, so usually nothing has to move.
         var index = _first + IndexOf(result.Sequence);
-        if (index < _first + Count)
+        var laterResults = _first + Count - index;
+        if (laterResults > 0)
         {
-            Array.Copy(_results, index, _results, index + 1, _first + Count - index);
+            Array.Copy(_results, index, _results, index + 1, laterResults);
         }
 
         _results[index] = result;
@@ -153,14 +154,18 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     private void CompactOrGrow()
     {
         // Moving the results down is worth it if it frees at least half of the array. Otherwise a longer array is needed.
-        var destination = _first > _results.Length / 2 ? _results : new RecordedResult[Capacity(Count + 1)];
-        Results.CopyTo(destination);
-        if (ReferenceEquals(destination, _results))
+        if (_first > _results.Length / 2)
         {
-            Array.Clear(destination, Count, _first);
+            Results.CopyTo(_results);
+            Array.Clear(_results, Count, _first);
+        }
+        else
+        {
+            var longer = new RecordedResult[Capacity(Count + 1)];
+            Results.CopyTo(longer);
+            _results = longer;
         }
 
-        _results = destination;
         _first = 0;
     }
 }

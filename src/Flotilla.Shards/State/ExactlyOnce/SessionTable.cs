@@ -37,7 +37,7 @@ internal sealed class SessionTable
 
     private const long LongBytesPerResult = 128;
 
-    private readonly Dictionary<SessionKey, TimedSession> _byKey = [];
+    private readonly Dictionary<SessionKey, QueuedSession> _byKey = [];
 
     // All sessions, sorted by key: first the shard's own, oldest first, and then the copies by lineage.
     private readonly List<Session> _sessions = [];
@@ -113,7 +113,8 @@ internal sealed class SessionTable
         }
 
         // This never refuses a retry of an executed write, since that has a stored result.
-        var exceedsLimit = once.Sequence - session.Mark >= (ulong)session.Terms.Window || ResultCount >= session.Terms.MaxResults;
+        var isBeyondWindow = once.Sequence - session.Mark >= (ulong)session.Terms.Window;
+        var exceedsLimit = isBeyondWindow || ResultCount >= session.Terms.MaxResults;
         answer = exceedsLimit ? CommandResult.Of(ResultCode.Overloaded) : default;
         return !exceedsLimit;
     }
@@ -156,14 +157,15 @@ internal sealed class SessionTable
     }
 
     /// <summary>
-    /// The most bytes of Redis replies that an open session can store for its next write. The limit is for each session, so that the
-    /// results of a dead client stop no other. It is seldom reached, since a gateway frees each long reply at once.
+    /// The most bytes of Redis replies that an open session can store for its next write. Once the session's long replies have used up
+    /// their budget, only a short reply fits. Each session has its own budget, so that the results of a dead client block no other client.
+    /// The budget is seldom used up, since the node that serves a Redis client acknowledges each long reply at once.
     /// </summary>
     public int FreeSpaceOf(SessionKey key)
     {
         var session = _byKey[key].Session;
-        var hasCapacity = session.LongBytes < session.Terms.MaxResults * LongBytesPerResult;
-        return hasCapacity ? RedisBatch.MaxReplyBytes : RecordedResult.MaxValueBytes;
+        var budgetBytes = session.Terms.MaxResults * LongBytesPerResult;
+        return session.LongBytes < budgetBytes ? RedisBatch.MaxReplyBytes : RecordedResult.MaxValueBytes;
     }
 
     /// <summary>Stores the result of a write that was admitted and executed.</summary>
@@ -176,12 +178,12 @@ internal sealed class SessionTable
     }
 
     /// <summary>
-    /// If log time advances by more than one step, extends each session's lifetime by the excess (<see cref="Lifetimes"/>).
+    /// Keeps sessions from expiring during an outage. One entry may deduct only a limited time, a <em>step</em>, from a session's lifetime.
+    /// If log time advances by more, this method extends the lifetime by the excess (<see cref="Lifetimes"/>).
     /// </summary>
     public void Skip(long fromMs, long toMs)
     {
-        // A step is the most log time that one entry may deduct from a lifetime.
-        // The times in _expiryQueue are too early then, which is allowed.
+        // _expiryQueue is not updated, since its times are allowed to be too early.
         for (var i = 0; i < _sessions.Count; i++)
         {
             var skippedMs = toMs - fromMs - Lifetimes.StepMs(_sessions[i].Terms.IdleMs);
@@ -204,17 +206,17 @@ internal sealed class SessionTable
                 break;
             }
 
-            ref var timed = ref CollectionsMarshal.GetValueRefOrNullRef(_byKey, first.Key);
-            if (timed.Session.DueMs > first.AtMs)
+            ref var queued = ref CollectionsMarshal.GetValueRefOrNullRef(_byKey, first.Key);
+            if (queued.Session.DueMs > first.AtMs)
             {
                 // The session was used after it was queued, so it is queued again with its current expiry time.
                 _expiryQueue.Remove(first);
-                timed = timed with { QueuedMs = timed.Session.DueMs };
-                _expiryQueue.Add((timed.QueuedMs, first.Key));
+                queued = queued with { QueuedMs = queued.Session.DueMs };
+                _expiryQueue.Add((queued.QueuedMs, first.Key));
             }
             else
             {
-                Remove(timed.Session);
+                Remove(queued.Session);
                 removed++;
             }
         }
@@ -293,14 +295,14 @@ internal sealed class SessionTable
     // An expired session that is not removed yet counts as missing.
     private bool TryGet(SessionKey key, long logTimeMs, out Session session)
     {
-        var found = _byKey.TryGetValue(key, out var timed);
-        session = timed.Session;
+        var found = _byKey.TryGetValue(key, out var queued);
+        session = queued.Session;
         return found && session.DueMs > logTimeMs;
     }
 
     private void Add(Session session)
     {
-        _byKey.Add(session.Key, new TimedSession(session, session.DueMs));
+        _byKey.Add(session.Key, new QueuedSession(session, session.DueMs));
         _sessions.Insert(IndexOf(session.Key), session);
         _expiryQueue.Add((session.DueMs, session.Key));
     }
@@ -323,8 +325,8 @@ internal sealed class SessionTable
 
         var copy = session.Copy(_edit);
         _sessions[IndexOf(session.Key)] = copy;
-        ref var timed = ref CollectionsMarshal.GetValueRefOrNullRef(_byKey, session.Key);
-        timed = timed with { Session = copy };
+        ref var queued = ref CollectionsMarshal.GetValueRefOrNullRef(_byKey, session.Key);
+        queued = queued with { Session = copy };
         return copy;
     }
 
@@ -355,5 +357,5 @@ internal sealed class SessionTable
     }
 
     // A session and its time in _expiryQueue.
-    private readonly record struct TimedSession(Session Session, long QueuedMs);
+    private readonly record struct QueuedSession(Session Session, long QueuedMs);
 }

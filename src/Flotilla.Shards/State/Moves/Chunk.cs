@@ -40,8 +40,8 @@ internal enum ChunkItemKind : byte
 /// <param name="Value">The value.</param>
 /// <param name="Version">The version.</param>
 /// <param name="ExpiresAtMs">The expiry time; 0 for never.</param>
-/// <param name="More">The data of rarer kinds. One field for all of them keeps a list of records a small object for the
-/// garbage collector.</param>
+/// <param name="More">The data of a session, a result or an idempotency key. These rare kinds share one field, so that
+/// the item stays small, and a list of items remains a small object for the garbage collector.</param>
 internal readonly record struct ChunkItem(
     ChunkItemKind Kind, Slot Slot, ReadOnlyMemory<byte> Key = default, ReadOnlyMemory<byte> Value = default,
     Version Version = default, long ExpiresAtMs = 0, object? More = null)
@@ -52,11 +52,13 @@ internal readonly record struct ChunkItem(
     /// <summary>The stored result of a session's write.</summary>
     public RecordedResult Result => (RecordedResult)More!;
 
-    /// <summary>The lane of an idempotency key.</summary>
-    public int Lane => (((int Lane, KeyRecord Key))More!).Lane;
+    /// <summary>The lane of an idempotency key: the queue in which its table keeps the keys of that lifetime.</summary>
+    public int Lane => LaneAndKey.Lane;
 
     /// <summary>The idempotency key.</summary>
-    public KeyRecord KeyRecord => (((int Lane, KeyRecord Key))More!).Key;
+    public KeyRecord KeyRecord => LaneAndKey.Key;
+
+    private (int Lane, KeyRecord Key) LaneAndKey => ((int, KeyRecord))More!;
 }
 
 /// <summary>

@@ -99,10 +99,11 @@ internal static class MoveEncoding
     {
         var ranges = new List<SlotRange>();
         var firstUnusedSlot = 0;
-        const int MaxRanges = (Slot.Count / 2) + 1; // Ranges never touch, so only the first range may have a gap of 0.
+        const int MaxRanges = (Slot.Count / 2) + 1;
         for (var count = reader.Int32(0, MaxRanges); count > 0; count--)
         {
-            var gap = reader.Int32(firstUnusedSlot == 0 ? 0 : 1, Slot.Count - 1);
+            var minGap = firstUnusedSlot == 0 ? 0 : 1; // Ranges never touch, so only the first range may have a gap of 0.
+            var gap = reader.Int32(minGap, Slot.Count - 1);
             var length = reader.Int32(1, Slot.Count);
             reader.Require(firstUnusedSlot + gap + length <= Slot.Count, "there are not so many slots");
             ranges.Add(SlotRange.Of(firstUnusedSlot + gap, firstUnusedSlot + gap + length - 1));
@@ -130,7 +131,8 @@ internal static class MoveEncoding
     {
         var set = reader.Set();
         var epochs = new uint[set.Count];
-        var (epoch, leftInRun) = (0u, 0);
+        var epoch = 0u;
+        var leftInRun = 0;
         for (var index = 0; index < epochs.Length; index++)
         {
             if (leftInRun == 0)

@@ -60,11 +60,14 @@ internal sealed class MoveRules(
 {
     private IEnumerable<Pause> _remainingWork = [];
 
+    private bool IsJoiningOrActive => ownership.State is ShardState.Joining or ShardState.Active;
+
     /// <summary>The last step's remaining work on the records, which may wait for the disk. It must finish before the next step.</summary>
     public IEnumerable<Pause> TakeRest()
     {
-        (var rest, _remainingWork) = (_remainingWork, []);
-        return rest;
+        var work = _remainingWork;
+        _remainingWork = [];
+        return work;
     }
 
     /// <summary>Applies a step, except for <see cref="TakeRest"/>.</summary>
@@ -74,22 +77,19 @@ internal sealed class MoveRules(
     /// <returns>False if it has no effect.</returns>
     public bool Apply(ShardLogEntry step, LogIndex index, ref long logTimeMs)
     {
-        var done = step switch
+        var hadEffect = step switch
         {
             ShardLogEntry.Begin s => Begin(s, index),
-            ShardLogEntry.Cancel s => Move(s.Move, OutgoingPhase.Copying) is { } move && End(move, OutgoingPhase.Cancelled),
-            ShardLogEntry.Freeze s => Move(s.Move, OutgoingPhase.Copying) is { } move && Freeze(move, index, logTimeMs),
-            ShardLogEntry.Cede s => Move(s.Move, OutgoingPhase.Frozen) is { } move && Cede(move),
-            ShardLogEntry.Unfreeze s => Move(s.Move, OutgoingPhase.Frozen) is { } move && End(move, OutgoingPhase.Cancelled),
-            // Close removes a move that has ended.
-            ShardLogEntry.Close s =>
-                ownership.OutgoingByBegin.TryGetValue(s.Move, out var move)
-                    && move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled
-                    && ownership.OutgoingByBegin.Remove(s.Move),
+            ShardLogEntry.Cancel s => Outgoing(s.Move, OutgoingPhase.Copying) is { } move && End(move, OutgoingPhase.Cancelled),
+            ShardLogEntry.Freeze s => Outgoing(s.Move, OutgoingPhase.Copying) is { } move && Freeze(move, index, logTimeMs),
+            ShardLogEntry.Cede s => Outgoing(s.Move, OutgoingPhase.Frozen) is { } move && Cede(move),
+            ShardLogEntry.Unfreeze s => Outgoing(s.Move, OutgoingPhase.Frozen) is { } move && End(move, OutgoingPhase.Cancelled),
+            ShardLogEntry.Close s => Close(s.Move),
             ShardLogEntry.Receive s => Receive(s),
             ShardLogEntry.Stage s => Stage(s, logTimeMs),
-            ShardLogEntry.Prepare s => Staged(s.Id, s.Attempt) is { Phase: IncomingPhase.Staging } move && Prepare(move),
-            ShardLogEntry.Accept s => Staged(s.Id, s.Attempt) is { Phase: IncomingPhase.Prepared } move && Accept(move, s, ref logTimeMs),
+            ShardLogEntry.Prepare s => Incoming(s.Id, s.Attempt) is { Phase: IncomingPhase.Staging } move && Prepare(move),
+            ShardLogEntry.Accept s =>
+                Incoming(s.Id, s.Attempt) is { Phase: IncomingPhase.Prepared } move && Accept(move, s, ref logTimeMs),
             ShardLogEntry.Abort s => Abort(s.Id),
             ShardLogEntry.Settle s => Settle(s),
             ShardLogEntry.Purge s => ownership.Purge.Step(s, store, expiry, out _remainingWork),
@@ -99,17 +99,16 @@ internal sealed class MoveRules(
             ShardLogEntry.SetQuotas s => SetQuotas(s.Table),
             ShardLogEntry.Yield s => Yield(s, index),
             ShardLogEntry.Bookmark s => KeepBookmark(s, index),
-            ShardLogEntry.SetInSync s => s.IsIn
-                ? ownership.OutOfSync.Remove(s.Node)
-                : ownership.NeedsAllInSync && ownership.OutOfSync.Add(s.Node),
+            ShardLogEntry.SetInSync { IsIn: true } s => ownership.OutOfSync.Remove(s.Node),
+            ShardLogEntry.SetInSync s => ownership.NeedsAllInSync && ownership.OutOfSync.Add(s.Node),
             _ => throw new InvalidOperationException($"The codec let {step.GetType().Name} through."),
         };
-        if (done)
+        if (hadEffect)
         {
             ownership.Changed();
         }
 
-        if (done && step is not (ShardLogEntry.Stage or ShardLogEntry.Purge))
+        if (hadEffect && step is not (ShardLogEntry.Stage or ShardLogEntry.Purge))
         {
             ownership.Recount();
             expiry.Held = ownership.Held;
@@ -121,7 +120,7 @@ internal sealed class MoveRules(
             DropJournalsOfEndedMoves();
         }
 
-        return done;
+        return hadEffect;
     }
 
     /// <summary>Sets the mode that follows a register epoch, as SetMode does.</summary>
@@ -167,7 +166,8 @@ internal sealed class MoveRules(
     public SessionKey? SessionKeyOf(WriteIdentity.InSession once, Slot slot)
     {
         var isOwn = once.Origin == default || once.Origin == ownership.Group;
-        if (isOwn && !(ownership.DepartureOf(slot) is { } left && once.Session.Index <= left.FrozenAt))
+        var predatesDeparture = isOwn && ownership.DepartureOf(slot) is { } departure && once.Session.Index <= departure.FrozenAt;
+        if (isOwn && !predatesDeparture)
         {
             return SessionKey.Own(once.Session);
         }
@@ -180,21 +180,19 @@ internal sealed class MoveRules(
     public static List<SlotSet> LineagesOf(Ownership ownership, SlotSet slots) =>
         [.. slots.Slots().GroupBy(s => (ownership.LineageOf(s), ownership.DepartureOf(s)?.FrozenAt ?? LogIndex.Zero)).Select(SlotSet.Of)];
 
-    // Move and Staged find the outgoing or incoming move that a step refers to. They return null if the step is outdated.
-    private OutgoingMove? Move(LogIndex begin, OutgoingPhase phase) =>
+    // These two methods find the move that a step refers to. They return null if the step is outdated.
+    private OutgoingMove? Outgoing(LogIndex begin, OutgoingPhase phase) =>
         ownership.OutgoingByBegin.TryGetValue(begin, out var move) && move.Phase == phase ? move : null;
 
-    private IncomingMove? Staged(MoveId id, MoveAttempt attempt) =>
+    private IncomingMove? Incoming(MoveId id, MoveAttempt attempt) =>
         ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided && move.Attempt == attempt ? move : null;
 
     private bool Begin(ShardLogEntry.Begin step, LogIndex index)
     {
-        if (step.Target == step.Source
-            || step.Slots.Count == 0
-            || ownership.OutgoingByBegin.Count >= Ownership.MaxMoves
-            || (ownership.Group != default && ownership.Group != step.Source)
-            || !ownership.Owns(step.Slots)
-            || ownership.Leaving.Overlaps(step.Slots.Slots))
+        var namesOtherGroup = ownership.Group != default && ownership.Group != step.Source;
+        var isMalformed = step.Target == step.Source || step.Slots.Count == 0 || namesOtherGroup;
+        var slotsAreFree = ownership.Owns(step.Slots) && !ownership.Leaving.Overlaps(step.Slots.Slots);
+        if (isMalformed || !slotsAreFree || ownership.OutgoingByBegin.Count >= Ownership.MaxMoves)
         {
             return false;
         }
@@ -208,7 +206,7 @@ internal sealed class MoveRules(
     {
         if (transactions.PartsIn(move.Slots.Slots).Any())
         {
-            return false;
+            return false; // A transaction has prepared writes in these slots, and those cannot move.
         }
 
         move.Phase = OutgoingPhase.Frozen;
@@ -228,7 +226,7 @@ internal sealed class MoveRules(
         return true;
     }
 
-    // A bookmark has no effect on the replicated state.
+    // A bookmark tells the next leader how far the copy has come. It changes no replicated state, so this always returns false.
     private bool KeepBookmark(ShardLogEntry.Bookmark step, LogIndex index)
     {
         if (ownership.OutgoingByBegin.GetValueOrDefault(step.Move) is { Slots.Count: > 0 } move)
@@ -295,6 +293,13 @@ internal sealed class MoveRules(
         return true;
     }
 
+    // Removes a move that has ended.
+    private bool Close(LogIndex begin)
+    {
+        var hasEnded = ownership.OutgoingByBegin.GetValueOrDefault(begin)?.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled;
+        return hasEnded && ownership.OutgoingByBegin.Remove(begin);
+    }
+
     private bool Receive(ShardLogEntry.Receive step)
     {
         if (ownership.IncomingById.TryGetValue(step.Id, out var move))
@@ -306,24 +311,22 @@ internal sealed class MoveRules(
         }
         else
         {
-            if (step.Id.Begin <= ownership.FloorOf(step.Id.Source)
-                || ownership.State is not (ShardState.Joining or ShardState.Active)
-                || ownership.IncomingById.Count >= Ownership.MaxMoves
-                || step.Slots.Count == 0
-                || !ownership.MayTake(step.Slots)
-                || ownership.Staged.Overlaps(step.Slots.Slots)
-                || ownership.Purge.Pending.Overlaps(step.Slots.Slots))
+            var isOver = step.Id.Begin <= ownership.FloorOf(step.Id.Source);
+            var takesMoves = IsJoiningOrActive && ownership.IncomingById.Count < Ownership.MaxMoves;
+            var slotsAreInUse = ownership.Staged.Overlaps(step.Slots.Slots) || ownership.Purge.Pending.Overlaps(step.Slots.Slots);
+            if (isOver || !takesMoves || slotsAreInUse || step.Slots.Count == 0 || !ownership.MayTake(step.Slots))
             {
                 return false;
             }
 
+            var slotsAreEmpty = step.Slots.Slots.Slots().All(slot => store.Counts.BytesOf(slot) == 0);
             move = new IncomingMove(step.Id, step.SourceShard)
             {
                 Phase = IncomingPhase.Staging,
                 Slots = step.Slots,
                 Lineages = step.Lineages,
                 Digests = new UInt128[step.Slots.Count],
-                HighestKey = step.Slots.Slots.Slots().All(slot => store.Counts.BytesOf(slot) == 0) ? [] : null,
+                HighestKey = slotsAreEmpty ? [] : null, // null: no bound for the stored keys is known
             };
             ownership.IncomingById.Add(step.Id, move);
         }
@@ -335,7 +338,7 @@ internal sealed class MoveRules(
 
     private bool Stage(ShardLogEntry.Stage step, long logTimeMs)
     {
-        if (Staged(step.Id, step.Attempt) is not { } move || step.Number != move.Chunks)
+        if (Incoming(step.Id, step.Attempt) is not { } move || step.Number != move.Chunks)
         {
             return false;
         }
@@ -354,7 +357,7 @@ internal sealed class MoveRules(
 
     private bool Prepare(IncomingMove move)
     {
-        if (ownership.State is not (ShardState.Joining or ShardState.Active))
+        if (!IsJoiningOrActive)
         {
             return false;
         }
@@ -371,11 +374,11 @@ internal sealed class MoveRules(
         }
 
         logTimeMs = lifetimes.Advance(logTimeMs, step.LogTimeMs);
-        var before = ownership.LastLineage;
+        var firstNewLineage = ownership.LastLineage + 1; // The move's lineages get consecutive numbers from this one on.
         ownership.Take(move.Slots, move.Lineages);
         foreach (var copy in move.Sessions)
         {
-            var key = new SessionKey(before + 1 + copy.Lineage, copy.Origin, copy.Id);
+            var key = new SessionKey(firstNewLineage + copy.Lineage, copy.Origin, copy.Id);
             var session = sessions.NewSession(key, copy.Terms, lifetimes.LastUseOf(copy, logTimeMs));
             session.MoveMark(copy.Mark);
             foreach (var result in copy.Results)
@@ -461,8 +464,8 @@ internal sealed class MoveRules(
             return false;
         }
 
-        var changes = ownership.Mode != mode;
-        if (changes && !ownership.NeedsAllInSync)
+        var isNewMode = ownership.Mode != mode;
+        if (isNewMode && !ownership.NeedsAllInSync)
         {
             // When mode sync or chain is left, the in-sync set is kept, because its members must still hold the entries proposed in that
             // mode. So the set is reset only by a later switch.
@@ -470,8 +473,7 @@ internal sealed class MoveRules(
         }
 
         ownership.Mode = mode;
-
-        return changes;
+        return isNewMode;
     }
 
     private bool SetQuotas(QuotaTable table)
@@ -484,7 +486,8 @@ internal sealed class MoveRules(
     private bool SetRing(ShardLogEntry.SetRing step)
     {
         var before = (ownership.RingVersion, ownership.IsPaused);
-        (ownership.RingVersion, ownership.IsPaused) = (Math.Max(ownership.RingVersion, step.Version), step.IsPaused);
+        ownership.RingVersion = Math.Max(ownership.RingVersion, step.Version);
+        ownership.IsPaused = step.IsPaused;
         return before != (ownership.RingVersion, ownership.IsPaused);
     }
 }

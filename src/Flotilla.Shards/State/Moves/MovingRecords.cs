@@ -87,6 +87,8 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
     public void Scanned(long bytes, byte[]? next)
     {
         AddedBytes = next is null ? 0 : Math.Max(0, AddedBytes - (bytes / 2));
+
+        // The digests are built during the first scan only. Unsent only moves forward, since sending may have resumed at a later key.
         if (Unscanned is not null)
         {
             Unscanned = next;
@@ -113,20 +115,22 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
         }
 
         var existed = store.TryGet(key, out var old);
-        var before = existed ? ItemDigest.OfRecord(key, old.Value.Span, old.Version, AtTarget(old.ExpiresAtMs)) : 0;
-        var after = version is null ? 0 : ItemDigest.OfRecord(key, value, version.Value, AtTarget(expiresAtMs));
-        _digestChangeSinceStart[index] += after - before;
+        var oldDigest = existed ? ItemDigest.OfRecord(key, old.Value.Span, old.Version, AtTarget(old.ExpiresAtMs)) : 0;
+        var newDigest = version is null ? 0 : ItemDigest.OfRecord(key, value, version.Value, AtTarget(expiresAtMs));
+        _digestChangeSinceStart[index] += newDigest - oldDigest;
         if (Unscanned is null || key.SequenceCompareTo(Unscanned) < 0)
         {
-            Digests[index] += after - before;
+            Digests[index] += newDigest - oldDigest;
         }
 
         if (version is not null && IsAhead(slot, key))
         {
+            // The scan will send the new record when it gets there.
             AddedBytes += existed ? value.Length - old.Value.Length : key.Length + value.Length;
         }
         else if (!_changed.TryGet(key, out var earlierChange))
         {
+            // This is the first change of the key since a round has taken or sent it.
             _changed.Put(key, [], old.Version, 0);
             ChangedBytes += key.Length + value.Length + BytesPerChange;
         }
@@ -141,6 +145,7 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
     /// <summary>Marks a key as changed because it was written before this attempt, so the target may have any version of it.</summary>
     public void NoteEarlier(ReadOnlySpan<byte> key) => _changed.Put(key, [], SomeVersion, 0);
 
+    /// <summary>Whether the running scan has yet to send the record of this key.</summary>
     public bool IsAhead(Slot slot, ReadOnlySpan<byte> key) =>
         Unsent is not null && _unsentSlots.Contains(slot) && key.SequenceCompareTo(Unsent) >= 0;
 

@@ -37,7 +37,8 @@ internal sealed class PurgeWalk
         var beginsNextWalk = Walking is null && step.Walk == Walk + 1 && step.From.IsEmpty && !Pending.IsEmpty;
         var continuesWalk = Walking is not null && step.Walk == Walk && step.From.Span.SequenceEqual(At);
         var isLast = step.To.IsEmpty;
-        if (!(beginsNextWalk || continuesWalk) || (!isLast && step.To.Span.SequenceCompareTo(step.From.Span) <= 0))
+        var advances = isLast || step.To.Span.SequenceCompareTo(step.From.Span) > 0;
+        if (!(beginsNextWalk || continuesWalk) || !advances)
         {
             return false;
         }
@@ -71,10 +72,10 @@ internal sealed class PurgeWalk
         var slots = Walking ?? Pending;
         var stepEnd = new StepEndFinder(slots, visits + 1); // The one further record is the first of the next step.
         var firstOnDisk = CursorOf(slots, store).VisitKnown(from, ref stepEnd);
-        removes = stepEnd.Hits;
+        removes = stepEnd.PurgedRecords;
         if (firstOnDisk is not null && firstOnDisk.AsSpan().SequenceEqual(from))
         {
-            return null;
+            return null; // Not even the first record of the step is in memory.
         }
 
         var walk = Walking is null ? Walk + 1 : Walk;
@@ -93,7 +94,7 @@ internal sealed class PurgeWalk
 
     private RecordCursor CursorOf(SlotSet slots, ChecksummedStore store)
     {
-        if (_openCursor is not { } reading || !ReferenceEquals(reading.Slots, slots))
+        if (_openCursor is not { } open || !ReferenceEquals(open.Slots, slots))
         {
             _openCursor = (slots, store.OpenCursor(slots, hasValues: false));
         }
@@ -116,7 +117,8 @@ internal sealed class PurgeWalk
                 expiry.Change(key, expiresAtMs, 0);
             }
 
-            if (firstOnDisk is null || (end is not null && firstOnDisk.AsSpan().SequenceCompareTo(end) >= 0))
+            var isPastEnd = firstOnDisk is not null && end is not null && firstOnDisk.AsSpan().SequenceCompareTo(end) >= 0;
+            if (firstOnDisk is null || isPastEnd)
             {
                 if (end is null)
                 {
@@ -151,15 +153,15 @@ internal sealed class PurgeWalk
         }
     }
 
-    // Visits up to `left` records. Key is the key of the last record, at which the step ends; null if there are fewer records. Hits counts
-    // the records before that key that belong to the purged slots.
+    // Visits up to `left` records. Key is the key of the last record, at which the step ends; null if there are fewer records.
+    // PurgedRecords counts the records before that key that belong to the purged slots.
     private struct StepEndFinder(SlotSet slots, int left) : IRecordVisitor
     {
         private int _left = left;
 
         public byte[]? Key { get; private set; }
 
-        public int Hits { get; private set; }
+        public int PurgedRecords { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
@@ -170,7 +172,7 @@ internal sealed class PurgeWalk
             }
             else if (slots.Contains(Slot.Of(key)))
             {
-                Hits++;
+                PurgedRecords++;
             }
 
             return _left > 0;

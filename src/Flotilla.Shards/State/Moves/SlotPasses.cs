@@ -94,7 +94,8 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
             {
                 Moving++;
                 MovingBytes += key.Length + value.Length;
-                if (records.Unscanned is not null)
+                var isFirstScan = records.Unscanned is not null;
+                if (isFirstScan)
                 {
                     records.Digests[index] += ItemDigest.OfRecord(key, value, version, records.AtTarget(expiresAtMs));
                 }
@@ -156,15 +157,15 @@ internal sealed class RecordChanges(MovingRecords records) : SlotPass
 internal sealed class KeyScan(KeyImage image, KeyImage? older, MovingRecords records) : SlotPass
 {
     private readonly List<KeyImage.Run> _runs = [.. image.Since(older)];
-    private int _run; // the index in _runs; a run is a range of keys in one page of the table
+    private int _runIndex; // A run is a range of keys in one page of the idempotency table.
     private int _keysDoneInRun;
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
-        for (; _run < _runs.Count; _run++, _keysDoneInRun = 0)
+        while (_runIndex < _runs.Count)
         {
-            var run = _runs[_run];
-            for (; run.From + _keysDoneInRun < run.To; _keysDoneInRun++)
+            var run = _runs[_runIndex];
+            while (run.From + _keysDoneInRun < run.To)
             {
                 if (visits == 0 || chunk.Length >= chunkBytes)
                 {
@@ -173,11 +174,17 @@ internal sealed class KeyScan(KeyImage image, KeyImage? older, MovingRecords rec
 
                 visits--;
                 var key = run.Page[run.From + _keysDoneInRun];
-                if (records.Indexes.IndexOf(key.Slot) >= 0)
+                var isMoving = records.Indexes.IndexOf(key.Slot) >= 0;
+                if (isMoving)
                 {
                     KeyRecordCodec.Write(chunk, run.Lane, key with { DueMs = records.AtTarget(key.DueMs) });
                 }
+
+                _keysDoneInRun++;
             }
+
+            _runIndex++;
+            _keysDoneInRun = 0;
         }
 
         return true;
@@ -187,15 +194,15 @@ internal sealed class KeyScan(KeyImage image, KeyImage? older, MovingRecords rec
 /// <summary>Drops the staged data of slots before they are sent whole.</summary>
 internal sealed class Resets(SlotSet slots) : SlotPass
 {
-    // The target needs time for every staged record of a slot that is reset.
-    private const int PerChunk = 64;
+    // A chunk has only a few resets, because the target must delete all staged records of each such slot while it applies the chunk.
+    private const int MaxResetsPerChunk = 64;
 
     private readonly Slot[] _slots = [.. slots.Slots()];
     private int _next;
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
-        for (var n = 0; n < PerChunk && _next < _slots.Length; n++, _next++)
+        for (var n = 0; n < MaxResetsPerChunk && _next < _slots.Length; n++, _next++)
         {
             Chunk.Reset(chunk, _slots[_next]);
         }
@@ -212,39 +219,42 @@ internal sealed class Resets(SlotSet slots) : SlotPass
 /// <summary>Sends the sessions from the time of the Freeze.</summary>
 internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotPass
 {
-    private int _session = -1; // -1 until the item that drops the sessions at the target is written
-    private int _result = -1; // -1 if the session itself comes next
+    private const int SessionItself = -1;
+
+    private bool _hasBegun;
+    private int _sessionIndex;
+    private int _resultIndex = SessionItself; // Each session is written before its results.
 
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
-        if (_session < 0)
+        if (!_hasBegun)
         {
-            Chunk.SessionsAnew(chunk);
-            _session = 0;
+            Chunk.SessionsAnew(chunk); // Makes the target drop the sessions of earlier attempts.
+            _hasBegun = true;
         }
 
-        while (_session < sessions.Count)
+        while (_sessionIndex < sessions.Count)
         {
             if (chunk.Length >= chunkBytes)
             {
                 return false;
             }
 
-            var session = sessions[_session];
-            if (_result < 0)
+            var session = sessions[_sessionIndex];
+            if (_resultIndex == SessionItself)
             {
                 Chunk.Session(chunk, session);
             }
             else
             {
-                Chunk.Result(chunk, session.Results[_result]);
+                Chunk.Result(chunk, session.Results[_resultIndex]);
             }
 
-            _result++;
-            if (_result == session.Results.Count)
+            _resultIndex++;
+            if (_resultIndex == session.Results.Count)
             {
-                _session++;
-                _result = -1;
+                _sessionIndex++;
+                _resultIndex = SessionItself;
             }
         }
 

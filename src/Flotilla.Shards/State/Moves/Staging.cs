@@ -9,6 +9,8 @@ namespace Flotilla.Shards.State.Moves;
 /// <para>Records go directly among the shard's other records, where they are invisible as long as the shard does not own their slot.
 /// Idempotency keys go directly into their table. So the Accept entry that completes the move copies no records, however many were staged.
 /// Only sessions are kept aside, in the <see cref="IncomingMove"/>.</para>
+/// <para>Data that is stored but not served yet is called <em>staged</em>. The move has a <em>digest</em> for each slot: the sum of the
+/// checksums of the slot's staged records, which must match the source's in the end.</para>
 /// </summary>
 internal sealed class Staging(
     IncomingMove move, ChecksummedStore store, ExpiryIndex expiry, StagedKeys staged, Lifetimes lifetimes, long logTimeMs)
@@ -21,7 +23,11 @@ internal sealed class Staging(
         foreach (var item in items)
         {
             // A Result belongs to the last Session before it. SessionsAnew drops all sessions, so no Result may follow it directly.
-            hasSession = item.Kind == ChunkItemKind.Session || (hasSession && item.Kind != ChunkItemKind.SessionsAnew);
+            if (item.Kind is ChunkItemKind.Session or ChunkItemKind.SessionsAnew)
+            {
+                hasSession = item.Kind == ChunkItemKind.Session;
+            }
+
             var fits = item.Kind switch
             {
                 ChunkItemKind.SessionsAnew => true,
@@ -42,20 +48,31 @@ internal sealed class Staging(
     /// <summary>Applies the items in order.</summary>
     public IEnumerable<Pause> Apply(List<ChunkItem> items)
     {
-        for (var at = 0; at < items.Count;)
+        var at = 0;
+        while (at < items.Count)
         {
-            // The items up to the next Reset are applied together, so that their records are fetched together. An empty run means that the
-            // current item is a Reset.
-            var run = items.Skip(at).TakeWhile(static item => item.Kind != ChunkItemKind.Reset).ToList();
-            foreach (var pause in run.Count == 0 ? Reset(items[at].Slot) : store.ForEach(run, KeyToFetch, Apply))
+            IEnumerable<Pause> work;
+            if (items[at].Kind == ChunkItemKind.Reset)
+            {
+                work = Reset(items[at].Slot);
+                at++;
+            }
+            else
+            {
+                // The items up to the next Reset are applied together, so that their records are fetched together.
+                var untilReset = items.Skip(at).TakeWhile(static item => item.Kind != ChunkItemKind.Reset).ToList();
+                work = store.ForEach(untilReset, KeyToFetch, Apply);
+                at += untilReset.Count;
+            }
+
+            foreach (var pause in work)
             {
                 yield return pause;
             }
-
-            at += Math.Max(1, run.Count);
         }
     }
 
+    // The key of the record that must be in memory before the item is applied; empty if none is needed.
     private ReadOnlyMemory<byte> KeyToFetch(ChunkItem item) => IsNew(item) ? default : item.Key;
 
     // Whether the key certainly has no record here, so that no disk lookup is needed. This is the usual case: the slots were empty when the
@@ -102,13 +119,13 @@ internal sealed class Staging(
         expiry.Change(key, 0, item.ExpiresAtMs);
         store.Cache?.Bypass(key);
         store.Insert(key, item.Value.Span, item.Version, item.ExpiresAtMs);
-        move.Digests[IndexOf(item.Slot)] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
+        move.Digests[DigestIndexOf(item.Slot)] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
     }
 
     private void Put(in ChunkItem item)
     {
         var key = item.Key.Span;
-        var index = IndexOf(item.Slot);
+        var index = DigestIndexOf(item.Slot);
         if (store.TryGet(key, out var old))
         {
             move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
@@ -128,7 +145,7 @@ internal sealed class Staging(
     {
         if (store.TryGet(key, out var old))
         {
-            var index = IndexOf(slot);
+            var index = DigestIndexOf(slot);
             move.Digests[index] -= ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs);
             expiry.Change(key, old.ExpiresAtMs, 0);
             store.Remove(key);
@@ -136,18 +153,27 @@ internal sealed class Staging(
         }
     }
 
+    // Removes all staged records of a slot, a few at a time.
     private IEnumerable<Pause> Reset(Slot slot)
     {
-        var index = IndexOf(slot);
-
-        // Removes the slot's staged records in batches. `keys` is the next batch, and there are three cases:
-        // - Empty: no staged record is left, and the loop ends.
-        // - Null: the batch must be read from the disk. The loop pauses, and then asks again from the same key.
-        // - Otherwise its records are removed. The next batch begins at the last key plus a zero byte, the smallest key after it.
-        for (byte[] from = []; staged.Next(move, slot, from) is var keys && keys is not [];)
+        var index = DigestIndexOf(slot);
+        byte[] from = [];
+        while (true)
         {
-            from = keys is null ? from : [.. keys[^1], 0];
-            foreach (var pause in keys is null ? [Pause.ForRecords] : store.ForEach(keys, static key => key, key => Remove(slot, key)))
+            var keys = staged.Next(move, slot, from);
+            if (keys is null)
+            {
+                yield return Pause.ForRecords; // The next keys are being read from the disk.
+                continue;
+            }
+
+            if (keys.Count == 0)
+            {
+                break;
+            }
+
+            from = [.. keys[^1], 0]; // The last key with a zero byte appended is the smallest key after it.
+            foreach (var pause in store.ForEach(keys, static key => key, key => Remove(slot, key)))
             {
                 yield return pause;
             }
@@ -159,5 +185,6 @@ internal sealed class Staging(
         }
     }
 
-    private int IndexOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
+    // The position of a slot among the slots of the move, which is also the index of its digest.
+    private int DigestIndexOf(Slot slot) => move.Slots.Slots.CountBelow(slot);
 }

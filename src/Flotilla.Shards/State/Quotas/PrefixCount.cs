@@ -57,12 +57,15 @@ internal sealed class PrefixCount(byte[] prefix)
         }
     }
 
-    /// <summary>Adds the records that the cursor has just passed, and moves the cursor to its next key, which is null at the end.</summary>
+    /// <summary>Adds the records that the scan has just passed, and moves the scan to its next key, which is null at the end.</summary>
     public void Advance(RecordCount passed, byte[]? nextKey)
     {
         _scanned = _scanned.Plus(passed);
         Hand = nextKey;
-        Total = nextKey is null ? _scanned : Total;
+        if (nextKey is null)
+        {
+            Total = _scanned;
+        }
     }
 
     /// <summary>Begins to count again, unless the prefix has the same slots as before.</summary>
@@ -75,9 +78,9 @@ internal sealed class PrefixCount(byte[] prefix)
         }
 
         // Until the new count has finished, the old total is scaled to the new number of slots, as an estimate.
-        var factor = (double)PartIn(after) / partBefore;
         if (partBefore > 0 && Total is { } total)
         {
+            var factor = (double)PartIn(after) / partBefore;
             Total = new RecordCount((long)(total.Keys * factor), Expiring: 0, (long)(total.Bytes * factor));
         }
         else
@@ -94,10 +97,11 @@ internal sealed class PrefixCount(byte[] prefix)
     {
         to.Byte((byte)((Total is null ? 0 : HasTotal) | (Hand is null ? 0 : HasScanPosition)));
         to.Bytes(Hand ?? []);
-        foreach (var number in (ReadOnlySpan<long>)[Total?.Keys ?? 0, Total?.Bytes ?? 0, _scanned.Keys, _scanned.Bytes, Evicted])
-        {
-            to.Int64(number);
-        }
+        to.Int64(Total?.Keys ?? 0);
+        to.Int64(Total?.Bytes ?? 0);
+        to.Int64(_scanned.Keys);
+        to.Int64(_scanned.Bytes);
+        to.Int64(Evicted);
     }
 
     public void Read(ref EncodedReader<MalformedImageException> from)

@@ -30,9 +30,9 @@ internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
 
     public PrefixPage Read(byte[] from)
     {
-        var page = new Visitor(prefix, store.Quotas.Slots);
-        var firstOnDisk = _cursor.VisitKnown(from, ref page);
-        return new PrefixPage(page.Records, page.Next ?? firstOnDisk, WaitsForDisk: firstOnDisk is not null);
+        var visitor = new Visitor(prefix, store.Quotas.Slots);
+        var firstOnDisk = _cursor.VisitKnown(from, ref visitor);
+        return new PrefixPage(visitor.Records, visitor.Next ?? firstOnDisk, WaitsForDisk: firstOnDisk is not null);
     }
 
     private struct Visitor(byte[] prefix, SlotSet slots) : IRecordVisitor
@@ -65,6 +65,7 @@ internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
 
             if (slots.Contains(Slot.Of(key)))
             {
+                // The cursor gives only the first bytes and the length of a value. A collection has its total size in those bytes.
                 var bytes = key.Length + Root.SizeOf(RecordSelection.HeadOf(value), RecordSelection.LengthOf(value));
                 Records.Add(new SizedRecord(key.ToArray(), version, bytes));
             }

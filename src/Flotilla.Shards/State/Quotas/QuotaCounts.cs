@@ -33,7 +33,7 @@ internal sealed class QuotaCounts
     public static RecordCount SizeOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
         new(1, 0, key.Length + Root.SizeOf(value, value.Length));
 
-    /// <summary>Takes over the log's table and slots. A prefix that stays keeps its count.</summary>
+    /// <summary>Adopts the shard's current quotas and slots. A quota whose prefix was already in the old table keeps its count.</summary>
     public void Follow(QuotaTable table, SlotSet slots)
     {
         if (ReferenceEquals(slots, Slots) && table == Table)
@@ -50,8 +50,9 @@ internal sealed class QuotaCounts
         if (table != Table)
         {
             // Builds one count for each quota of the new table, and reuses the count of a prefix that the old table had too.
-            var known = _counts.ToDictionary(static count => (ReadOnlyMemory<byte>)count.Prefix, SameBytes.Instance);
-            _counts = [.. Enumerable.Range(0, table.All.Count).Select(table.PrefixOf).Select(p => known.GetValueOrDefault(p) ?? new(p))];
+            var oldCounts = _counts.ToDictionary(static count => (ReadOnlyMemory<byte>)count.Prefix, SameBytes.Instance);
+            var prefixes = Enumerable.Range(0, table.All.Count).Select(table.PrefixOf);
+            _counts = [.. prefixes.Select(prefix => oldCounts.GetValueOrDefault(prefix) ?? new PrefixCount(prefix))];
             Table = table;
         }
 
@@ -84,15 +85,26 @@ internal sealed class QuotaCounts
     /// <summary>The usage of a quota, excluding nested quotas; null until the quota and those nested in it have been counted.</summary>
     public RecordCount? UseOf(int index)
     {
-        var use = _counts[index].Total;
+        if (_counts[index].Total is not { } use)
+        {
+            return null;
+        }
+
         // The table is sorted by prefix, so the nested quotas directly follow this one. Only the direct children are subtracted, because
         // their totals include the quotas nested in them.
         for (var inner = index + 1; inner < _counts.Length && Table.OuterOf(inner) >= index; inner++)
         {
-            if (Table.OuterOf(inner) == index)
+            if (Table.OuterOf(inner) != index)
             {
-                use = _counts[inner].Total is { } total ? use?.Minus(total) : null;
+                continue;
             }
+
+            if (_counts[inner].Total is not { } childTotal)
+            {
+                return null;
+            }
+
+            use = use.Minus(childTotal);
         }
 
         return use;
@@ -104,7 +116,7 @@ internal sealed class QuotaCounts
     /// </summary>
     public long ShareOf(int index)
     {
-        var product = Table.All[index].MaxBytes * _counts[index].PartIn(Slots);
-        return (product + Slot.Count - 1) / Slot.Count; // rounded up
+        var ownedSlots = _counts[index].PartIn(Slots); // With a hash tag, either all slots or none.
+        return ((Table.All[index].MaxBytes * ownedSlots) + Slot.Count - 1) / Slot.Count; // rounded up
     }
 }

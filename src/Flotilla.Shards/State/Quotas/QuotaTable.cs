@@ -30,7 +30,7 @@ public sealed class QuotaTable
         _outer = new int[All.Count];
         for (var i = 0; i < _outer.Length; i++)
         {
-            _outer[i] = Around(_prefixes[i], i - 1);
+            _outer[i] = LongestMatch(_prefixes[i], i - 1);
         }
     }
 
@@ -47,15 +47,24 @@ public sealed class QuotaTable
     public bool HasCaches { get; }
 
     /// <summary>The quota that counts for a key; null for none.</summary>
-    public Quota? Find(ReadOnlySpan<byte> key) => IndexOf(key) is not None and var index ? All[index] : null;
+    public Quota? Find(ReadOnlySpan<byte> key)
+    {
+        var index = IndexOf(key);
+        return index == None ? null : All[index];
+    }
 
     /// <summary>The index of the quota that counts for a key, or <see cref="None"/>.</summary>
     internal int IndexOf(ReadOnlySpan<byte> key)
     {
-        // A binary search for the first prefix that sorts after the key. Hidden keys, which are internal records, belong to no quota, so
-        // their search range is empty.
+        if (HiddenRange.Contains(key))
+        {
+            return None; // Hidden keys, which are internal records, belong to no quota.
+        }
+
+        // A binary search for the first prefix that sorts after the key.
         var low = 0;
-        for (var high = HiddenRange.Contains(key) ? 0 : _prefixes.Length; low < high;)
+        var high = _prefixes.Length;
+        while (low < high)
         {
             var middle = (low + high) / 2;
             if (key.SequenceCompareTo(_prefixes[middle]) >= 0)
@@ -68,7 +77,7 @@ public sealed class QuotaTable
             }
         }
 
-        return Around(key, low - 1);
+        return LongestMatch(key, low - 1);
     }
 
     /// <summary>The index of the quota that directly encloses this quota, or <see cref="None"/>.</summary>
@@ -93,14 +102,16 @@ public sealed class QuotaTable
     {
         var version = from.Varint(ulong.MaxValue);
         var quotas = new Quota[from.Int32(0, MaxQuotas)];
-        ReadOnlyMemory<byte> last = default;
+        ReadOnlyMemory<byte> previousPrefix = default;
         for (var i = 0; i < quotas.Length; i++)
         {
             var prefix = from.Bytes();
-            var isNext = i == 0 || prefix.Span.SequenceCompareTo(last.Span) > 0;
-            from.Require(isNext && System.Text.Unicode.Utf8.IsValid(prefix.Span), "the prefixes of quotas are no texts in order");
-            quotas[i] = new Quota(Encoding.UTF8.GetString(prefix.Span), (long)from.Varint(Quota.MostBytes), from.Int32(0, 1) == 1);
-            last = prefix;
+            var isInOrder = i == 0 || prefix.Span.SequenceCompareTo(previousPrefix.Span) > 0;
+            from.Require(isInOrder && System.Text.Unicode.Utf8.IsValid(prefix.Span), "the prefixes of quotas are no texts in order");
+            var maxBytes = (long)from.Varint(Quota.MostBytes);
+            var evicts = from.Int32(0, 1) == 1;
+            quotas[i] = new Quota(Encoding.UTF8.GetString(prefix.Span), maxBytes, evicts);
+            previousPrefix = prefix;
         }
 
         return new QuotaTable(version, quotas);
@@ -108,7 +119,7 @@ public sealed class QuotaTable
 
     // Finds the quota with the longest prefix that matches the key, or None. The search begins at `candidate`, the last quota that sorts at
     // or before the key. Any matching prefix is also a prefix of that quota's, so only the quotas that enclose it need to be tried.
-    private int Around(ReadOnlySpan<byte> key, int candidate)
+    private int LongestMatch(ReadOnlySpan<byte> key, int candidate)
     {
         while (candidate != None && !key.StartsWith(_prefixes[candidate]))
         {

@@ -11,8 +11,9 @@ namespace Flotilla.Shards.State.Quotas;
 /// passes them to the leader. Not part of the replicated state.
 /// </summary>
 /// <remarks>
-/// The leader stores no keys: a read stamps two cells, and the older of the two counts, as in a count-min sketch. So a record may appear
-/// more recently read than it was, but never less recently.
+/// The leader stores no keys, but an array of <em>cells</em>, as in a count-min sketch. A read writes its time into the two cells that its
+/// key hashes to, and a lookup takes the older of these two times. Keys share cells, so a record may appear more recently read
+/// than it was, but never less recently.
 /// </remarks>
 internal sealed class RecentReads(QuotaCounts quotas)
 {
@@ -39,19 +40,12 @@ internal sealed class RecentReads(QuotaCounts quotas)
         _now = now.Value;
 
         // Rounding up to a power of two can double the size, so only half of the memory is planned.
-        var affordable = maxBytes / sizeof(uint) / 2;
-        var planned = Math.Clamp(Math.Min(records * CellsPerRecord, affordable), MinCells, MaxCells);
-        var wanted = (int)BitOperations.RoundUpToPowerOf2((ulong)planned);
-        if (wanted > _cells.Length)
+        var affordableCells = maxBytes / sizeof(uint) / 2;
+        var plannedCells = Math.Clamp(Math.Min(records * CellsPerRecord, affordableCells), MinCells, MaxCells);
+        var cellCount = (int)BitOperations.RoundUpToPowerOf2((ulong)plannedCells);
+        if (cellCount > _cells.Length)
         {
-            // Each old cell is copied to all the new cells to which its hashes now map.
-            var cells = new uint[wanted];
-            for (var at = 0; IsKept && at < wanted; at += _cells.Length)
-            {
-                _cells.CopyTo(cells, at);
-            }
-
-            _cells = cells;
+            Grow(cellCount);
         }
     }
 
@@ -103,6 +97,21 @@ internal sealed class RecentReads(QuotaCounts quotas)
     {
         var hash = HashOf(key);
         return Math.Min(LogIndexIn(FirstCell(hash)), LogIndexIn(SecondCell(hash)));
+    }
+
+    // A hash selects its cell by its low bits. So the old cells are repeated over the new array, and each hash still finds its time.
+    private void Grow(int cellCount)
+    {
+        var cells = new uint[cellCount];
+        if (IsKept)
+        {
+            for (var at = 0; at < cellCount; at += _cells.Length)
+            {
+                _cells.CopyTo(cells, at);
+            }
+        }
+
+        _cells = cells;
     }
 
     private static uint HashOf(ReadOnlySpan<byte> key) => (uint)StableHash.Mix(Crc32C.Compute(0, key));

@@ -13,7 +13,7 @@ namespace Flotilla.Shards.State.Records;
 /// </summary>
 internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 {
-    private const int RetainedChanges = 64;
+    private const int MaxRetainedCapacity = 64;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _positionByKey = new(SameBytes.Instance);
     private readonly List<Change> _changes = [];
@@ -36,7 +36,8 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     public int Mark => _undo.Count;
 
     /// <summary>The changed keys that the store may have.</summary>
-    public IEnumerable<ReadOnlyMemory<byte>> StoredKeys => _changes.Where(static one => !one.IsNew).Select(static one => one.Key);
+    public IEnumerable<ReadOnlyMemory<byte>> StoredKeys =>
+        _changes.Where(static change => !change.IsNew).Select(static change => change.Key);
 
     /// <summary>The changes, in the order of their first writes.</summary>
     public IReadOnlyList<Change> All => _changes;
@@ -50,7 +51,10 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         var changed = new Dictionary<ReadOnlyMemory<byte>, bool>(SameBytes.Instance);
         foreach (var (index, before, _) in _undo.Skip(mark))
         {
-            if (_changes[index].Key is var key && !HiddenRange.Contains(key.Span) && !changed.ContainsKey(key))
+            var key = _changes[index].Key;
+
+            // Only the first change of a key shows the state before the savepoint. Internal records, such as pages, are left out.
+            if (!HiddenRange.Contains(key.Span) && !changed.ContainsKey(key))
             {
                 changed[key] = before is null ? TryFindStored(key, nowMs, out _) : before.Record is not null;
             }
@@ -59,10 +63,11 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return changed;
     }
 
-    /// <summary>The keys from one up to another that were written, in order. They may have been removed again.</summary>
+    /// <summary>The written keys in the range [from, end), in order. They may have been removed again.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> WrittenKeys(ReadOnlyMemory<byte> from, ReadOnlyMemory<byte> end)
     {
-        _sortedWrittenKeys ??= new(_changes.Where(static one => one.WasWritten).Select(static one => one.Key), BytewiseOrder.Instance);
+        _sortedWrittenKeys ??= new(
+            _changes.Where(static change => change.WasWritten).Select(static change => change.Key), BytewiseOrder.Instance);
         return _sortedWrittenKeys.GetViewBetween(from, end).Where(key => !key.Span.SequenceEqual(end.Span) && Has(key));
     }
 
@@ -92,8 +97,9 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         if (!wasChangedBefore)
         {
             // The key's first change is appended. Assigning to `index` stores its position in the dictionary.
-            _undo.Add((index = Count, null, Bytes));
-            _changes.Add(new Change(key, record, record is not null, isNew) { PageBytes = pageBytes });
+            index = Count;
+            _undo.Add((index, null, Bytes));
+            _changes.Add(new Change(key, record, WasWritten: record is not null, isNew) { PageBytes = pageBytes });
             Bytes += _changes[^1].Bytes;
             return;
         }
@@ -111,10 +117,11 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
     public void Undo(int mark)
     {
-        // Each turn reverts the newest item of the undo log, and then removes that item.
-        for (; _undo.Count > mark; _undo.RemoveAt(_undo.Count - 1))
+        while (_undo.Count > mark)
         {
-            (var index, var before, Bytes) = _undo[^1];
+            var (index, before, bytesBefore) = _undo[^1];
+            _undo.RemoveAt(_undo.Count - 1);
+            Bytes = bytesBefore;
             if (before is { } change)
             {
                 _changes[index] = change;
@@ -155,7 +162,8 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, List<ReadOnlyMemory<byte>> stored, long nowMs)
     {
         var keys = stored.FindAll(key => !_positionByKey.ContainsKey(key) && TryFind(key, nowMs, out _));
-        keys.AddRange(_changes.Where(one => one.Record is not null && one.Key.Span.StartsWith(prefix.Span)).Select(static one => one.Key));
+        var written = _changes.Where(change => change.Record is not null && change.Key.Span.StartsWith(prefix.Span));
+        keys.AddRange(written.Select(static change => change.Key));
         keys.Sort(BytewiseOrder.Instance);
         return keys;
     }
@@ -177,7 +185,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         _sortedWrittenKeys = null;
         Events.Clear();
         Bytes = 0;
-        if (_changes.Capacity > RetainedChanges)
+        if (_changes.Capacity > MaxRetainedCapacity)
         {
             _positionByKey.TrimExcess();
             _changes.TrimExcess();
@@ -216,7 +224,8 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
             keys?.Add(key.ToArray());
-            (_records, _bytes) = (_records + 1, _bytes + key.Length + value.Length);
+            _records++;
+            _bytes += key.Length + value.Length;
             return Fits;
         }
     }

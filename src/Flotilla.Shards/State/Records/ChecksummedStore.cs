@@ -15,7 +15,8 @@ namespace Flotilla.Shards.State.Records;
 /// is stored.
 /// <para>Because every write passes through this class, it also updates the counts for slots and quotas, and notifies slot moves, waiting
 /// scans and blocked clients. If the underlying store is a cache in front of the disk, a record must be <em>fetched</em> into memory before
-/// it is used. <em>Hidden</em> records are internal ones, such as the pages of large collections.</para>
+/// it is used. <em>Hidden</em> records are internal ones, such as the pages of large collections. A <em>deferred</em> record was
+/// written, but is still buffered here (<see cref="PutDeferred"/>).</para>
 /// </summary>
 /// <remarks>
 /// Snapshots contain the checksum, and releases compare theirs. So it is a format: if an entry gives another checksum than before, even
@@ -117,13 +118,13 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
     }
 
-    /// <summary>Passes items to an action in order, each once its record is in memory.</summary>
+    /// <summary>Passes items to an action in order, each once its record is in memory. An empty key needs no record.</summary>
     public IEnumerable<Pause> ForEach<T>(IEnumerable<T> items, Func<T, ReadOnlyMemory<byte>> keyOf, Action<T> action)
     {
-        foreach (var some in items.Chunk(FetchedTogether))
+        foreach (var group in items.Chunk(FetchedTogether))
         {
-            Prefetch(some.Select(keyOf));
-            foreach (var item in some)
+            Prefetch(group.Select(keyOf));
+            foreach (var item in group)
             {
                 while (keyOf(item) is { IsEmpty: false } key && !Fetch(key.Span))
                 {
@@ -138,7 +139,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>Updates the checksum once an entry is completely applied.</summary>
     /// <param name="entry">The entry.</param>
     /// <param name="logTimeMs">The log time after the entry.</param>
-    /// <param name="counts">Whether the log has reached the format level of checksums.</param>
+    /// <param name="counts">Whether the entry counts towards the checksum: false below the format level of checksums.</param>
     public void EndEntry(in Entry entry, long logTimeMs, bool counts)
     {
         if (counts)
@@ -212,9 +213,11 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             if (Cache is { } cache && HiddenKeys.Is(HiddenKind.Page, key.Span))
             {
                 // Rewrite keeps only the last value of a page in memory for the next checkpoint, however often the page changes.
-                var (count, bytes) = (cache.Count, cache.Bytes);
+                var countBefore = cache.Count;
+                var bytesBefore = cache.Bytes;
                 cache.Rewrite(key.Span, value, version, expiresAtMs);
-                Counts.Add(Slot.Of(key.Span), key.Span, new RecordCount(cache.Count - count, Expiring: 0, cache.Bytes - bytes));
+                var growth = new RecordCount(cache.Count - countBefore, Expiring: 0, cache.Bytes - bytesBefore);
+                Counts.Add(Slot.Of(key.Span), key.Span, growth);
             }
             else
             {
@@ -232,18 +235,19 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         NotifyMoves(key, [], version: null, 0);
         Listener?.Note(key);
-        var change = DigestOfRemoval(key);
-        var before = BeginChange(key, [], default);
+        var removalHash = DigestOfRemoval(key);
+        var before = BeginChange(key, [], next: default);
         var wasDeferred = DropDeferred(key);
         var wasStored = store.Remove(key);
         var existed = wasDeferred || wasStored;
         EndChange(before);
-        _changesHash += existed ? change : 0;
+        _changesHash += existed ? removalHash : 0;
         return existed;
     }
 
     /// <summary>
-    /// Removes a record of a slot that is not served here, which a cursor has just shown. It has the effect of <see cref="Remove"/>.
+    /// Like <see cref="Remove"/>, for a record in a slot that is not served here. The caller has just seen the record's size and expiry
+    /// time through a cursor, so the record need not be fetched.
     /// </summary>
     public void Purge(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
     {
@@ -254,7 +258,8 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
 
         Listener?.Note(key);
-        Counts.Add(Slot.Of(key), key, new RecordCount(-1, expiresAtMs == 0 ? 0 : -1, -(key.Length + valueBytes)));
+        var removal = new RecordCount(Keys: -1, Expiring: expiresAtMs == 0 ? 0 : -1, Bytes: -(key.Length + valueBytes));
+        Counts.Add(Slot.Of(key), key, removal);
         cache.RemoveUnread(key, valueBytes);
         _changesHash += DigestOfRemoval(key);
     }
@@ -299,9 +304,11 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         return store;
     }
 
-    // Updates the counts for a record that is about to change. Redis databases and hidden records also count expiries, so they need the old
-    // record, and are counted here; the result is then null. For other keys, the result is the store's totals before the change, from which
-    // EndChange computes the difference without a lookup.
+    // BeginChange and EndChange surround each change of the store, and update the counts in one of two ways:
+    // - For an ordinary key, BeginChange returns the store's totals, and EndChange counts how they have changed. This needs no lookup.
+    // - For Redis databases and hidden records, expiries are counted too, which needs the old record. BeginChange looks it up, counts the
+    //   change itself, and returns null, so that EndChange does nothing.
+    // `next` is the count of the new record, or zero for a removal.
     private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, RecordCount next)
     {
         if (Quotas.Any)

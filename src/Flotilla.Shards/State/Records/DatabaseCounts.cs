@@ -26,8 +26,8 @@ internal sealed class DatabaseCounts
     /// <summary>The most databases of a shard in status documents and reports.</summary>
     public const int MaxShown = 64;
 
-    private readonly Dictionary<string, (Slot Slot, RecordCount Count)> _byName = new(StringComparer.Ordinal);
-    private readonly Dictionary<Slot, RecordCount> _shared = [];
+    private readonly Dictionary<string, (Slot Slot, RecordCount Count)> _ownCounts = new(StringComparer.Ordinal);
+    private readonly Dictionary<Slot, RecordCount> _sharedCounts = [];
 
     /// <summary>The records of all databases, also in slots that the shard does not own.</summary>
     public RecordCount Total { get; private set; }
@@ -39,7 +39,7 @@ internal sealed class DatabaseCounts
         {
             Span<char> name = stackalloc char[bytes.Length];
             Encoding.ASCII.GetChars(bytes, name);
-            var usesOwnCount = _byName.GetAlternateLookup<ReadOnlySpan<char>>().ContainsKey(name) || MayGetOwnCount(slot, name);
+            var usesOwnCount = _ownCounts.GetAlternateLookup<ReadOnlySpan<char>>().ContainsKey(name) || MayGetOwnCount(slot, name);
             AddTo(slot, usesOwnCount ? name : [], change);
         }
     }
@@ -48,25 +48,33 @@ internal sealed class DatabaseCounts
     public long? KeysOf(ReadOnlySpan<byte> prefix)
     {
         var name = Encoding.ASCII.GetString(NameIn(prefix));
-        if (_byName.TryGetValue(name, out var own))
+        if (_ownCounts.TryGetValue(name, out var own))
         {
             return own.Count.Keys;
         }
 
-        var mayBeInSharedCount = !IsNumbered(name) && _shared.ContainsKey(Slot.Of(prefix));
+        var mayBeInSharedCount = !IsNumbered(name) && _sharedCounts.ContainsKey(Slot.Of(prefix));
         return mayBeInSharedCount ? null : 0;
     }
 
     /// <summary>The records of all databases in some slots.</summary>
-    public long KeysIn(SlotSet slots) => All.Where(one => slots.Contains(one.Slot)).Sum(static one => one.Count.Keys);
+    public long KeysIn(SlotSet slots) =>
+        All.Where(database => slots.Contains(database.Slot)).Sum(static database => database.Count.Keys);
 
     /// <summary>The numbered databases in some slots, and the largest others.</summary>
-    public DatabaseSize[] Shown(SlotSet slots) => _byName.Count == 0 ? [] :
-    [
-        .. _byName.Where(one => one.Value.Count.Keys > 0 && slots.Contains(one.Value.Slot))
-            .Select(static one => new DatabaseSize(one.Key, one.Value.Count))
-            .OrderByDescending(static one => (IsNumbered(one.Name), one.Count.Bytes)).Take(MaxShown),
-    ];
+    public DatabaseSize[] Shown(SlotSet slots)
+    {
+        if (_ownCounts.Count == 0)
+        {
+            return [];
+        }
+
+        var sizes = _ownCounts
+            .Where(database => database.Value.Count.Keys > 0 && slots.Contains(database.Value.Slot))
+            .Select(static database => new DatabaseSize(database.Key, database.Value.Count));
+        var numberedFirst = sizes.OrderByDescending(static size => IsNumbered(size.Name)).ThenByDescending(static size => size.Count.Bytes);
+        return [.. numberedFirst.Take(MaxShown)];
+    }
 
     /// <summary>Encodes all counts for a checkpoint (<c>Head</c>).</summary>
     public void Write(EncodedWriter to)
@@ -86,24 +94,32 @@ internal sealed class DatabaseCounts
     {
         while (from.Remaining > 0)
         {
-            AddTo(
-                new Slot((ushort)from.Varint(Slot.Count - 1)), Encoding.ASCII.GetString(from.Bytes().Span),
-                new RecordCount((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue)));
+            var slot = new Slot((ushort)from.Varint(Slot.Count - 1));
+            var name = Encoding.ASCII.GetString(from.Bytes().Span);
+            var keys = (long)from.Varint(long.MaxValue);
+            var expiring = (long)from.Varint(long.MaxValue);
+            var bytes = (long)from.Varint(long.MaxValue);
+            AddTo(slot, name, new RecordCount(keys, expiring, bytes));
         }
     }
 
+    // All counts. The shared count of a slot has an empty name.
     private IEnumerable<(string Name, Slot Slot, RecordCount Count)> All =>
-        _byName.Select(static one => (one.Key, one.Value.Slot, one.Value.Count))
-            .Concat(_shared.Select(static one => ("", one.Key, one.Value)));
+        _ownCounts.Select(static database => (database.Key, database.Value.Slot, database.Value.Count))
+            .Concat(_sharedCounts.Select(static database => ("", database.Key, database.Value)));
 
     // The database's name, which stands between the marker and the closing brace of the key's prefix; empty if the key is in no database.
-    private static ReadOnlySpan<byte> NameIn(ReadOnlySpan<byte> key) =>
-        RedisDatabase.PrefixLength(key) is > 0 and var length ? key[RedisDatabase.Mark.Length..(length - 1)] : [];
+    private static ReadOnlySpan<byte> NameIn(ReadOnlySpan<byte> key)
+    {
+        var prefixLength = RedisDatabase.PrefixLength(key);
+        return prefixLength > 0 ? key[RedisDatabase.Mark.Length..(prefixLength - 1)] : [];
+    }
 
+    // Whether the name is "1" to "9", or "10" to "15".
     private static bool IsNumbered(ReadOnlySpan<char> name) => name is [>= '1' and <= '9'] or ['1', >= '0' and <= '5'];
 
     private bool MayGetOwnCount(Slot slot, ReadOnlySpan<char> name) =>
-        IsNumbered(name) || (_byName.Count < MaxCounted && !_shared.ContainsKey(slot));
+        IsNumbered(name) || (_ownCounts.Count < MaxCounted && !_sharedCounts.ContainsKey(slot));
 
     // An empty name means the shared count of the slot.
     private void AddTo(Slot slot, ReadOnlySpan<char> name, RecordCount change)
@@ -111,17 +127,17 @@ internal sealed class DatabaseCounts
         Total = Total.Plus(change);
         if (name.IsEmpty)
         {
-            var shared = _shared.GetValueOrDefault(slot).Plus(change);
-            _shared[slot] = shared;
+            var shared = _sharedCounts.GetValueOrDefault(slot).Plus(change);
+            _sharedCounts[slot] = shared;
             if (shared == default)
             {
-                _shared.Remove(slot);
+                _sharedCounts.Remove(slot);
             }
 
             return;
         }
 
-        var byName = _byName.GetAlternateLookup<ReadOnlySpan<char>>();
+        var byName = _ownCounts.GetAlternateLookup<ReadOnlySpan<char>>();
         ref var own = ref CollectionsMarshal.GetValueRefOrAddDefault(byName, name, out _);
         own = (slot, own.Count.Plus(change));
         if (own.Count == default)

@@ -13,11 +13,12 @@ namespace Flotilla.Shards.State.Records;
 /// to live would leave many entries.
 /// </summary>
 /// <remarks>
-/// Keys of <see cref="Held"/> slots must not expire. When such a key falls due, it is <em>skipped</em>, so that it does not block the
-/// keys behind it. When a slot is released, the search begins again. Skipping has no visible effect: the next key taken is always the
-/// first that is due and not held. So an index that was just opened gives the same keys.
+/// Some keys must not expire for now: those in <see cref="Held"/> slots, which are moving between shards, and those that are locked
+/// (<see cref="IsLocked"/>). When such a key falls due, the search for the next key <em>skips</em> it, so that it does not block the keys
+/// behind it. When a slot or a lock is released, the search starts again from the first entry. So the next key taken is always the first
+/// that is due and allowed to expire, and a replica that has just opened its index takes the same keys.
 /// </remarks>
-/// <param name="entries">Each is an expiry time, 8 bytes big-endian, and a record's key.</param>
+/// <param name="entries">The sorted index, which may be partly on disk. An entry is an expiry time (8 bytes, big-endian) and a key.</param>
 internal sealed class ExpiryIndex(IKeyIndex entries)
 {
     /// <summary>The longest key that fits into the indexes, in bytes.</summary>
@@ -25,11 +26,16 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
 
     private const int MaxStackBytes = 256;
 
-    private static readonly byte[] End = [byte.MaxValue]; // sorts after all entries
+    private static readonly byte[] AfterAllEntries = [byte.MaxValue];
 
-    private byte[] _from = []; // The search for the next key starts here. All lower entries have been skipped.
-    private bool _isFromExact; // _from is the next entry itself, or End. If false, _from is only a lower bound, and FindFirst must search.
-    private long _skippedMs; // the latest expiry time of an entry that was skipped because its slot is held; 0 for none
+    // The search for the next key starts here. All lower entries have been skipped.
+    private byte[] _position = [];
+
+    // True if _position is the next entry itself, or AfterAllEntries. False if it is only a lower bound, so that FindFirst must search.
+    private bool _isPositionExact;
+
+    // The latest expiry time of an entry that was skipped because its slot is held; 0 for none.
+    private long _latestSkippedMs;
     private bool _hasSkippedLocked;
 
     /// <summary>Whether a transaction or a script holds a key. Such a key is skipped too, until <see cref="Unlocked"/>.</summary>
@@ -45,9 +51,9 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         set
         {
             // If a slot is released, keys of it may have been skipped. So the search starts again from the beginning.
-            if (_skippedMs > 0 && !field.Except(value).IsEmpty)
+            if (_latestSkippedMs > 0 && !field.Except(value).IsEmpty)
             {
-                (_from, _isFromExact, _skippedMs) = ([], false, 0);
+                RestartSearch();
             }
 
             field = value;
@@ -55,13 +61,15 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     } = SlotSet.Empty;
 
     /// <summary>
-    /// The log time at which the first key expires, without skipped ones. <see cref="long.MaxValue"/> if there is none, and while it must
-    /// come from the disk.
+    /// The log time at which the next key expires, not counting skipped keys. <see cref="long.MaxValue"/> if there is no such key, and
+    /// while the next entry is being read from the disk.
     /// </summary>
-    public long NextMs => FindFirst() && _from != End ? BinaryPrimitives.ReadInt64BigEndian(_from) : long.MaxValue;
+    public long NextMs => FindFirst() && !IsAtEnd ? BinaryPrimitives.ReadInt64BigEndian(_position) : long.MaxValue;
 
-    /// <summary>False if certainly no key is left to take at this log time.</summary>
-    public bool MayBeDue(long logTimeMs) => !FindFirst() || (_from != End && NextMs <= logTimeMs);
+    private bool IsAtEnd => _position == AfterAllEntries;
+
+    /// <summary>Whether a key is due at this log time. Also true while that is unknown, because the next entry is on the disk.</summary>
+    public bool MayBeDue(long logTimeMs) => !FindFirst() || (!IsAtEnd && NextMs <= logTimeMs);
 
     /// <summary>Changes a key's expiry time; 0 means "never" or "no record". The key is copied if it is kept.</summary>
     public void Change(ReadOnlySpan<byte> key, long oldMs, long newMs)
@@ -78,7 +86,10 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         {
             BinaryPrimitives.WriteInt64BigEndian(entry, oldMs);
             entries.Delete(entry);
-            _isFromExact &= !entry.SequenceEqual(_from);
+            if (entry.SequenceEqual(_position))
+            {
+                _isPositionExact = false; // The next entry is gone, so its successor must be searched.
+            }
         }
 
         if (newMs != 0)
@@ -87,9 +98,10 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
             entries.Add(entry);
 
             // An entry before the search position becomes the next one, unless it lies among the skipped entries and would be skipped too.
-            if (entry.SequenceCompareTo(_from) < 0 && !(newMs <= _skippedMs && Held.Contains(Slot.Of(key))))
+            if (entry.SequenceCompareTo(_position) < 0 && !BelongsToSkipped(key, newMs))
             {
-                (_from, _isFromExact) = (entry.ToArray(), true);
+                _position = entry.ToArray();
+                _isPositionExact = true;
             }
         }
     }
@@ -105,25 +117,30 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     public List<byte[]> Take(long logTimeMs, int limit)
     {
         var keys = new List<byte[]>();
-        while (keys.Count < limit && !HiddenKeys.Is(HiddenKind.Garbage, keys.LastOrDefault()) && FindFirst() && MayBeDue(logTimeMs))
+        while (keys.Count < limit && HasDueEntryInMemory(logTimeMs))
         {
-            var key = _from[sizeof(long)..];
+            var key = _position[sizeof(long)..];
             if (IsLocked(key))
             {
                 _hasSkippedLocked = true;
             }
-            else if (Held.IsEmpty || !Held.Contains(Slot.Of(key)))
+            else if (!Held.IsEmpty && Held.Contains(Slot.Of(key)))
             {
-                entries.Delete(_from);
-                keys.Add(key);
+                _latestSkippedMs = Math.Max(_latestSkippedMs, NextMs);
             }
             else
             {
-                _skippedMs = Math.Max(_skippedMs, NextMs);
+                entries.Delete(_position);
+                keys.Add(key);
             }
 
             // The entry with a zero byte appended is the smallest possible entry after it.
-            (_from, _isFromExact) = ([.. _from, 0], false);
+            _position = [.. _position, 0];
+            _isPositionExact = false;
+            if (HiddenKeys.Is(HiddenKind.Garbage, keys.LastOrDefault()))
+            {
+                break;
+            }
         }
 
         return keys;
@@ -134,22 +151,44 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     {
         if (_hasSkippedLocked)
         {
-            (_from, _isFromExact, _skippedMs, _hasSkippedLocked) = ([], false, 0, false);
+            RestartSearch();
+            _hasSkippedLocked = false;
         }
     }
 
     /// <summary>
-    /// Makes <see cref="NextMs"/> exact. False if it has requested entries from the disk. It moves the search position to the next entry.
+    /// Moves the search position to the next entry, which makes <see cref="NextMs"/> exact. False if that entry had to be requested from
+    /// the disk.
     /// </summary>
     public bool FindFirst()
     {
-        if (!_isFromExact)
+        if (_isPositionExact)
         {
-            var first = new KeysOf(1);
-            var firstOnDisk = entries.Count == 0 ? null : entries.VisitKnown([], _from, ref first);
-            (_from, _isFromExact) = (firstOnDisk ?? first.Keys.FirstOrDefault(End), firstOnDisk is null);
+            return true;
         }
 
-        return _isFromExact;
+        var found = new KeysOf(1);
+        var firstOnDisk = entries.Count == 0 ? null : entries.VisitKnown([], _position, ref found);
+        if (firstOnDisk is not null)
+        {
+            _position = firstOnDisk;
+            return false;
+        }
+
+        _position = found.Keys.FirstOrDefault(AfterAllEntries);
+        _isPositionExact = true;
+        return true;
+    }
+
+    private bool HasDueEntryInMemory(long logTimeMs) => FindFirst() && MayBeDue(logTimeMs);
+
+    private bool BelongsToSkipped(ReadOnlySpan<byte> key, long expiresAtMs) =>
+        expiresAtMs <= _latestSkippedMs && Held.Contains(Slot.Of(key));
+
+    private void RestartSearch()
+    {
+        _position = [];
+        _isPositionExact = false;
+        _latestSkippedMs = 0;
     }
 }

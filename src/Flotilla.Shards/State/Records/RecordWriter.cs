@@ -29,9 +29,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 {
     private ChecksummedStore Store => machine.Store;
 
-    private LogIndex Entry => machine.LastApplied.Next;
+    private LogIndex CurrentEntry => machine.LastApplied.Next;
 
-    private WriteOrigin PlainOrigin => new(machine.LogTimeMs, IsRedis: false);
+    private WriteOrigin NonRedisOrigin => new(machine.LogTimeMs, IsRedis: false);
 
     public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record) =>
         Store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
@@ -40,9 +40,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     public long ExpiryOf(ReadOnlyMemory<byte> key) =>
         machine.Expiry.Count > 0 && Store.TryGet(key.Span, out var record) ? record.ExpiresAtMs : 0;
 
-    public void Put(in Record record, long oldExpiryMs) => Put(in record, oldExpiryMs, PlainOrigin);
+    public void Put(in Record record, long oldExpiryMs) => Put(in record, oldExpiryMs, NonRedisOrigin);
 
-    public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, PlainOrigin);
+    public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, NonRedisOrigin);
 
     /// <summary>Writes one change of a batch that has succeeded.</summary>
     public void Write(ChangeSet.Change change, Version version, WriteOrigin origin)
@@ -62,7 +62,8 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
         else if (change.WasWritten)
         {
-            machine.MissingKeys.Note(key.Span, version, Entry);
+            // The batch created the key and removed it again. Nothing is stored, but a WATCH of the key must still notice the write.
+            machine.MissingKeys.Note(key.Span, version, CurrentEntry);
         }
     }
 
@@ -70,7 +71,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     public void Expire(byte[] key)
     {
         Version? version = !HiddenRange.Contains(key) && Store.TryGet(key, out var record) ? record.Version : null;
-        Remove(key, version, ShardEventKind.Expire, PlainOrigin);
+        Remove(key, version, ShardEventKind.Expire, NonRedisOrigin);
         if (version is not null)
         {
             machine.KeyEvents?.Add(KeyEventKinds.Expired, "expired", key);
@@ -82,7 +83,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     {
         machine.Guards.NoteWrite(key);
         machine.KeyEvents?.Add(KeyEventKinds.Evicted, "evicted", key);
-        Remove(key, old.Version, ShardEventKind.Delete, PlainOrigin);
+        Remove(key, old.Version, ShardEventKind.Delete, NonRedisOrigin);
         machine.Expiry.Change(key, old.ExpiresAtMs, 0);
     }
 
@@ -127,7 +128,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
         else
         {
-            value = Detached(value);
+            value = CopyUnlessFillsBuffer(value);
             Store.PutKept(key.Span, value, version, expiryMs);
             machine.Events?.AddPut(key.Span, value, version);
         }
@@ -163,9 +164,16 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     // The value is a slice of a payload or an item, which never change. A long value that takes up most of that buffer is kept without a
     // copy. Other values are copied, so that they don't keep the whole buffer in memory.
-    private static ReadOnlyMemory<byte> Detached(ReadOnlyMemory<byte> value) =>
-        MemoryMarshal.TryGetArray(value, out var within) && within.Array!.Length - value.Length <= value.Length / 8
-            ? value : value.ToArray();
+    private static ReadOnlyMemory<byte> CopyUnlessFillsBuffer(ReadOnlyMemory<byte> value)
+    {
+        if (!MemoryMarshal.TryGetArray(value, out var buffer))
+        {
+            return value.ToArray();
+        }
+
+        var wastedBytes = buffer.Array!.Length - value.Length;
+        return wastedBytes <= value.Length / 8 ? value : value.ToArray();
+    }
 
     private void Delete(ReadOnlySpan<byte> key, in Record old, WriteOrigin origin)
     {
@@ -188,8 +196,8 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         machine.Removals.Note(key, machine.Epochs.State.ModeEpoch);
         if (visibleVersion is { } version)
         {
-            machine.RemovalMarks.Note(key, Entry);
-            machine.MissingKeys.Note(key, version, Entry);
+            machine.RemovalMarks.Note(key, CurrentEntry);
+            machine.MissingKeys.Note(key, version, CurrentEntry);
             machine.Events?.Add(cause, key, [], version);
         }
     }
@@ -204,7 +212,8 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
         // The old expiry time is looked up only if there can be one: a new record has none, and pages never expire.
         var isPage = HiddenKeys.Is(HiddenKind.Page, key);
-        machine.Expiry.Change(key, !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0, record?.ExpiresAtMs ?? 0);
+        var oldExpiryMs = !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0;
+        machine.Expiry.Change(key, oldExpiryMs, record?.ExpiresAtMs ?? 0);
         if (isPage && record is { } page)
         {
             Store.PutDeferred(in page);
@@ -228,15 +237,21 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             return;
         }
 
-        // Redis commands drop the pages of the records that they see, since RENAME keeps them.
+        // A Redis command decides itself whether to drop the pages, because RENAME must keep them. It cannot do so for an expired record,
+        // which it does not see.
         if (origin.IsRedis && !LogTime.IsExpired(old.ExpiresAtMs, origin.LogTimeMs))
         {
             return;
         }
 
-        // No garbage record is needed if the value stays the same. None is written into a slot that has moved away either, because the
-        // purge that deletes the slot's records might miss it.
-        if (Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(newValue) && machine.Ownership.EpochOf(Slot.Of(key)) != 0)
+        if (Garbage.Of(old.Value) is not { } garbage || old.Value.Span.SequenceEqual(newValue))
+        {
+            return; // The record has no pages, or keeps them because its value stays the same.
+        }
+
+        // No garbage record is written into a slot that has moved away, because the purge that deletes the slot's records might miss it.
+        var isSlotOwned = machine.Ownership.EpochOf(Slot.Of(key)) != 0;
+        if (isSlotOwned)
         {
             WriteHidden(garbage.Key, new Record(garbage.Key, garbage.Value, old.Version, origin.LogTimeMs + 1), isNew: true);
         }
@@ -256,9 +271,10 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         var firstVersionAfterEpoch = machine.StretchOf(slot) with { ModeEpoch = end.ModeEpoch };
 
         // A missing key is unchanged if its slot has lost no record since the epoch began. A record is unchanged if its version is old.
-        if (storedVersion.IsNone
+        var isUnchanged = storedVersion.IsNone
             ? machine.Removals.NoneFrom(firstVersionAfterEpoch.ModeEpoch - 1, slot)
-            : storedVersion.CompareTo(firstVersionAfterEpoch) < 0)
+            : storedVersion.CompareTo(firstVersionAfterEpoch) < 0;
+        if (isUnchanged)
         {
             end.Note(key, storedVersion);
         }

@@ -25,7 +25,7 @@ internal static class ScanPages
     private const int RecordOverheadBytes = 96;
 
     /// <summary>The limit on the records that a page skips, because they stay in memory while the page waits for the disk.</summary>
-    private const int MaxLeftOutBytes = 1 << 20;
+    private const int MaxSkippedBytes = 1 << 20;
 
     /// <summary>The minimum number of keys per disk read, even for a short page, since some keys may have to be skipped.</summary>
     private const int MinKeysPerRead = 64;
@@ -74,25 +74,41 @@ internal static class ScanPages
             return new ScanPage(ResultCode.Ok, [], More: false) { MeetsHold = true };
         }
 
-        // The next records are on the disk. Usually the read starts over once they have arrived. It ends early instead if what it has
-        // passed would not stay in memory: because it bypasses the cache, or has skipped too many records.
-        var endsEarly = firstOnDisk is not null && (cursor is not null || collector.LeftOutBytes > MaxLeftOutBytes);
-        if (endsEarly && collector.Records.Count == 0)
+        if (firstOnDisk is null)
+        {
+            empty = null;
+            return new ScanPage(ResultCode.Ok, collector.Records, collector.More);
+        }
+
+        // The next records are on the disk. Usually the read starts over once they have arrived. That is pointless if the records that it
+        // has passed will not stay in memory: because it bypasses the cache, or has skipped too many records.
+        var cannotStartOver = cursor is not null || collector.SkippedBytes > MaxSkippedBytes;
+        if (cannotStartOver && collector.Records.Count > 0)
+        {
+            empty = null;
+            return new ScanPage(ResultCode.Ok, collector.Records, More: true); // The page ends early.
+        }
+
+        if (cannotStartOver)
         {
             from = firstOnDisk; // Nothing was found up to here, so the next try can begin at this key.
         }
 
-        // A page that ends early is returned if it has a record. Any other page that needs the disk waits.
-        var waits = firstOnDisk is not null && !(endsEarly && collector.Records.Count > 0);
         var hasEmptyStart = !from.Equals(request.From);
-        empty = waits && hasEmptyStart ? new EmptyRange(request, slots) { End = from, Cursor = cursor } : null;
+        empty = hasEmptyStart ? new EmptyRange(request, slots) { End = from, Cursor = cursor } : null;
         if (empty is not null)
         {
-            records.EmptyRanges.Add(empty);
-            records.EmptyRanges.RemoveRange(0, Math.Max(0, records.EmptyRanges.Count - MaxEmptyRanges));
+            Track(records.EmptyRanges, empty);
         }
 
-        return waits ? null : new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly);
+        return null;
+    }
+
+    // The store reports its writes to the tracked ranges. Beyond the limit, the oldest ranges are dropped.
+    private static void Track(List<EmptyRange> tracked, EmptyRange range)
+    {
+        tracked.Add(range);
+        tracked.RemoveRange(0, Math.Max(0, tracked.Count - MaxEmptyRanges));
     }
 
     private static ScanPage? ReadListedKeys(ChecksummedStore records, IReadOnlyList<ReadOnlyMemory<byte>> keys, ref Collector collector)
@@ -128,18 +144,20 @@ internal static class ScanPages
     private static byte[]? VisitKeys(RecordCursor cursor, ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> from, ref Collector collector)
     {
         var first = (from.Span.SequenceCompareTo(prefix.Span) < 0 ? prefix : from).ToArray();
-        var keys = new Keys(prefix, collector);
+        var keys = new KeyVisitor(prefix, collector);
         var firstOnDisk = HiddenRange.Contains(first) ? first : cursor.VisitKnown(first, ref keys);
         if (keys.HasMetHidden || HiddenRange.Contains(firstOnDisk))
         {
-            firstOnDisk = HiddenRange.Behind.StartsWith(prefix.Span) ? cursor.VisitKnown(HiddenRange.Behind.ToArray(), ref keys) : null;
+            var continuesAfterHidden = HiddenRange.Behind.StartsWith(prefix.Span);
+            firstOnDisk = continuesAfterHidden ? cursor.VisitKnown(HiddenRange.Behind.ToArray(), ref keys) : null;
         }
 
         collector = keys.Inner;
         return firstOnDisk is null || firstOnDisk.AsSpan().StartsWith(prefix.Span) ? firstOnDisk : null;
     }
 
-    private struct Keys(ReadOnlyMemory<byte> prefix, Collector inner) : IRecordVisitor
+    // Passes keys with the first bytes of their values to the collector. It stops at the end of the prefix, and at the first hidden key.
+    private struct KeyVisitor(ReadOnlyMemory<byte> prefix, Collector inner) : IRecordVisitor
     {
         public Collector Inner = inner;
 
@@ -152,6 +170,7 @@ internal static class ScanPages
         }
     }
 
+    // Copies records into the page until the page is full.
     private struct Collector(SlotSet slots, long logTimeMs, HeldSlots? holds, ScanRequest request) : IRecordVisitor
     {
         private readonly int _maxBytes = Math.Min(request.MaxBytes, MaxPageBytes);
@@ -161,7 +180,7 @@ internal static class ScanPages
 
         public bool More { get; private set; }
 
-        public long LeftOutBytes { get; private set; }
+        public long SkippedBytes { get; private set; }
 
         public bool MeetsHold { get; private set; }
 
@@ -189,7 +208,7 @@ internal static class ScanPages
             if (LogTime.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)) || HiddenRange.Contains(key))
             {
                 MeetsHold |= holds?.Keeps(key, expiresAtMs) == true;
-                LeftOutBytes += key.Length + valueBytes + RecordOverheadBytes;
+                SkippedBytes += key.Length + valueBytes + RecordOverheadBytes;
                 return false;
             }
 
@@ -216,8 +235,8 @@ internal sealed class EmptyRange(ScanRequest scan, SlotSet slots)
     /// <summary>Shortens the range if a record is written within it, so the range stays empty and the page reflects one moment.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
-        if (key.SequenceCompareTo(End.Span) < 0 && key.SequenceCompareTo(_from) >= 0 && key.StartsWith(_prefix)
-            && slots.Contains(Slot.Of(key)))
+        var isInRange = key.SequenceCompareTo(End.Span) < 0 && key.SequenceCompareTo(_from) >= 0;
+        if (isInRange && key.StartsWith(_prefix) && slots.Contains(Slot.Of(key)))
         {
             End = key.ToArray();
         }

@@ -31,7 +31,7 @@ internal sealed class SlotCounts
         {
             Hidden = Hidden.Plus(change with { Bytes = 0 });
             change = new RecordCount(Keys: 0, Expiring: 0, change.Bytes);
-            key = HiddenKeys.TagAndNameOf(key);
+            key = HiddenKeys.TagAndNameOf(key); // This part of a hidden key shows which database it belongs to.
         }
 
         Add(slot, change.Keys, change.Bytes);
@@ -51,7 +51,10 @@ internal sealed class SlotCounts
         }
     }
 
-    /// <summary>The <see cref="ScanPage.Count"/> of a page that covers these slots.</summary>
+    /// <summary>
+    /// The number of records for a scan that counts (<see cref="ScanPage.Count"/>): those of its Redis database if its prefix names one,
+    /// and otherwise those in these slots. Null if only reading the records can tell.
+    /// </summary>
     public long? Of(SlotSet slots, in ScanRequest request)
     {
         if (RedisDatabase.PrefixLength(request.Prefix.Span) > 0)
@@ -93,7 +96,10 @@ internal sealed class SlotCounts
         var from = new EncodedReader<MalformedImageException>(encoded);
         for (var left = from.Int32(0, Slot.Count); left > 0; left--)
         {
-            Add(new Slot((ushort)from.Varint(Slot.Count - 1)), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
+            var slot = new Slot((ushort)from.Varint(Slot.Count - 1));
+            var records = (long)from.Varint(long.MaxValue);
+            var bytes = (long)from.Varint(long.MaxValue);
+            Add(slot, records, bytes);
         }
 
         Hidden = new RecordCount((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), 0);

@@ -95,9 +95,13 @@ internal sealed class HeldSlots(StateMachine machine)
     {
         for (var left = from.Int32(0, Slot.Count); left > 0; left--)
         {
-            _holds[(ushort)from.Varint(Slot.Count - 1)] = new Hold((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
+            var slot = (ushort)from.Varint(Slot.Count - 1);
+            var timeMs = (long)from.Varint(long.MaxValue);
+            var untilMs = (long)from.Varint(long.MaxValue);
+            _holds[slot] = new Hold(timeMs, untilMs);
         }
     }
 
+    // TimeMs is the log time at which the slot's clock was stopped, and UntilMs is the deadline of the hold.
     private readonly record struct Hold(long TimeMs, long UntilMs);
 }

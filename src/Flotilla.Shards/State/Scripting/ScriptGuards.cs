@@ -29,12 +29,12 @@ namespace Flotilla.Shards.State.Scripting;
 internal sealed class ScriptGuards(StateMachine machine)
 {
     // For each slot, the number from which its mark is computed. A write increments it, and a complete batch of scripts replaces it.
-    private readonly Dictionary<ushort, ulong> _marks = [];
+    private readonly Dictionary<ushort, ulong> _numbers = [];
 
     public HeldSlots Holds { get; } = new(machine);
 
     /// <summary>The present mark of a slot.</summary>
-    public ulong MarkOf(Slot slot) => MarkAfter(slot, _marks.GetValueOrDefault(slot.Value));
+    public ulong MarkOf(Slot slot) => MarkAfter(slot, _numbers.GetValueOrDefault(slot.Value));
 
     /// <summary>
     /// The mark that a slot has when its stored number is <paramref name="next"/>, as after a batch with this
@@ -43,10 +43,12 @@ internal sealed class ScriptGuards(StateMachine machine)
     /// </summary>
     public ulong MarkAfter(Slot slot, ulong next)
     {
-        var stretch = machine.StretchOf(slot);
+        var epochs = machine.StretchOf(slot);
         var hash = new StableHash(next);
-        hash.Add(((ulong)stretch.SlotEpoch << 32) | stretch.ModeEpoch);
+        hash.Add(((ulong)epochs.SlotEpoch << 32) | epochs.ModeEpoch);
         hash.Add((ulong)machine.Level);
+
+        // An offset of 0 is left out, so that the marks are the same as in releases that have no offset.
         if (machine.Ownership.Time.OffsetMs != 0)
         {
             hash.Add((ulong)machine.Ownership.Time.OffsetMs);
@@ -60,7 +62,8 @@ internal sealed class ScriptGuards(StateMachine machine)
     {
         if (machine.Level >= FormatLevel.ScriptGuards)
         {
-            CollectionsMarshal.GetValueRefOrAddDefault(_marks, Slot.Of(key).Value, out _)++;
+            ref var number = ref CollectionsMarshal.GetValueRefOrAddDefault(_numbers, Slot.Of(key).Value, out _);
+            number++;
         }
     }
 
@@ -70,7 +73,7 @@ internal sealed class ScriptGuards(StateMachine machine)
     /// <param name="nowMs">The time at which it would run.</param>
     public BusyCause? RefusalOf(Slot slot, ScriptGuard guard, long nowMs)
     {
-        if (guard.Mark != MarkOf(slot) || (machine.Transactions.HasParts && machine.Transactions.PartsIn(SlotSet.Of([slot])).Any()))
+        if (guard.Mark != MarkOf(slot) || HasPreparedWrites(slot))
         {
             return BusyCause.OutdatedScript;
         }
@@ -79,24 +82,24 @@ internal sealed class ScriptGuards(StateMachine machine)
     }
 
     /// <summary>Records that all commands of a batch have run, by setting the mark that the next batch expects.</summary>
-    public void NoteWhole(Slot slot, ScriptGuard guard) => _marks[slot.Value] = guard.Next;
+    public void NoteWhole(Slot slot, ScriptGuard guard) => _numbers[slot.Value] = guard.Next;
 
     /// <summary>Encodes the marks and holds. Empty if there are none, so that earlier releases can read images of earlier levels.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
-        if (_marks.Count == 0 && !Holds.Any)
+        if (_numbers.Count == 0 && !Holds.Any)
         {
             return default;
         }
 
-        var slots = _marks.Keys.ToArray();
+        var slots = _numbers.Keys.ToArray();
         Array.Sort(slots);
         var writer = new EncodedWriter();
         writer.Varint((ulong)slots.Length);
         foreach (var slot in slots)
         {
             writer.Varint(slot);
-            writer.Varint(_marks[slot]);
+            writer.Varint(_numbers[slot]);
         }
 
         Holds.Write(writer);
@@ -114,10 +117,13 @@ internal sealed class ScriptGuards(StateMachine machine)
         var reader = new EncodedReader<MalformedImageException>(encoded);
         for (var left = reader.Int32(0, Slot.Count); left > 0; left--)
         {
-            _marks[(ushort)reader.Varint(Slot.Count - 1)] = reader.Varint(ulong.MaxValue);
+            var slot = (ushort)reader.Varint(Slot.Count - 1);
+            _numbers[slot] = reader.Varint(ulong.MaxValue);
         }
 
         Holds.Read(ref reader);
         reader.Require(reader.Remaining == 0, "bytes follow the guards of scripts");
     }
+
+    private bool HasPreparedWrites(Slot slot) => machine.Transactions.HasParts && machine.Transactions.PartsIn(SlotSet.Of([slot])).Any();
 }

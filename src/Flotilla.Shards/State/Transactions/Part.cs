@@ -29,7 +29,11 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
 {
     private const int BytesBesideKey = 128;
     private const int BytesBesideValue = 40;
-    private const byte WithOverwritten = 2; // the highest value of the source byte, see the remarks
+
+    // The values of the byte "source" in the encoding.
+    private const byte FromAtomicBatch = 0;
+    private const byte FromRedis = 1;
+    private const byte FromRedisWithOverwritten = 2;
 
     /// <summary>The version that the part's writes get, each with the epoch of its own slot.</summary>
     internal Version Version { get; init; }
@@ -60,7 +64,10 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// </summary>
     internal ReadOnlyMemory<byte>[] Overwritten { get; init; } = [];
 
-    /// <summary>How far apart the versions of the overwritten writes are. A recovery before the Finish must not change that.</summary>
+    /// <summary>
+    /// How far apart the versions of the overwritten writes are. It is stored, because a forced recovery before the part is applied may
+    /// change the shard's own distance between versions.
+    /// </summary>
     internal ulong SubStep { get; init; }
 
     /// <summary>The approximate memory that the part takes.</summary>
@@ -86,10 +93,10 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
             DueMs = reader.Ms(),
             IsPin = ReadFlag(ref reader),
         };
-        var source = reader.Int32(0, WithOverwritten);
+        var source = reader.Int32(0, FromRedisWithOverwritten);
         return part with
         {
-            IsOfRedis = source > 0,
+            IsOfRedis = source != FromAtomicBatch,
             Keys = reader.List(static (ref from) => from.Bytes()),
             Changes = reader.List(static (ref from) =>
             {
@@ -100,8 +107,8 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
                 Record? record = hasRecord ? new Record(key, from.Bytes(), default, from.Ms()) : null;
                 return new ChangeSet.Change(key, record, wasWritten, isNew);
             }),
-            Overwritten = source == WithOverwritten ? reader.List(static (ref from) => from.Bytes()) : [],
-            SubStep = source == WithOverwritten ? reader.Varint(ulong.MaxValue) : 0,
+            Overwritten = source == FromRedisWithOverwritten ? reader.List(static (ref from) => from.Bytes()) : [],
+            SubStep = source == FromRedisWithOverwritten ? reader.Varint(ulong.MaxValue) : 0,
         };
     }
 
@@ -112,8 +119,7 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
         writer.Varint((ulong)LogTimeMs);
         writer.Version(Version);
         writer.Varint((ulong)DueMs);
-        var source = Overwritten.Length > 0 ? WithOverwritten : Convert.ToByte(IsOfRedis);
-        writer.Append([Convert.ToByte(IsPin), source]);
+        writer.Append([Convert.ToByte(IsPin), SourceByte()]);
         writer.List(Keys, static (to, key) => to.Bytes(key.Span));
         writer.List(Changes, static (to, change) =>
         {
@@ -139,6 +145,16 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// transactions cannot starve it. This exception ends once a record that the part has found appears expired.</para>
     /// </summary>
     internal bool HoldsUp(LogIndex firstBlockedAt, long logTimeMs) => !IsPin && (Index <= firstBlockedAt || DueMs <= logTimeMs);
+
+    private byte SourceByte()
+    {
+        if (Overwritten.Length > 0)
+        {
+            return FromRedisWithOverwritten;
+        }
+
+        return IsOfRedis ? FromRedis : FromAtomicBatch;
+    }
 
     private static bool ReadFlag<T>(ref EncodedReader<T> reader)
         where T : IMalformed => reader.Int32(0, 1) == 1;

@@ -15,7 +15,10 @@ internal sealed class RemovalMarks(LogIndex start)
 {
     private const int Buckets = 8192;
 
-    /// <summary>The low bits of a mark count the removals within an entry, since reads may see a partly applied entry.</summary>
+    /// <summary>
+    /// A mark is a log index, shifted left by this many bits. The low bits count the removals within that entry, since reads may see a
+    /// partly applied entry.
+    /// </summary>
     private const int IndexShift = 22;
 
     private ulong[]? _marks;
@@ -30,7 +33,12 @@ internal sealed class RemovalMarks(LogIndex start)
     }
 
     /// <summary>The current mark of a key.</summary>
-    public ulong Of(ReadOnlySpan<byte> key) => Math.Max(start.Next.Value << IndexShift, _marks?[BucketOf(key)] ?? 0);
+    public ulong Of(ReadOnlySpan<byte> key)
+    {
+        var markAtStart = start.Next.Value << IndexShift;
+        var markOfLastRemoval = _marks?[BucketOf(key)] ?? 0;
+        return Math.Max(markAtStart, markOfLastRemoval);
+    }
 
     private static uint BucketOf(ReadOnlySpan<byte> key) => Crc32C.Compute(0, key) % Buckets;
 }

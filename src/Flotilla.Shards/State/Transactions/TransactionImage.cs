@@ -16,19 +16,23 @@ internal sealed record TransactionImage(ulong Floor, Part[] Parts, Decision[] De
     /// <summary>Reads what <see cref="Encode"/> wrote. The memory must not change afterwards.</summary>
     public static TransactionImage Decode(ReadOnlyMemory<byte> bytes)
     {
+        if (bytes.IsEmpty)
+        {
+            return Empty;
+        }
+
         var reader = new EncodedReader<MalformedImageException>(bytes);
-        var image = bytes.IsEmpty ? Empty : new TransactionImage(
-            reader.Varint(ulong.MaxValue),
-            reader.List(static (ref from) => Part.Read(ref from)),
-            reader.List(static (ref from) => new Decision(from.Attempt(), from.Index(), from.Parts())));
+        var floor = reader.Varint(ulong.MaxValue);
+        var parts = reader.List(static (ref from) => Part.Read(ref from));
+        var decisions = reader.List(static (ref from) => new Decision(from.Attempt(), from.Index(), from.Parts()));
         reader.Require(reader.Remaining == 0, "bytes follow the transactions");
-        return image;
+        return new TransactionImage(floor, parts, decisions);
     }
 
     /// <summary>Encodes the table. Empty for a shard that knows of no transaction, so that earlier releases can read its images.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
-        if (this is (0, [], []))
+        if (Floor == 0 && Parts.Length == 0 && Decisions.Length == 0)
         {
             return default;
         }

@@ -24,7 +24,7 @@ public sealed record Decision(TransactionAttempt Attempt, LogIndex Index, IReadO
 public sealed class TransactionTable
 {
     /// <summary>Once a shard holds this many decisions, it decides no more attempts with parts. Part of the format.</summary>
-    private const int FullDecisions = 100_000;
+    private const int MaxDecisions = 100_000;
 
     private readonly Dictionary<UInt128, Part> _parts = [];
     private readonly Dictionary<UInt128, Decision> _decisions = [];
@@ -59,6 +59,7 @@ public sealed class TransactionTable
     internal static ReadOnlyMemory<byte> LockOf(ReadOnlyMemory<byte> key) =>
         RedisDatabase.PrefixLength(key.Span) is > 0 and var length ? key[..length] : key;
 
+    /// <summary>The part that has locked a key; null if the key is not locked.</summary>
     internal Part? HolderOf(ReadOnlyMemory<byte> key) => HasParts && _locks.TryGetValue(LockOf(key), out var part) ? part : null;
 
     internal Part? PartOf(UInt128 attempt) => _parts.GetValueOrDefault(attempt);
@@ -73,10 +74,13 @@ public sealed class TransactionTable
     internal bool Admits(TransactionStep step, EntryLimits limits) => step.Kind switch
     {
         StepKind.Recall or StepKind.Reserve => false,
-        StepKind.Decide => step.Parts.Count == 0
-            || (step.Attempt.Number >= Floor && !_decisions.ContainsKey(step.Attempt.Id) && _decisions.Count < FullDecisions),
+        StepKind.Decide => step.Parts.Count == 0 || MayDecide(step.Attempt),
         _ => HasCapacity(limits) && !_parts.ContainsKey(step.Attempt.Id),
     };
+
+    // An attempt below the floor may have had a decision that is forgotten by now, so it must not be decided again.
+    private bool MayDecide(TransactionAttempt attempt) =>
+        attempt.Number >= Floor && !_decisions.ContainsKey(attempt.Id) && _decisions.Count < MaxDecisions;
 
     /// <summary>Whether another part may be made, of any size.</summary>
     internal bool HasCapacity(EntryLimits limits) => _partBytes < limits.AllPartsBytes;
@@ -91,7 +95,8 @@ public sealed class TransactionTable
     internal void Remove(Part part)
     {
         _parts.Remove(part.Attempt.Id);
-        (_partBytes, Ended) = (_partBytes - part.Bytes, Ended + 1);
+        _partBytes -= part.Bytes;
+        Ended++;
         Array.ForEach(part.Keys, key => _locks.Remove(LockOf(key)));
     }
 
@@ -105,10 +110,12 @@ public sealed class TransactionTable
         var outcomes = new List<(UInt128, LogIndex)>();
         foreach (var attempt in step.Attempts)
         {
-            // A decision without committed parts is an abort. An existing decision stays. The outcome is the log index of the requester's
-            // committed part, or 0 if it has none.
+            // A decision without committed parts is an abort. An existing decision stays.
             _decisions.TryAdd(attempt.Id, new Decision(attempt, index, Committed: []));
-            outcomes.Add((attempt.Id, _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Requester).Index));
+
+            // The outcome is the log index of the requester's committed part. If it has none, the default index 0 says "aborted".
+            var requestersPart = _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Requester);
+            outcomes.Add((attempt.Id, requestersPart.Index));
         }
 
         return new Settlement.Finish(step.Requester, outcomes);
@@ -125,9 +132,10 @@ public sealed class TransactionTable
             }
 
             Floor = Math.Max(Floor, decision.Attempt.Number + 1);
-            if (decision.Committed.Where(part => part.Party.Group != step.Finished).ToArray() is [_, ..] left)
+            var unfinished = decision.Committed.Where(part => part.Party.Group != step.Finished).ToArray();
+            if (unfinished.Length > 0)
             {
-                Add(decision with { Committed = left });
+                Add(decision with { Committed = unfinished });
             }
         }
     }

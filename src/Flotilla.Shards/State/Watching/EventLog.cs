@@ -18,8 +18,8 @@ namespace Flotilla.Shards.State.Watching;
 /// <para><b>Why events can't be read from the log.</b> An entry says what was requested. Only the state at that time shows the
 /// effect: whether a condition held, a session had already executed the write, a record existed, or which records expired.</para>
 /// <para><b>Older events.</b> Large values fill the log within seconds, and would end the watches of all other keys whose readers pause
-/// for that long. So removed events go on to a second log of half the size, without their large values. A reader finds a gap there only if
-/// it wants such a value. That log has a segment's events before the floor passes them, and is not saved.</para>
+/// for that long. So removed events go on to a second log of half the size, the <em>older log</em>, without their large values. A reader
+/// finds a gap there only if it wants such a value. Events are copied to the older log before this log's floor passes them.</para>
 /// <para><b>Threads.</b> The replica writes, and any number of threads read at the same time without a lock. Bytes
 /// that a reader has seen never change. A reader must not go beyond the last entry that the writer is known to have applied. A removed
 /// segment stays in memory as long as a reader holds one of its events, so readers should drop events once they are delivered.</para>
@@ -33,7 +33,7 @@ namespace Flotilla.Shards.State.Watching;
 public sealed class EventLog
 {
     private const int FirstSegmentBytes = 2 << 10;
-    private const int SegmentBytes = 64 << 10;
+    private const int MaxSegmentBytes = 64 << 10;
 
     /// <summary>Only in segments: a put whose value is stored outside.</summary>
     private const ShardEventKind LongPut = (ShardEventKind)0x81;
@@ -44,8 +44,8 @@ public sealed class EventLog
     /// <summary>The longest value among the older events.</summary>
     private const int SmallValueBytes = 128;
 
-    private readonly ulong _offset;
-    private volatile EventLog? _older; // the second log, see "Older events" in the remarks; null if there is none
+    private readonly ulong _indexOffset;
+    private volatile EventLog? _olderLog; // the second log, see "Older events" in the remarks; null if there is none
     private long _bytesUntilOlderLogIsDropped; // counts down as segments are allocated
     private volatile EventSegment _head;
     private EventSegment _tail;
@@ -53,7 +53,7 @@ public sealed class EventLog
     private int _nextSegmentBytes = FirstSegmentBytes;
     private LogIndex _entry;
     private uint _ordinal; // the number of events of the current entry so far
-    private EventPosition _last; // after the newest event
+    private EventPosition _afterNewest;
 
     /// <summary>Creates a log that begins after an entry.</summary>
     /// <param name="maxBytes">The most bytes to keep, unless a single event is larger.</param>
@@ -61,17 +61,17 @@ public sealed class EventLog
     /// <param name="offset">What positions add to the index of an entry (<see cref="Renewal.EventsFrom"/>).</param>
     public EventLog(long maxBytes, LogIndex from, ulong offset = 0)
     {
-        _offset = offset;
+        _indexOffset = offset;
         MaxBytes = maxBytes;
         _entry = WithOffset(from);
-        _last = End(from);
-        _head = _tail = new EventSegment([], _last);
+        _afterNewest = End(from);
+        _head = _tail = new EventSegment([], _afterNewest);
     }
 
     private EventLog(long maxBytes, EventPosition from)
     {
         MaxBytes = maxBytes;
-        _last = from;
+        _afterNewest = from;
         _head = _tail = new EventSegment([], from);
     }
 
@@ -93,12 +93,12 @@ public sealed class EventLog
         var saved = new List<SavedEvents>();
         for (var segment = _head; segment is not null; segment = segment.Next)
         {
-            _ = segment.TryLend(); // Only this thread takes arrays back.
+            _ = segment.TryLend(); // Keeps the array from being reused. It cannot fail, since only this thread takes arrays back.
             var events = segment.Bytes.AsMemory(0, segment.Length);
             saved.Add(new SavedEvents(segment.Before, events, segment.LongValue) { Token = segment.Token });
         }
 
-        return [.. saved, new SavedEvents(_last, default, default)];
+        return [.. saved, new SavedEvents(_afterNewest, default, default)];
     }
 
     /// <summary>Adds the next part of <see cref="Save"/> to a log that nobody uses yet.</summary>
@@ -109,7 +109,7 @@ public sealed class EventLog
         _head = _bytes == 0 ? segment : _head; // The first restored segment replaces the empty one.
         _tail.Next = segment;
         _tail = segment;
-        _last = saved.Before;
+        _afterNewest = saved.Before;
         _bytes += saved.Segment.Length + saved.LongValue.Length;
         ExtendOlderLog(); // The segment may contain a large value.
     }
@@ -182,9 +182,10 @@ public sealed class EventLog
             return true;
         }
 
-        // The floor is read first, so the older events are complete up to it.
+        // This log has dropped the events. The floor is read before the older log, which is then certain to be complete up to that floor.
         var floor = Floor;
-        return _older is { } older && older.ReadUpTo(from, floor < end ? floor : end, in filter, maxBytes, maxScanned, to, out reached);
+        var olderEnd = floor < end ? floor : end;
+        return _olderLog is { } older && older.ReadUpTo(from, olderEnd, in filter, maxBytes, maxScanned, to, out reached);
     }
 
     /// <summary>
@@ -200,7 +201,7 @@ public sealed class EventLog
         }
 
         // The reader is before the floor. So the older events are searched first, and then this log from its floor on.
-        return _older?.FindsFreeze(from, move) switch
+        return _olderLog?.FindsFreeze(from, move) switch
         {
             null => null,
             true => true,
@@ -208,6 +209,7 @@ public sealed class EventLog
         };
     }
 
+    // Null if the events after the position are no longer kept.
     private bool? FindsFreeze(EventPosition from, LogIndex move)
     {
         if (SegmentAfter(from) is not { } segment)
@@ -245,7 +247,8 @@ public sealed class EventLog
             return false;
         }
 
-        var (bytes, scanned) = (0L, 0L);
+        var wantedBytes = 0L;
+        var scannedBytes = 0L;
         for (; segment is not null; segment = segment.Next)
         {
             if (!segment.TryLend())
@@ -267,23 +270,23 @@ public sealed class EventLog
                     return true;
                 }
 
-                var isWanted = read.Kind is ShardEventKind.Came or ShardEventKind.Ended
-                    || (read.Kind != ShardEventKind.Frozen && filter.Takes(read.Key.Span));
+                var isWanted = IsWanted(in read, in filter);
                 if (isWanted && read.Kind == LostPut)
                 {
-                    return bytes > 0; // Delivers the events so far. Without any, it reports the gap.
+                    return wantedBytes > 0; // Delivers the events so far. Without any, it reports the gap.
                 }
 
-                if ((isWanted && bytes > 0 && bytes + read.Cost > maxBytes) || scanned > maxScanned)
+                var exceedsMaxBytes = isWanted && wantedBytes > 0 && wantedBytes + read.Cost > maxBytes;
+                if (exceedsMaxBytes || scannedBytes > maxScanned)
                 {
                     return true;
                 }
 
-                scanned += read.Cost;
+                scannedBytes += read.Cost;
                 reached = read.After;
                 if (isWanted)
                 {
-                    bytes += read.Cost;
+                    wantedBytes += read.Cost;
                     to.Add(read);
                 }
             }
@@ -293,7 +296,14 @@ public sealed class EventLog
         return true;
     }
 
-    private LogIndex WithOffset(LogIndex entry) => new(entry.Value + _offset);
+    private static bool IsWanted(in ShardEvent read, in EventFilter filter) => read.Kind switch
+    {
+        ShardEventKind.Came or ShardEventKind.Ended => true,
+        ShardEventKind.Frozen => false,
+        _ => filter.Takes(read.Key.Span),
+    };
+
+    private LogIndex WithOffset(LogIndex entry) => new(entry.Value + _indexOffset);
 
     private static EventPosition Later(EventPosition a, EventPosition b) => a >= b ? a : b;
 
@@ -333,7 +343,7 @@ public sealed class EventLog
         segment.Bytes[at] = (byte)kind;
         at = Encoded.WriteVarint(segment.Bytes, at + 1, _entry.Value);
         at = Encoded.WriteVarint(segment.Bytes, at, _ordinal++);
-        _last = new EventPosition(_entry.Previous, _ordinal);
+        _afterNewest = new EventPosition(_entry.Previous, _ordinal);
         return at;
     }
 
@@ -350,7 +360,7 @@ public sealed class EventLog
         }
 
         var space = Math.Max(size, _nextSegmentBytes);
-        _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, SegmentBytes);
+        _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, MaxSegmentBytes);
         return AddSegment(space);
     }
 
@@ -362,10 +372,10 @@ public sealed class EventLog
 
         // Reuses the array of the dropped segment, if it has the right size and no reader has borrowed it.
         var array = dropped?.Bytes.Length == space && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(space);
-        var segment = new EventSegment(array, _last);
+        var segment = new EventSegment(array, _afterNewest);
         _tail.Next = segment;
         _tail = segment;
-        DropOldest();
+        DropOldest(); // The previous tail could not be dropped until now.
         return segment;
     }
 
@@ -392,11 +402,11 @@ public sealed class EventLog
     {
         if (_bytesUntilOlderLogIsDropped <= 0)
         {
-            _older = null;
+            _olderLog = null;
             return;
         }
 
-        var older = _older ??= new EventLog(MaxBytes / 2, segment.Before);
+        var older = _olderLog ??= new EventLog(MaxBytes / 2, segment.Before);
         older.MaxBytes = MaxBytes / 2;
         var reader = new Cursor(segment);
         while (reader.TryRead(out var read))
@@ -471,7 +481,7 @@ public sealed class EventLog
     }
 }
 
-/// <summary>A segment of an <see cref="EventLog"/>. Heads contain it, so its encoding is a format.</summary>
+/// <summary>A segment of an <see cref="EventLog"/>. Checkpoints contain it, so its encoding is a format.</summary>
 internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue)
 {
     /// <summary>Identifies the segment without keeping it in memory.</summary>

@@ -15,6 +15,7 @@ internal sealed class EventSegment(byte[] bytes, EventPosition before)
 
     public byte[] Bytes => bytes;
 
+    /// <summary>Identifies the segment without keeping it in memory.</summary>
     public object Token { get; } = new();
 
     /// <summary>
@@ -31,7 +32,7 @@ internal sealed class EventSegment(byte[] bytes, EventPosition before)
     /// <summary>Frees the array for another segment. False if a reader may have seen it.</summary>
     public bool TryTakeBack() => Claim(ArrayUse.TakenBack) == ArrayUse.Unread;
 
-    // The first claim decides. Returns the use before this one.
+    // Only the first claim on an array takes effect. Returns the state before the call, which is Unread if this claim was the first.
 #pragma warning disable RS0030 // Readers are on other threads, and no decision of the replica depends on the result.
     private ArrayUse Claim(ArrayUse use) => Interlocked.CompareExchange(ref _use, use, ArrayUse.Unread);
 #pragma warning restore RS0030

@@ -27,6 +27,7 @@ public static class WatchCursor
 
     private const byte Format = 1;
     private const int MaxShards = 1 << 20;
+    private const int MaxStackBytes = 1024;
     private const int HeaderBytes = 1 + sizeof(ulong); // the format and the cluster
     private const int CrcBytes = sizeof(uint);
     private const int MinBytes = HeaderBytes + 1 + CrcBytes; // with a count of 0 shards
@@ -62,7 +63,7 @@ public static class WatchCursor
             size += Encoded.VarintSize((uint)shard.Value) + Encoded.VarintSize(position.Through.Value) + Encoded.VarintSize(position.Next);
         }
 
-        Span<byte> bytes = size <= 1024 ? stackalloc byte[size] : new byte[size];
+        Span<byte> bytes = size <= MaxStackBytes ? stackalloc byte[size] : new byte[size];
         bytes[0] = Format;
         BinaryPrimitives.WriteUInt64LittleEndian(bytes[1..], cluster);
         var at = Encoded.WriteVarint(bytes, HeaderBytes, (uint)positions.Count);
@@ -73,7 +74,11 @@ public static class WatchCursor
             at = Encoded.WriteVarint(bytes, at, position.Next);
         }
 
-        at = groups == 0 ? at : Encoded.WriteVarint(bytes, at, groups);
+        if (groups != 0)
+        {
+            at = Encoded.WriteVarint(bytes, at, groups);
+        }
+
         BinaryPrimitives.WriteUInt32LittleEndian(bytes[at..], Crc32.Compute(bytes[..at]));
         return Base64Url.EncodeToString(bytes);
     }
@@ -82,7 +87,9 @@ public static class WatchCursor
     public static bool TryDecode(
         ReadOnlySpan<char> text, out ulong cluster, out IReadOnlyList<(ShardId Shard, EventPosition At)> positions, out uint groups)
     {
-        (cluster, positions, groups) = (0, [], 0);
+        cluster = 0;
+        positions = [];
+        groups = 0;
         if (text.Length > MaxChars || !Base64Url.IsValid(text) || text.Contains('='))
         {
             return false;
@@ -133,7 +140,8 @@ public static class WatchCursor
 
         var hasGroups = reader.Remaining > 0;
         groups = hasGroups ? (uint)reader.Varint(uint.MaxValue) : 0;
-        reader.Require(reader.Remaining == 0 && hasGroups == (groups != 0), "there is more than a cursor");
+        var hasNeedlessZero = hasGroups && groups == 0; // Encode leaves the field out if it is 0.
+        reader.Require(reader.Remaining == 0 && !hasNeedlessZero, "there is more than a cursor");
         return positions;
     }
 

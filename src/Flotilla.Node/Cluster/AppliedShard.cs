@@ -26,10 +26,10 @@ internal sealed record TakenOver(double? PauseMs);
 /// <param name="Leads">The replica leads, and has applied an entry of its own term.</param>
 /// <param name="State">Joining, active, leaving or retired.</param>
 /// <param name="ConfigurationIndex">The index of the configuration's entry.</param>
-/// <param name="Configuration">The newest one that is known to be committed.</param>
+/// <param name="Configuration">The newest Raft configuration that is known to be committed.</param>
 /// <param name="Slots">The slots that it owns.</param>
-/// <param name="Outgoing">Moves from it.</param>
-/// <param name="Incoming">Moves to it.</param>
+/// <param name="Outgoing">The moves of slots from this shard to others.</param>
+/// <param name="Incoming">The moves of slots from other shards to this one.</param>
 internal sealed record AppliedShard(
     ShardKey Key,
     DescriptorVersion Version,
@@ -47,7 +47,7 @@ internal sealed record AppliedShard(
     /// <summary>The shard's replication mode.</summary>
     public ShardMode Mode { get; init; } = ShardMode.Raft;
 
-    /// <summary>The version of the ring that the shard uses.</summary>
+    /// <summary>The version of the consistent-hashing ring, which says which slots each shard should own.</summary>
     public int RingVersion { get; init; } = Ring.First;
 
     /// <summary>Whether the shard's moves are paused, so that it starts no new ones.</summary>
@@ -91,13 +91,7 @@ internal sealed record AppliedShard(
             Drained = [.. members.Drained.Select(static node => node.Value)],
             Mode = Mode,
             InSync = [.. voters.Select(static m => m.Node).Where(node => InSync is null || InSync.Contains(new NodeId(node)))],
-            Former =
-            [
-                .. Configuration.Removed
-                    .Where(s => !s.Incarnation.IsNone && !Configuration.NamesNoNode(s))
-                    .TakeLast(DescriptorCodec.MaxFormer)
-                    .Select(static s => new FormerMember(s.Id.Value, s.Incarnation.Value))
-            ],
+            Former = FormerMembers(),
             Slots = Slots,
             RingDigest = ringDigest,
             Outgoing = Outgoing,
@@ -112,7 +106,7 @@ internal sealed record AppliedShard(
         };
     }
 
-    /// <summary>The descriptor of a shard of which only the genesis is known.</summary>
+    /// <summary>The descriptor of a shard of which only the genesis, its initial state, is known.</summary>
     public static ShardDescriptor DescribeFirst(ShardGenesis genesis, IReadOnlyDictionary<NodeId, NodeAddresses> nodes) => new()
     {
         Key = new ShardKey(genesis.Shard, genesis.Group.Value),
@@ -129,6 +123,15 @@ internal sealed record AppliedShard(
     /// <summary>The descriptor of a retired shard, for a node that knows nothing else about it.</summary>
     public static ShardItem RetiredItem(ShardId shard, GroupId group) => ShardItem.Of(
         new ShardDescriptor { Key = new ShardKey(shard, group.Value), Version = default, State = ShardState.Retired });
+
+    /// <summary>The most recently removed members whose data directory is known, as many as fit into a descriptor.</summary>
+    private ImmutableArray<FormerMember> FormerMembers() =>
+    [
+        .. Configuration.Removed
+            .Where(member => !member.Incarnation.IsNone && !Configuration.NamesNoNode(member))
+            .TakeLast(DescriptorCodec.MaxFormer)
+            .Select(static member => new FormerMember(member.Id.Value, member.Incarnation.Value))
+    ];
 
     private static ImmutableArray<ShardMember> Members(IReadOnlyList<NodeId> ids, IReadOnlyDictionary<NodeId, NodeAddresses> nodes) =>
         [

@@ -107,10 +107,10 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public void Publish(RoutingTable table)
     {
         var before = Interlocked.Exchange(ref _table, table);
-        Interlocked.Exchange(
-            ref _tableChanged, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).TrySetResult();
+        var nextChange = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        Interlocked.Exchange(ref _tableChanged, nextChange).TrySetResult();
 
-        // Such a route will never learn of a leader.
+        // A route that has left the table will never learn of a new leader, so its waiters must look up the shard again.
         foreach (var route in before.Shards.Where(route => table.Of(route.Shard) != route))
         {
             route.WakeWaiters();
@@ -179,9 +179,11 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public void Host(GroupId group, ILocalReplica? replica)
     {
         ImmutableInterlocked.Update(
-            ref _replicas, static (hosted, change) => change.replica is null
-                ? hosted.Remove(change.group)
-                : hosted.SetItem(change.group, change.replica), (group, replica));
+            ref _replicas,
+            static (hosted, change) => change.replica is null ? hosted.Remove(change.group) : hosted.SetItem(change.group, change.replica),
+            (group, replica));
+
+        // The group's route may belong to a retired shard.
         var table = Table;
         table.Shards.Concat(table.Past).FirstOrDefault(route => route.Group == group)?.Host(replica);
     }
@@ -208,14 +210,14 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     /// <summary>Stores a node's load. Other nodes hear of this node's load within a second.</summary>
     public void LearnLoad(NodeId node, NodeLoad load) =>
-        ImmutableInterlocked.Update(ref _loads, static (seen, said) => seen.SetItem(said.node, said.load), (node, load));
+        ImmutableInterlocked.Update(ref _loads, static (seen, update) => seen.SetItem(update.node, update.load), (node, load));
 
     /// <summary>The load that a node has last published, also if it is down.</summary>
     public NodeLoad LoadOf(NodeId node) => Volatile.Read(ref _loads).GetValueOrDefault(node);
 
     /// <summary>Stores a node's zone and the state of its disk. Other nodes hear of this node's within a second.</summary>
     public void LearnTraits(NodeId node, NodeTraits traits) =>
-        ImmutableInterlocked.Update(ref _traits, static (seen, said) => seen.SetItem(said.node, said.traits), (node, traits));
+        ImmutableInterlocked.Update(ref _traits, static (seen, update) => seen.SetItem(update.node, update.traits), (node, traits));
 
     /// <summary>Loads the other nodes' traits from a stored table, because a node that stays down never announces its zone again.</summary>
     public void RememberTraits(GossipTable table)
@@ -233,8 +235,8 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public string? ZoneOf(NodeId node) => TraitsOf(node)?.Zone;
 
     /// <summary>
-    /// Whether the cluster gives a node its share of the replicas, because the node and all other voters have a zone. In a cluster that
-    /// began without zones, the packages put new nodes into one although the operator has not chosen that.
+    /// Whether the cluster places replicas on a node automatically. That needs a zone at this node and at all other voters. The node's own
+    /// zone is not enough: the installation packages give new nodes a zone even if the operator runs the cluster without zones.
     /// </summary>
     public bool PlacesReplicasAt(NodeId node)
     {
@@ -246,8 +248,8 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     }
 
     /// <summary>
-    /// Stores a router's HTTP address. The last 64 are kept even when their routers are gone, because console pages from there
-    /// continue with other processes.
+    /// Stores a router's HTTP address. The last 64 are kept even when their routers are gone, because a web console that was loaded
+    /// from such an address goes on to send its requests to other processes.
     /// </summary>
     public void LearnRouter(string http) =>
         ImmutableInterlocked.Update(
@@ -258,7 +260,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     /// <summary>Stores the id of a node's data directory.</summary>
     public void LearnDirectory(NodeId node, Incarnation directory) =>
-        ImmutableInterlocked.Update(ref _directories, (seen, said) => seen.SetItem(said.node, said.directory), (node, directory));
+        ImmutableInterlocked.Update(ref _directories, (seen, update) => seen.SetItem(update.node, update.directory), (node, directory));
 
     /// <summary>The node's last known data directory, also from before this process started; or none.</summary>
     public Incarnation DirectoryOf(NodeId node) => Volatile.Read(ref _directories).GetValueOrDefault(node);

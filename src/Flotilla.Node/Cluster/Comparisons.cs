@@ -28,8 +28,8 @@ internal sealed class Comparisons(ClusterState cluster, PeerTransport transport,
         [.. _comparedAt.Where(node => NodeClock.Now.MsSince(node.Value) < ms).Select(static node => node.Key)];
 
     /// <summary>
-    /// Catches up with the gossip of all reachable nodes. Returns false if this node and those that answer in time do not form a majority
-    /// of any shard.
+    /// Catches up with the gossip of all reachable nodes. Returns true if this node and those that answer in time form a majority of at
+    /// least one shard.
     /// </summary>
     public async Task<bool> CatchUpAsync()
     {
@@ -54,8 +54,10 @@ internal sealed class Comparisons(ClusterState cluster, PeerTransport transport,
             await Machine.Current.Delay(PollMs);
         }
 
-        return cluster.Table.Shards.Any(route => !route.Slots.IsEmpty
-            && route.Voters.Count(node => node == cluster.Self || IsCompared(node)) >= Majority.Of(route.Voters.Count));
+        return cluster.Table.Shards.Any(route => !route.Slots.IsEmpty && HasComparedMajority(route));
+
+        bool HasComparedMajority(ShardRoute route) =>
+            route.Voters.Count(node => node == cluster.Self || IsCompared(node)) >= Majority.Of(route.Voters.Count);
 
         bool IsCompared(NodeId node) => _comparedAt.TryGetValue(node, out var at) && at > began;
     }

@@ -104,7 +104,7 @@ internal sealed class FleetSurvey(
         var traits = cluster.TraitsOf(node) ?? default(NodeTraits);
         return new FleetNode(node, cluster.DirectoryOf(node), traits.Zone)
         {
-            Answers = Silences.Answers(node, default),
+            Answers = Silences.Answers(node, directory: default),
             TakesReplicas = IsWilling(node) && MayHoldReplicas(node) && !Silences.IsGone(node) && !Silences.IsInMaintenance(node),
             IsUnstable = Silences.FailuresOf(node).IsUnstable,
             IsFull = traits.IsFull,
@@ -114,10 +114,21 @@ internal sealed class FleetSurvey(
         };
     }
 
-    private bool IsWilling(NodeId node) => node == cluster.Self
-        ? !cluster.AvoidsLeadershipHere && Replicas is not null
-        : transport.IsAlive(node)
-            && !cluster.AvoidsLeadership(node)
-            && transport.LinkOf(node)?.Session is { MemoryPercent: < MemoryLevels.WarningPercent } session
+    /// <summary>Whether a node's own state allows it to take new replicas.</summary>
+    private bool IsWilling(NodeId node)
+    {
+        if (node == cluster.Self)
+        {
+            return !cluster.AvoidsLeadershipHere && Replicas is not null;
+        }
+
+        if (!transport.IsAlive(node) || cluster.AvoidsLeadership(node))
+        {
+            return false;
+        }
+
+        // The node needs free memory and an RPC address, and must not be a process for a single shard.
+        return transport.LinkOf(node)?.Session is { MemoryPercent: < MemoryLevels.WarningPercent } session
             && session.Remote is { Rpc: not null, OnlyShard: null };
+    }
 }

@@ -66,24 +66,27 @@ internal sealed partial class Gossip
             message = from.IsRouter ? UnconfirmedShards.OfRouter(message!) : message!;
             if (_unconfirmed.AreOpen && message is GossipMessage.Digest)
             {
-                HandleOutput(new GossipOutput(
-                    [new GossipSend([from.Node.Value], _unconfirmed.Answer(from, _gossiper.ClusterId, _gossiper.Table))], [], []));
+                var answer = _unconfirmed.Answer(from, _gossiper.ClusterId, _gossiper.Table);
+                HandleOutput(new GossipOutput([new GossipSend([from.Node.Value], answer)], [], []));
                 return;
             }
 
             var output = _gossiper.Receive(from.Node.Value, message);
             HandleOutput(output);
-            if (message is GossipMessage.Difference)
+            if (message is not GossipMessage.Difference)
             {
-                Volatile.Write(ref _currentAtUs, NodeClock.Now.Microseconds);
-                if (output.Changed.Count == 0)
+                return;
+            }
+
+            // A difference answers this node's digest. If it changes nothing, this node knows all that the sender knew.
+            Volatile.Write(ref _lastExchangeUs, NodeClock.Now.Microseconds);
+            if (output.Changed.Count == 0)
+            {
+                RebuildTable(isUrgent: _hasRoutingNews);
+                Volatile.Write(ref _isCompared, true);
+                if (!from.IsRouter)
                 {
-                    RebuildTable(isUrgent: _hasRoutingNews);
-                    Volatile.Write(ref _isCompared, true);
-                    if (!from.IsRouter)
-                    {
-                        Comparisons.Note(from.Node);
-                    }
+                    Comparisons.Note(from.Node);
                 }
             }
         }

@@ -17,16 +17,16 @@ namespace Flotilla.Node.Cluster;
 /// </summary>
 /// <remarks>
 /// Two descriptors with one version can't be ordered. So a leader with news but no new log entry first commits an empty entry.
-/// After a change of the ring, only leaders whose shards expect slots publish: a new shard among 1,000 makes one leader publish,
-/// not all. The progress of moves is published once a second, without broadcast. Node records are never deleted;
-/// <see cref="ClusterState"/> hides nodes that were removed or stopped.
+/// The ring says which slots each shard should own. When it changes, only leaders whose shards expect slots publish, so a new shard among
+/// 1,000 makes one leader publish, not all. The progress of moves is published once a second, without broadcast. Node records are never
+/// deleted; <see cref="ClusterState"/> hides nodes that were removed or stopped.
 /// </remarks>
 internal sealed partial class Gossip : IAsyncDisposable
 {
     private const int PeriodMs = 1000;
 
-    // Milliseconds between updates of the routing table that only change the progress of moves.
-    private const int CatchUpMs = 100;
+    private const int MaxRebuildDelayMs = 100; // Changes that do not affect routing, like the progress of moves, wait this long.
+    private const int ShardsPerMsOfDelay = 20;
 
     private readonly Lock _gate = new();
     private readonly ClusterState _cluster;
@@ -41,7 +41,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     private readonly Dictionary<ShardKey, ShardDescriptor> _published = [];
     private readonly PeriodicCheck _work;
     private Addresses? _addresses;
-    private long _currentAtUs = NodeClock.Now.Microseconds;
+    private long _lastExchangeUs = NodeClock.Now.Microseconds;
     private Instant _tickAt;
     private bool _hasRoutingNews;
     private bool _hasChanges;
@@ -76,14 +76,16 @@ internal sealed partial class Gossip : IAsyncDisposable
     private GossipTable Known => _unconfirmed.With(_gossiper.Table);
 
     /// <summary>When to rebuild the routing table. A rebuild visits all shards, so changes are batched briefly if there are many.</summary>
-    private Instant RebuildAt => (_hasRoutingNews || _haveUsersChanged) switch
+    private Instant RebuildAt => this switch
     {
-        true => _rebuiltAt.PlusMs(Math.Min(CatchUpMs, _cluster.Table.Shards.Count / 20)),
-        false => _hasChanges ? _rebuiltAt.PlusMs(CatchUpMs) : Instant.Never,
+        { _hasRoutingNews: true } or { _haveUsersChanged: true } =>
+            _rebuiltAt.PlusMs(Math.Min(MaxRebuildDelayMs, _cluster.Table.Shards.Count / ShardsPerMsOfDelay)),
+        { _hasChanges: true } => _rebuiltAt.PlusMs(MaxRebuildDelayMs),
+        _ => Instant.Never,
     };
 
     /// <summary>Milliseconds since the last completed exchange with another process.</summary>
-    public long AgeMs => (long)NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _currentAtUs)));
+    public long AgeMs => (long)NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _lastExchangeUs)));
 
     /// <summary>Whether an exchange since startup brought nothing new, and the routing table reflects all earlier changes.</summary>
     public bool IsCompared => Volatile.Read(ref _isCompared);
@@ -124,7 +126,7 @@ internal sealed partial class Gossip : IAsyncDisposable
                 _topology.KnowFirst(shard.Key, first);
             }
 
-            Learn(_gossiper.Table.Nodes);
+            LearnNodes(_gossiper.Table.Nodes);
             _topology.Rebuild(Known, _gossiper.ClusterId);
             if (hosted.Length == 0)
             {
@@ -221,7 +223,8 @@ internal sealed partial class Gossip : IAsyncDisposable
             NoteChange(descriptor);
             if (shard.Leads)
             {
-                led[shard.Key] = led.TryGetValue(shard.Key, out var before) && before.IsUrgent ? shard with { IsUrgent = true } : shard;
+                var replacesUrgent = led.TryGetValue(shard.Key, out var before) && before.IsUrgent;
+                led[shard.Key] = replacesUrgent ? shard with { IsUrgent = true } : shard;
             }
             else
             {
@@ -255,9 +258,9 @@ internal sealed partial class Gossip : IAsyncDisposable
             }
         }
 
-        // Only a node with a replica confirms a table, and the first change of users waits for that.
-        var all = _cluster.Table.Shards.SelectMany(static route => route.Voters, static (_, node) => node.Value);
-        List<string> voters = IsCompared ? [] : [.. reachable.Intersect(all, StringComparer.Ordinal)];
+        // Until the first comparison, prefer voters: only they can confirm the table, which the first change of users waits for.
+        var allVoters = _cluster.Table.Shards.SelectMany(static route => route.Voters, static (_, node) => node.Value);
+        List<string> voters = IsCompared ? [] : [.. reachable.Intersect(allVoters, StringComparer.Ordinal)];
         HandleOutput(_gossiper.Exchange(RandomNumber(), voters.Count > 0 ? voters : reachable));
         RepublishOldRings();
         RepublishProgress();
@@ -278,7 +281,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         {
             if (descriptor.RingDigest != _topology.RingDigest && !_topology.View.ExpectedBy(key, descriptor.Slots.Slots).IsEmpty)
             {
-                TellBeyond(key, descriptor.Version);
+                RepublishAbove(key, descriptor.Version);
             }
         }
     }
@@ -290,12 +293,12 @@ internal sealed partial class Gossip : IAsyncDisposable
         {
             if (descriptor.Outgoing.Length + descriptor.Incoming.Length + descriptor.Transfers.Length > 0)
             {
-                TellBeyond(key, descriptor.Version, isUrgent: false);
+                RepublishAbove(key, descriptor.Version, isUrgent: false);
             }
         }
     }
 
-    private void TellBeyond(ShardKey key, DescriptorVersion version, bool isUrgent = true) =>
+    private void RepublishAbove(ShardKey key, DescriptorVersion version, bool isUrgent = true) =>
         _cluster.ReplicaOf(new GroupId(key.Group))?.TellBeyond(version, isUrgent);
 
     /// <summary>Sends the gossiper's messages and applies its changes. The worker updates the routing table later.</summary>
@@ -303,7 +306,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         foreach (var send in output.Sends)
         {
-            Send(send, toAll);
+            _network.SendGossip(send, toAll);
         }
 
         foreach (var problem in output.Problems)
@@ -315,7 +318,8 @@ internal sealed partial class Gossip : IAsyncDisposable
         {
             _hasChanges = true;
             _haveUsersChanged |= output.Changed.Any(static item => item is AccessPage);
-            if (Learn(output.Changed.OfType<NodeItem>()))
+            var hasNewAddress = LearnNodes(output.Changed.OfType<NodeItem>());
+            if (hasNewAddress)
             {
                 ConnectAll();
             }
@@ -368,7 +372,9 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         if (isUrgent || NodeClock.Now >= RebuildAt)
         {
-            (_hasRoutingNews, _hasChanges, _rebuiltAt) = (false, false, NodeClock.Now);
+            _hasRoutingNews = false;
+            _hasChanges = false;
+            _rebuiltAt = NodeClock.Now;
             _topology.Rebuild(Known, _gossiper.ClusterId);
             _saver?.Offer(Known, _gossiper.ClusterId);
             if (_haveUsersChanged)
@@ -381,7 +387,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         }
     }
 
-    private bool Learn(IEnumerable<NodeItem> nodes)
+    private bool LearnNodes(IEnumerable<NodeItem> nodes)
     {
         var hasNewAddress = false;
         foreach (var record in nodes.Select(static item => item.Record))
@@ -402,20 +408,6 @@ internal sealed partial class Gossip : IAsyncDisposable
         return hasNewAddress;
     }
 
-    /// <summary>A broadcast goes to all open streams, also to routers and to nodes that have no record yet.</summary>
-    private void Send(GossipSend send, bool toAll)
-    {
-        var all = GossipCodec.EncodeAll(send.Message);
-        foreach (var link in _network.Links)
-        {
-            if (link.Session is { } session && (toAll || send.To.Contains(link.Peer.Value, StringComparer.Ordinal)))
-            {
-                NodeMetrics.GossipBytes.Add(all.Sum(static bytes => bytes.Length));
-                all.ForEach(bytes => session.SendGossip(bytes));
-            }
-        }
-    }
-
     private void Report(GossipProblem problem)
     {
         switch (problem)
@@ -424,7 +416,7 @@ internal sealed partial class Gossip : IAsyncDisposable
                 // The published descriptor is older than the known one. If that is this leader's own, publish a newer one.
                 if (standing.State != ShardState.Retired && standing.Leader == _cluster.Self.Value)
                 {
-                    TellBeyond(standing.Key, standing.Version);
+                    RepublishAbove(standing.Key, standing.Version);
                 }
 
                 break;

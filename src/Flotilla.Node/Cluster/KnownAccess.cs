@@ -35,20 +35,21 @@ internal sealed class KnownAccess
     public void Learn(IReadOnlyList<ShardDescriptor> shards, AccessPages pages, bool knowsAllShards)
     {
         var keeper = AccessHolders.KeeperOf(shards);
-        _keeper = knowsAllShards || keeper is { AccessVersion: > 0 } ? keeper : null;
+        var isKeeperCertain = knowsAllShards || keeper is { AccessVersion: > 0 };
+        _keeper = isKeeperCertain ? keeper : null;
         var document = AccessHolders.DocumentOf(shards, pages);
         _lacksPages = document is null;
         if (document is not null)
         {
-            // The users are known if some shard has a document, or if the keeper is certain and has none. A descriptor without a log
-            // index does not prove that, because it follows from the flags of the first start.
+            // The users are known if some shard has a document, or if the keeper is certain and has none. A descriptor at log index 0
+            // does not prove that the keeper has none, because it was made from the flags of the first start, and not from the log.
             var isKnown = AccessHolders.NewestOf(shards) is not null || (knowsAllShards && keeper is { Version.Index: > 0 });
-            Learn(document, isKnown);
+            Adopt(document, isKnown);
         }
     }
 
     /// <summary>Records that no document of users exists, as reported by the leader of the shard that would store it.</summary>
-    public void LearnOfNone() => Learn(AccessPages.Empty, isKnown: true);
+    public void LearnOfNone() => Adopt(AccessPages.Empty, isKnown: true);
 
     /// <summary>
     /// The data directory was found to belong to another process, and perhaps to another cluster. So the next news replace the document,
@@ -62,7 +63,7 @@ internal sealed class KnownAccess
         }
     }
 
-    private void Learn(AccessPages pages, bool isKnown)
+    private void Adopt(AccessPages pages, bool isKnown)
     {
         Known before;
         lock (_gate)

@@ -25,10 +25,10 @@ internal sealed class RoutingTable
         for (var i = 0; i < _shards.Length; i++)
         {
             _byShard[_shards[i].Shard] = _shards[i];
-            var index = checked((ushort)(i + 1));
+            var indexPlusOne = checked((ushort)(i + 1));
             foreach (var range in _shards[i].Slots.Ranges())
             {
-                _indexes.AsSpan(range.First.Value, range.Count).Fill(index);
+                _indexes.AsSpan(range.First.Value, range.Count).Fill(indexPlusOne);
             }
         }
     }
@@ -53,7 +53,11 @@ internal sealed class RoutingTable
     public ShardRoute? Of(ReadOnlySpan<byte> key) => Of(Slot.Of(key));
 
     /// <summary>The shard of a slot; null while its owner is unknown.</summary>
-    public ShardRoute? Of(Slot slot) => _indexes[slot.Value] is > 0 and var index ? _shards[index - 1] : null;
+    public ShardRoute? Of(Slot slot)
+    {
+        var indexPlusOne = _indexes[slot.Value];
+        return indexPlusOne == 0 ? null : _shards[indexPlusOne - 1];
+    }
 
     /// <summary>The shards that own any of these slots, by number.</summary>
     public IReadOnlyList<ShardRoute> OwnersOf(SlotSet slots) => slots.Count == Slot.Count

@@ -52,7 +52,10 @@ internal sealed record ShardMembers(
         Drained = [.. descriptor.Drained.Select(static node => new NodeId(node))],
     };
 
-    /// <summary>Compares by log index, unless a recovery lies between the configurations, since it may have truncated the log.</summary>
+    /// <summary>
+    /// Whether this configuration is newer than another. Usually the higher log index is newer. But a forced recovery of the shard may
+    /// truncate its log, so a configuration from after a recovery is newer than any from before. The terms show such a recovery.
+    /// </summary>
     public bool IsNewerThan(ShardMembers other)
     {
         if (Raft.Raft.RecoveredAtMs(other.Term, Term) is not null)

@@ -112,7 +112,14 @@ internal sealed class ShardRoute : IRoute
     /// <summary>The shard's leader, as far as known.</summary>
     public LeaderInfo Leader => Volatile.Read(ref _leader);
 
-    (NodeId Node, object? News) IRoute.Leader => Leader is var known ? (known.Leader, known.Superseded) : default;
+    (NodeId Node, object? News) IRoute.Leader
+    {
+        get
+        {
+            var known = Leader;
+            return (known.Leader, known.Superseded);
+        }
+    }
 
     ShardMode IRoute.Mode => Facts.Mode;
 
@@ -177,7 +184,9 @@ internal sealed class ShardRoute : IRoute
     /// <summary>This node starts or stops hosting a replica.</summary>
     public void Host(ILocalReplica? local) => Volatile.Write(ref _local, local);
 
-    /// <summary>Wakes requests that wait for a change of leader. The leader is the same, but its stream is up again.</summary>
+    /// <summary>
+    /// Wakes the requests that wait for news of this route, although the leader is unchanged; for example, when it is connected again.
+    /// </summary>
     public void WakeWaiters()
     {
         var seen = Leader;

@@ -52,7 +52,8 @@ internal sealed class Silences(
     public TimeSpan Of(NodeId node)
     {
         var history = FailuresOf(node);
-        return TimeSpan.FromMilliseconds(Math.Max(UnbrokenOf(node).TotalMilliseconds, history.IsCrashLoop ? history.SpanMs : 0));
+        var crashLoopMs = history.IsCrashLoop ? history.SpanMs : 0;
+        return TimeSpan.FromMilliseconds(Math.Max(UnbrokenOf(node).TotalMilliseconds, crashLoopMs));
     }
 
     /// <summary>How long a node has been silent since it last worked, whatever its earlier failures; zero if it works.</summary>
@@ -68,7 +69,10 @@ internal sealed class Silences(
     /// <summary>Whether the given data directory of a node is gone. A directory of none matches any.</summary>
     public bool IsGone(NodeId node, Incarnation directory = default)
     {
-        var silence = IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node);
+        // A node that has returned with an empty disk works again, but its earlier directory stays silent.
+        var silence = IsReplaced(node, directory)
+            ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).EarlierDirectoryMs)
+            : Of(node);
         return silence >= goneAfter(node) && !IsInMaintenance(node);
     }
 
@@ -89,18 +93,18 @@ internal sealed class Silences(
         var hearsOthers = others.Exists(cluster.IsAlive);
 
         // The time to add to the silences (rule 1). A longer gap between two ticks means that this process was paused.
-        var ms = hearsOthers ? Math.Min(NodeClock.Now.MsSince(_checkedAt), 2 * PeriodMs) : 0;
+        var elapsedMs = hearsOthers ? Math.Min(NodeClock.Now.MsSince(_checkedAt), 2 * PeriodMs) : 0;
         _checkedAt = NodeClock.Now;
         _nodes = others.ToImmutableDictionary(static node => node, node =>
         {
             var before = _nodes.GetValueOrDefault(node);
             var directory = cluster.DirectoryOf(node);
             var boot = Works(node) ? bootOf(node) : null;
-            var silentMs = Works(node) || IsZoneBack(node) ? 0 : before.Ms + ms;
+            var silentMs = Works(node) || IsZoneBack(node) ? 0 : before.Ms + elapsedMs;
 
             // When the node comes back with a new directory, its silence so far goes on as that of the earlier directory.
-            var earlierDirectoryMs = (directory == before.Directory ? before.MsOfEarlier : before.Ms) + ms;
-            var history = hearsOthers ? NextHistory(node, before, boot, ms) : before.History;
+            var earlierDirectoryMs = (directory == before.Directory ? before.EarlierDirectoryMs : before.Ms) + elapsedMs;
+            var history = hearsOthers ? NextHistory(node, before, boot, elapsedMs) : before.History;
             return new Silence(silentMs, directory, earlierDirectoryMs, boot, history);
         });
         return new(TimeSpan.FromMilliseconds(PeriodMs));
@@ -108,7 +112,7 @@ internal sealed class Silences(
 
     private TimeSpan RemovalTimeoutOf(NodeId node) => goneAfter(node) ?? DefaultRemovalTimeout;
 
-    private FailureHistory NextHistory(NodeId node, Silence before, ulong? boot, double ms)
+    private FailureHistory NextHistory(NodeId node, Silence before, ulong? boot, double elapsedMs)
     {
         if (IsInMaintenance(node))
         {
@@ -118,25 +122,29 @@ internal sealed class Silences(
         // The boot number also shows a restart that was too quick for two ticks to notice.
         if (before.Boot is not null && boot != before.Boot)
         {
-            return before.History.AfterFailure().AfterDowntime(ms);
+            return before.History.AfterFailure().AfterDowntime(elapsedMs);
         }
 
         var stableMs = Math.Min(StableMs, goneAfter(node)?.TotalMilliseconds ?? StableMs);
-        return before.Boot is null ? before.History.AfterDowntime(ms) : before.History.AfterUptime(ms, stableMs);
+        return before.Boot is null ? before.History.AfterDowntime(elapsedMs) : before.History.AfterUptime(elapsedMs, stableMs);
     }
 
     // Whether a node of the same zone was gone at the last tick and works now (rule 2). This is checked on demand, since placement may see
     // the returned node before the next tick does. A node that keeps failing and returning says nothing about its zone.
     private bool IsZoneBack(NodeId node) => _nodes.Any(other =>
-        other.Value.Ms >= goneAfter(other.Key)?.TotalMilliseconds
-        && !other.Value.History.IsUnstable
-        && string.Equals(cluster.ZoneOf(other.Key), cluster.ZoneOf(node), StringComparison.OrdinalIgnoreCase)
-        && Works(other.Key));
+    {
+        var wasGone = other.Value.Ms >= goneAfter(other.Key)?.TotalMilliseconds;
+        return wasGone && !other.Value.History.IsUnstable && AreInSameZone(other.Key, node) && Works(other.Key);
+    });
+
+    private bool AreInSameZone(NodeId one, NodeId other) =>
+        string.Equals(cluster.ZoneOf(one), cluster.ZoneOf(other), StringComparison.OrdinalIgnoreCase);
 
     /// <param name="Ms">How long the node has been silent.</param>
     /// <param name="Directory">Its last known data directory.</param>
-    /// <param name="MsOfEarlier">How long any earlier directory of it has been silent.</param>
+    /// <param name="EarlierDirectoryMs">How long any earlier directory of it has been silent.</param>
     /// <param name="Boot">The boot number of its process; null while it does not work.</param>
     /// <param name="History">Its failures since it last ran stably.</param>
-    private readonly record struct Silence(double Ms, Incarnation Directory, double MsOfEarlier, ulong? Boot, FailureHistory History);
+    private readonly record struct Silence(
+        double Ms, Incarnation Directory, double EarlierDirectoryMs, ulong? Boot, FailureHistory History);
 }

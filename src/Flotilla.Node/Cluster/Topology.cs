@@ -18,7 +18,7 @@ internal sealed class Topology(ClusterState cluster)
     private readonly Dictionary<ShardKey, IReadOnlyList<NodeId>> _firstVoters = [];
     private readonly Dictionary<ShardKey, ShardRoute> _routes = [];
     // The descriptors from which the routes got their members and facts.
-    private readonly Dictionary<ShardKey, ShardDescriptor> _followed = [];
+    private readonly Dictionary<ShardKey, ShardDescriptor> _appliedDescriptors = [];
     private readonly HashSet<ShardKey> _notMemberOf = [];
     private Dictionary<ShardKey, SlotSet> _previousSlots = [];
 
@@ -70,7 +70,7 @@ internal sealed class Topology(ClusterState cluster)
         }
 
         _localDescriptors.Remove(key);
-        _routes.Remove(key); // The route contains the highest term that it heard of.
+        _routes.Remove(key); // The route may have taken a high term from that log, and would then ignore the real leader.
         cluster.Access.Forget();
         return true;
     }
@@ -92,27 +92,30 @@ internal sealed class Topology(ClusterState cluster)
             if (descriptor.State == ShardState.Retired)
             {
                 // Retired shards that this process never knew are left out.
-                if (_routes.TryGetValue(descriptor.Key, out var known) || cluster.ReplicaOf(new GroupId(descriptor.Key.Group)) is not null)
+                if (_routes.TryGetValue(descriptor.Key, out var known))
                 {
-                    past.Add(known ?? RouteOf(descriptor, SlotSet.Empty));
+                    past.Add(known);
+                }
+                else if (cluster.ReplicaOf(new GroupId(descriptor.Key.Group)) is not null)
+                {
+                    past.Add(UpdatedRouteOf(descriptor, SlotSet.Empty));
                 }
 
                 continue;
             }
 
-            var route = RouteOf(descriptor, slots.GetValueOrDefault(descriptor.Key) ?? SlotSet.Empty);
+            var route = UpdatedRouteOf(descriptor, slots.GetValueOrDefault(descriptor.Key) ?? SlotSet.Empty);
 
             // If two groups have one number, the group that owns slots is the shard, or else the lower group. So all nodes choose alike.
-            if (shards.Count > 0 && shards[^1].Shard == route.Shard)
-            {
-                if (shards[^1].Slots.IsEmpty && !route.Slots.IsEmpty)
-                {
-                    shards[^1] = route;
-                }
-            }
-            else
+            // The descriptors are ordered by number and group, so such a rival is the last route that was added.
+            var rival = shards.Count > 0 && shards[^1].Shard == route.Shard ? shards[^1] : null;
+            if (rival is null)
             {
                 shards.Add(route);
+            }
+            else if (rival.Slots.IsEmpty && !route.Slots.IsEmpty)
+            {
+                shards[^1] = route;
             }
         }
 
@@ -126,7 +129,8 @@ internal sealed class Topology(ClusterState cluster)
         var accessPages = table.Access.With(_localDescriptors.Values.SelectMany(static own => own.Descriptor.Access.Present));
         cluster.Access.Learn(View.Shards, accessPages, next.IsComplete);
 
-        // A replica may have reported its leader before the table had its route.
+        // A replica may have reported its leader before the table had its route. Skip a replica whose place in the shard belongs to
+        // another data directory, because its log may be from another cluster.
         foreach (var route in shards)
         {
             if (route.Local is { Status: var own } && !own.MembershipIsTaken)
@@ -136,24 +140,28 @@ internal sealed class Topology(ClusterState cluster)
         }
     }
 
-    private ShardRoute RouteOf(ShardDescriptor descriptor, SlotSet slots)
+    private ShardRoute UpdatedRouteOf(ShardDescriptor descriptor, SlotSet slots)
     {
         var group = new GroupId(descriptor.Key.Group);
         if (!_routes.TryGetValue(descriptor.Key, out var route))
         {
-            var first = _firstVoters.GetValueOrDefault(descriptor.Key) ?? [];
-            var atFirst = first.Count > 0 ? ShardMembers.First(first) with { Level = descriptor.FormatLevel } : ShardMembers.Of(descriptor);
-            route = new ShardRoute(descriptor.Shard, group, atFirst, slots, cluster.ReplicaOf(group))
+            var firstVoters = _firstVoters.GetValueOrDefault(descriptor.Key) ?? [];
+            var initialMembers = firstVoters.Count > 0
+                ? ShardMembers.First(firstVoters) with { Level = descriptor.FormatLevel }
+                : ShardMembers.Of(descriptor);
+            route = new ShardRoute(descriptor.Shard, group, initialMembers, slots, cluster.ReplicaOf(group))
             {
-                First = first.Count > 0 ? first[0] : default,
+                First = firstVoters.Count > 0 ? firstVoters[0] : default,
             };
             _routes.Add(descriptor.Key, route);
-            _followed.Remove(descriptor.Key);
+            _appliedDescriptors.Remove(descriptor.Key);
         }
 
-        if (!ReferenceEquals(_followed.GetValueOrDefault(descriptor.Key), descriptor) || !ReferenceEquals(route.Slots, slots))
+        var isUpToDate = ReferenceEquals(_appliedDescriptors.GetValueOrDefault(descriptor.Key), descriptor)
+            && ReferenceEquals(route.Slots, slots);
+        if (!isUpToDate)
         {
-            _followed[descriptor.Key] = descriptor;
+            _appliedDescriptors[descriptor.Key] = descriptor;
             UpdateRoute(route, descriptor, slots);
         }
 

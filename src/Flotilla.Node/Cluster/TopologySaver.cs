@@ -13,10 +13,10 @@ internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
 
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
-    private Tuple<GossipTable, ulong>? _due;
+    private Unsaved? _due;
 
     /// <summary>Sets the table to write.</summary>
-    public void Offer(GossipTable table, ulong clusterId) => Volatile.Write(ref _due, Tuple.Create(table, clusterId));
+    public void Offer(GossipTable table, ulong clusterId) => Volatile.Write(ref _due, new Unsaved(table, clusterId));
 
     /// <summary>Writes the last table during a graceful shutdown, after this task has stopped.</summary>
     public void KeepAtEnd() => Obstacles.Try(What, Write);
@@ -32,8 +32,10 @@ internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
     {
         if (Volatile.Read(ref _due) is { } due)
         {
-            write(TableCodec.Encode(due.Item1, due.Item2));
+            write(TableCodec.Encode(due.Table, due.ClusterId));
             Interlocked.CompareExchange(ref _due, null, due); // A newer table that was offered meanwhile stays due.
         }
     }
+
+    private sealed record Unsaved(GossipTable Table, ulong ClusterId);
 }

@@ -17,20 +17,21 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     private const int TimeoutMs = 3000;
 
     private readonly Instant _began = NodeClock.Now;
+
     // Null once the table is confirmed; empty once it is dropped.
-    private IReadOnlyList<GossipItem>? _kept = [.. kept.Items().Where(static item => item is not NodeItem)];
+    private IReadOnlyList<GossipItem>? _heldBack = [.. kept.Items().Where(static item => item is not NodeItem)];
 
     /// <summary>The shards are still unconfirmed, because no replica has met its leader yet.</summary>
-    public bool AreOpen => _kept is not null;
+    public bool AreOpen => _heldBack is not null;
 
     /// <summary>Adds the unconfirmed shards to a table.</summary>
-    public GossipTable With(GossipTable table) => _kept is { Count: > 0 } kept ? table.Merge(kept, out _) : table;
+    public GossipTable With(GossipTable table) => _heldBack is { Count: > 0 } kept ? table.Merge(kept, out _) : table;
 
     /// <summary>A replica has met its leader: returns the shards to publish. The second call returns none.</summary>
     public IReadOnlyList<GossipItem> Confirm()
     {
-        var confirmed = _kept ?? [];
-        _kept = null;
+        var confirmed = _heldBack ?? [];
+        _heldBack = null;
         return confirmed;
     }
 
@@ -39,13 +40,13 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     {
         if (AreOpen)
         {
-            _kept = [];
+            _heldBack = [];
         }
     }
 
     /// <summary>
-    /// Answers a digest while the shards are unconfirmed. The answer is a <c>News</c> message, because a difference without shards would
-    /// mean that there are none.
+    /// Answers a digest, with which another process begins a gossip exchange, while the shards are unconfirmed. The usual answer is a
+    /// <c>Difference</c>, but one without shards would claim that no shards exist. So the answer is a <c>News</c> message.
     /// </summary>
     public GossipMessage Answer(Hello requester, ulong clusterId, GossipTable table)
     {

@@ -9,11 +9,13 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>One attempt at an <see cref="ReplicaRequest"/>, at the local replica or at another node. It does not retry.</summary>
+/// <summary>One attempt at a <see cref="ReplicaRequest"/>, at the local replica or at another node. It does not retry.</summary>
 internal static class Attempts
 {
     /// <summary>How often a request may be forwarded from node to node.</summary>
     public const int HopLimit = 3;
+
+    private const int MaxTimeoutMs = 600_000;
 
     /// <summary>Asks the local replica. If <paramref name="more"/> requests follow, the caller wakes the replica's loop later.</summary>
     public static ValueTask<Outcome> LocalAsync(HostedReplica local, in ReplicaRequest request, NodeId leader, bool more = false)
@@ -47,7 +49,7 @@ internal static class Attempts
 #pragma warning restore CA2012
         }
 
-        // The last answer comes last, so this task usually waits once.
+        // Answers usually arrive in order. Awaiting the last one first therefore suspends this method only once.
         for (var i = attempts.Length - 1; i >= 0; i--)
         {
             var outcome = await attempts[i];
@@ -57,7 +59,10 @@ internal static class Attempts
         return true;
     }
 
-    /// <summary>Asks another node. With <paramref name="more"/> it does not wake the stream.</summary>
+    /// <summary>
+    /// Asks another node. Unless <paramref name="anyReplica"/> may answer, the wait ends when that node loses its leadership. If
+    /// <paramref name="more"/> requests follow, the caller flushes the session later.
+    /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public static async ValueTask<Outcome> RemoteAsync(
         PeerSession session, ShardRoute route, ReplicaRequest replicaRequest, int hops, bool anyReplica, bool more = false)
@@ -68,12 +73,8 @@ internal static class Attempts
             return Outcome.Of(ResultCode.NeedsUpgrade, null, route.Leader.Leader);
         }
 
-        var timeoutMs = (int)Math.Clamp(replicaRequest.Deadline.MsSince(NodeClock.Now), 1, 600_000);
-
-        // The message is one of three kinds: a page of a scan, a get, or a write (which stands for every other command).
-        var request = replicaRequest.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, replicaRequest.Stale)
-            : replicaRequest.Command.Kind != CommandKind.Get ? CallRequest.Write(0, route.Shard, hops, timeoutMs, replicaRequest.Command)
-            : CallRequest.Get(0, route.Shard, hops, timeoutMs, replicaRequest.Command.Key, replicaRequest.Stale);
+        var timeoutMs = (int)Math.Clamp(replicaRequest.Deadline.MsSince(NodeClock.Now), 1, MaxTimeoutMs);
+        var request = MessageFor(in replicaRequest, route, hops, timeoutMs);
         var awaited = new AwaitedReply(anyReplica ? null : route, replicaRequest.Deadline);
         var (outcome, reply) = await session.ForwardAsync(awaited, request, more);
         var leader = route.Leader.Leader;
@@ -99,6 +100,20 @@ internal static class Attempts
     /// <summary>The result of an attempt that never left this process.</summary>
     public static Outcome NotSentTo(NodeId node, NodeId leader) =>
         Outcome.Of(ResultCode.NotLeader, $"there was no connection to node {node} to forward the call", leader);
+
+    // The session assigns the id of the call when it sends the message, so the id is 0 here.
+    private static CallRequest MessageFor(in ReplicaRequest request, ShardRoute route, int hops, int timeoutMs)
+    {
+        if (request.Page is { } page)
+        {
+            return CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, request.Stale);
+        }
+
+        // Every command other than a get travels as a write.
+        return request.Command.Kind == CommandKind.Get
+            ? CallRequest.Get(0, route.Shard, hops, timeoutMs, request.Command.Key, request.Stale)
+            : CallRequest.Write(0, route.Shard, hops, timeoutMs, request.Command);
+    }
 
     private static Outcome NotTaken(Posted posted, NodeId leader) => posted == Posted.Full
         ? Outcome.OfFullQueue("too many calls wait at this node; nothing was written, try again a little later", leader)

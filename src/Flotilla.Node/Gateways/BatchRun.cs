@@ -10,8 +10,8 @@ namespace Flotilla.Node.Gateways;
 /// </summary>
 internal sealed class BatchRun
 {
-    // For each key of the part: whether it is read. Null unless the commands have both gets and others.
-    private readonly Dictionary<ReadOnlyMemory<byte>, bool>? _reads;
+    // For each key of the current part: true if the part reads it, false if it writes it. Null if all commands are gets, or none is.
+    private readonly Dictionary<ReadOnlyMemory<byte>, bool>? _isReadByKey;
     private bool[]? _isAnsweredAhead;
 
     public BatchRun(IReadOnlyList<Command> commands, CallOptions options, Instant began)
@@ -21,7 +21,7 @@ internal sealed class BatchRun
         Began = began;
         Answers = new Answer[commands.Count];
         Gets = commands.Count(static command => command.Kind == CommandKind.Get);
-        _reads = Gets > 0 && Gets < commands.Count ? new(KeyComparer.Instance) : null;
+        _isReadByKey = Gets > 0 && Gets < commands.Count ? new(KeyComparer.Instance) : null;
     }
 
     public IReadOnlyList<Command> Commands { get; }
@@ -44,7 +44,7 @@ internal sealed class BatchRun
     /// </summary>
     public List<(int Index, Slot Slot, WriteIdentity? Name)> Part { get; } = [];
 
-    /// <summary>Answers a command before its turn.</summary>
+    /// <summary>Records the answer to a command that a fast path has served already. That command joins no part.</summary>
     public void AnswerAhead(int index, in Answer answer)
     {
         Answers[index] = answer;
@@ -66,20 +66,22 @@ internal sealed class BatchRun
     /// <summary>Begins an empty part. Returns how many commands it will probably have.</summary>
     public int BeginPart(int maxCommands)
     {
-        var expected = Math.Min(Answers.Length - Next, Part.Count > 0 ? Part.Count : maxCommands);
+        // A part is expected to be as long as the previous one, and the first part to be full.
+        var usualCount = Part.Count > 0 ? Part.Count : maxCommands;
+        var expected = Math.Min(Answers.Length - Next, usualCount);
         Part.Clear();
         Part.EnsureCapacity(expected);
-        _reads?.Clear();
+        _isReadByKey?.Clear();
         return expected;
     }
 
     /// <summary>Adds the next command to the part. False if the part would then both read and write its key.</summary>
     public bool TryAddToPart(in Command command, Slot slot)
     {
-        if (_reads is not null)
+        if (_isReadByKey is not null)
         {
-            var isFirstUseOfKey = _reads.TryAdd(command.Key, command.IsRead);
-            if (!isFirstUseOfKey && _reads[command.Key] != command.IsRead)
+            var isFirstUseOfKey = _isReadByKey.TryAdd(command.Key, command.IsRead);
+            if (!isFirstUseOfKey && _isReadByKey[command.Key] != command.IsRead)
             {
                 return false;
             }

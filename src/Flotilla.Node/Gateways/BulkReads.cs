@@ -14,7 +14,7 @@ namespace Flotilla.Node.Gateways;
 /// </summary>
 internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Action<Exception> fatal) : IBulkReads, IAsyncDisposable
 {
-    // A read stays queued even after its client has left.
+    // The queue needs a limit of its own, because a read stays in it even after its client has left.
     private const int MaxWaiting = 16;
 
     private readonly Lazy<WorkLane> _lane = new(() => new WorkLane("bulk-reader", fatal));
@@ -24,7 +24,8 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
     public async Task<T?> ReadAsync<T>(ShardId shard, Func<IRecordView, SlotSet, T> read, int timeoutMs)
         where T : class
     {
-        if (cluster.Table.Shards.FirstOrDefault(route => route.Shard == shard) is not { Serving: { } local } found)
+        var route = cluster.Table.Shards.FirstOrDefault(candidate => candidate.Shard == shard);
+        if (route?.Serving is not { } local)
         {
             return null;
         }
@@ -35,7 +36,7 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
             return null;
         }
 
-        var reader = new ReplicaReader(found, local, NodeClock.Now.PlusMs(timeoutMs));
+        var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(timeoutMs));
         var done = new TaskCompletionSource<T?>(TaskCreationOptions.RunContinuationsAsynchronously);
         _lane.Value.Add(async () =>
         {
@@ -44,9 +45,10 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
             try
             {
                 using var records = await reader.OpenRecordsAsync(writer, _lane.Value.Stopping);
-                await _lane.Value.Thread;
+                await _lane.Value.Thread; // Returns to the thread for bulk reads.
                 began = Machine.Current.GetTimestamp(); // Waiting for the records to open does not count as work.
-                done.TrySetResult(records is null || done.Task.IsCompleted ? null : read(records.Records, records.Slots));
+                var hasTimedOut = done.Task.IsCompleted;
+                done.TrySetResult(records is null || hasTimedOut ? null : read(records.Records, records.Slots));
             }
             catch (Exception e)
             {
@@ -65,7 +67,7 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
             await _lane.Value.PauseAsync(Machine.Current.GetElapsedTime(began));
         });
         await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(timeoutMs)).Quietly();
-        done.TrySetResult(null);
+        done.TrySetResult(null); // Takes effect only after a timeout.
         return await done.Task;
     }
 

@@ -47,7 +47,8 @@ internal sealed class CallMeter
         }
 
         var bucket = CallTimes.BucketOf(NodeClock.Now.Microseconds - began.Microseconds);
-        Interlocked.Add(ref (kind == CallKind.Command ? _writes : _reads)[bucket], (uint)requests);
+        var histogram = kind == CallKind.Command ? _writes : _reads;
+        Interlocked.Add(ref histogram[bucket], (uint)requests);
     }
 
     /// <summary>Counts a request that a listener has refused because there are too many.</summary>

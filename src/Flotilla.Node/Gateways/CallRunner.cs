@@ -37,9 +37,10 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
         lock (_gate)
         {
-            // During shutdown the call must see its deadline as passed. Now is then far in the future, but a session that began to open
-            // during the shutdown has an even later deadline.
-            var step = NextStep(call, in outcome, HasEnded && call.Deadline > Now ? call.Deadline : Now);
+            // During shutdown, Now is far in the future, so that every deadline has passed. But a call that opens a session may have been
+            // created from that Now, with an even later deadline. Such a call is given its own deadline as the time.
+            var now = HasEnded && call.Deadline > Now ? call.Deadline : Now;
+            var step = NextStep(call, in outcome, now);
             _ = Housekeep();
             sessionChanged = _sessionChanged.Task;
             return step;
@@ -80,7 +81,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         }
 
         var attempts = RequestTogether(batch.Shards);
-        var others = calls.Count > 0 ? RunAsync(calls) : Task.CompletedTask;
+        var others = calls.Count > 0 ? RunTogetherAsync(calls) : Task.CompletedTask; // The commands that are in no shard's batch.
         for (var i = attempts.Length - 1; i >= 0; i--)
         {
             _ = await attempts[i];
@@ -95,7 +96,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         if (unfinished is not null)
         {
             var steps = Enumerable.Repeat(Step.Send, unfinished.Count).ToArray();
-            await FinishAsync(unfinished.ConvertAll(static one => one.Call), steps, [.. unfinished.Select(static one => one.Outcome)]);
+            var unfinishedCalls = unfinished.ConvertAll(static attempt => attempt.Call);
+            await FinishTogetherAsync(unfinishedCalls, steps, [.. unfinished.Select(static attempt => attempt.Outcome)]);
         }
 
         await others;
@@ -145,7 +147,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     /// <summary>Executes several calls together. Here and below, <c>steps[i]</c> is the next step of <c>calls[i]</c>.</summary>
-    private async Task RunAsync(IReadOnlyList<ClientCall> calls)
+    private async Task RunTogetherAsync(IReadOnlyList<ClientCall> calls)
     {
         var steps = new Step[calls.Count];
         while (!AdvanceAll(calls, steps, out var sessionChanged))
@@ -153,18 +155,18 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], sessionChanged);
         }
 
-        await FinishAsync(calls, steps, await RequestTogetherAsync(calls, steps));
+        await FinishTogetherAsync(calls, steps, await RequestTogetherAsync(calls, steps));
     }
 
     /// <summary>Executes the rest of several calls, after their first attempts have had these outcomes.</summary>
-    private async Task FinishAsync(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
+    private async Task FinishTogetherAsync(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
     {
-        Answered(calls, steps, outcomes);
+        ApplyOutcomes(calls, steps, outcomes);
 
         // The calls stay together for as long as none of them has to wait.
         while (steps.Contains(Step.Send) && !steps.Contains(Step.Wait))
         {
-            Answered(calls, steps, await RequestTogetherAsync(calls, steps));
+            ApplyOutcomes(calls, steps, await RequestTogetherAsync(calls, steps));
         }
 
         if (steps.ContainsAnyExcept(Step.Done))
@@ -173,7 +175,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         }
     }
 
-    // Returns true once a call is ready for an attempt, or none is left to wait for.
+    // Steps each call that is not done. Returns true if some call is ready to be sent, or if no call has to wait.
     private bool AdvanceAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task sessionChanged)
     {
         lock (_gate)
@@ -227,7 +229,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             }
         }
 
-        // The last answer comes last, so this task usually waits once.
+        // Answers usually arrive in order. Awaiting the last one first therefore suspends this method only once.
         var outcomes = new Outcome?[steps.Length];
         for (var i = steps.Length - 1; i >= 0; i--)
         {
@@ -238,7 +240,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     /// <summary>Gives each call that has made an attempt its outcome, and stores the call's next step.</summary>
-    private void Answered(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
+    private void ApplyOutcomes(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
     {
         lock (_gate)
         {
@@ -265,8 +267,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     /// <summary>Waits until the call's pause is over, its route has changed, or a session that it waits for may be ready.</summary>
     private ValueTask WaitAsync(ClientCall call, Task sessionChanged)
     {
-        var news = (Task)call.News!;
-        return UntilAsync(call.WaitsForSession ? Waits.Any(news, sessionChanged) : news, call.WaitMs);
+        var routeChanged = (Task)call.News!;
+        return UntilAsync(call.WaitsForSession ? Waits.Any(routeChanged, sessionChanged) : routeChanged, call.WaitMs);
     }
 
     /// <summary>Opens and closes sessions that are due. Call it under the lock.</summary>

@@ -53,7 +53,7 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
             var nodes = Nodes(table, processes);
             var preferred = table.PreferredLeaders;
             var shards = table.Shards.Select(route => Shard(route, preferred.GetValueOrDefault(route.Shard))).ToArray();
-            var replicas = BeganAlone && nodes.Count == 1 ? null : survey.Replicas;
+            var desiredReplicas = BeganAlone && nodes.Count == 1 ? null : survey.Replicas;
             return new ClusterStatus(
                 cluster.Self, IsRouter, table.ClusterId, nodes, shards,
                 [.. table.Shards.Select(static route => route.Local?.Status).OfType<ReplicaStatus>()], AgeMs(), [.. Problems()])
@@ -63,8 +63,8 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
                 Memory = Memory?.Invoke(),
                 LastBackup = LastBackup?.Invoke(),
                 HighestShard = cluster.HighestShard,
-                Replicas = replicas,
-                Redundancy = () => survey.RedundancyFor(replicas),
+                Replicas = desiredReplicas,
+                Redundancy = () => survey.RedundancyFor(desiredReplicas),
                 MissingReplicas = IsRouter ? [] : [.. table.Shards.Where(LacksReplica).Select(static route => route.Shard)],
                 IsDrained = !IsRouter && survey.IsDrainedHere,
                 Placement = Placement,
@@ -114,12 +114,12 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
         var facts = route.Facts;
 
         // A leader that is down is shown as none. Its name would tell the operator that the shard serves.
-        var shown = !leader.Leader.IsNone && cluster.IsAlive(leader.Leader) ? leader.Leader : default;
+        var livingLeader = !leader.Leader.IsNone && cluster.IsAlive(leader.Leader) ? leader.Leader : default;
         return new ShardStatus(
             route.Shard,
             ClusterState.NameOf(facts.State),
             ClusterState.NameOf(facts.Mode),
-            shown,
+            livingLeader,
             leader.Term,
             members.Voters,
             members.Learners,
@@ -129,7 +129,7 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
             route.Local?.Status.Moves ?? facts.Moves)
         {
             Preferred = preferred,
-            Transfers = shown.IsNone ? [] : [.. facts.Transfers.Select(TransferSummary.Of)],
+            Transfers = livingLeader.IsNone ? [] : [.. facts.Transfers.Select(TransferSummary.Of)],
             IsOpen = facts.IsOpen,
             Level = members.Level,
             Ring = facts.Ring.Version,
@@ -138,10 +138,16 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
     }
 
     /// <summary>The node is down and in no shard: it was removed or replaced, or has stopped cleanly.</summary>
-    private bool IsGone(RoutingTable table, NodeId node) =>
-        !cluster.IsAlive(node)
-        && (cluster.AvoidsLeadership(node)
+    private bool IsGone(RoutingTable table, NodeId node)
+    {
+        if (cluster.IsAlive(node))
+        {
+            return false;
+        }
+
+        var hasLeft = cluster.AvoidsLeadership(node)
             || (cluster.ZoneOf(node) is not null && survey.Silences.IsGone(node))
-            || table.Shards.Any(route => route.Members.Removed.Any(member => member.Id == node)))
-        && !table.Shards.Any(route => route.Members.Contains(node));
+            || table.Shards.Any(route => route.Members.Removed.Any(member => member.Id == node));
+        return hasLeft && !table.Shards.Any(route => route.Members.Contains(node));
+    }
 }

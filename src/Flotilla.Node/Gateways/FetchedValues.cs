@@ -43,7 +43,8 @@ internal sealed class FetchedValues(RequestMemory memory) : IDisposable
         lock (_gate)
         {
             memory.Return(_reservedBytes);
-            (_reservedBytes, _hasEnded) = (0, true);
+            _reservedBytes = 0;
+            _hasEnded = true;
         }
     }
 }

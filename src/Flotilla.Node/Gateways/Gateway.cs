@@ -29,7 +29,7 @@ internal sealed class Gateway : IGateway, IDisposable
     // A page of each shard must fit into a frame between nodes.
     private const int MaxPageBytes = 4 << 20;
 
-    // The most commands of a batch that are under way at once. They fill some log entries, and are few compared to a shard's queue.
+    // The most commands of a batch that are under way at once: enough to fill several log entries, but far from filling a shard's queue.
     private const int MaxTogether = 1024;
 
     private readonly ClusterState _cluster;
@@ -39,7 +39,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private readonly CallRunner _runner;
     private readonly TimeSpan _defaultTimeout;
     private readonly ILogger _log;
-    private readonly RequestMemory _fetched = new(MemoryBudget.OfProcess.RequestBytes);
+    private readonly RequestMemory _fetchMemory = new(MemoryBudget.OfProcess.RequestBytes);
     private int _inFlight;
 
     /// <summary>Creates a gateway without sessions.</summary>
@@ -126,7 +126,7 @@ internal sealed class Gateway : IGateway, IDisposable
     public async Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options)
     {
         var run = new BatchRun(commands, options, NodeClock.Now);
-        using var fetched = run.Gets > 1 ? new FetchedValues(_fetched) : null;
+        using var fetched = run.Gets > 1 ? new FetchedValues(_fetchMemory) : null;
 
         // The template has what the requests of all commands share. Its deadline is for the whole batch, so later ones get no extra time.
         var template = new ReplicaRequest(default, default, options.Stale, options.Forward, DeadlineOf(run.Began, options));
@@ -175,9 +175,11 @@ internal sealed class Gateway : IGateway, IDisposable
         };
         var answer = await new MergedScan(_cluster, replicaRequest => ReadAsync(replicaRequest, options), _runner)
             .RunAsync(request, options, DeadlineOf(began, options));
-        answer = options.MustBeLinearizable && answer is { Code: ResultCode.Ok, IsStale: true }
-            ? answer with { Code = ResultCode.UnsupportedInMode, Records = [], Next = null, Detail = OnlyStale, IsStale = false }
-            : answer;
+        if (options.MustBeLinearizable && answer is { Code: ResultCode.Ok, IsStale: true })
+        {
+            answer = answer with { Code = ResultCode.UnsupportedInMode, Records = [], Next = null, Detail = OnlyStale, IsStale = false };
+        }
+
         Meter.Count(CallKind.Scan, answer.Code, began);
         return WithSilentNodes(answer);
     }
@@ -219,7 +221,8 @@ internal sealed class Gateway : IGateway, IDisposable
     {
         var table = _cluster.Table;
         var batch = new CallBatch(_book, template, run.Options.IsRetry, run.BeginPart(MaxTogether));
-        for (transaction = null; batch.Count < MaxTogether && run.HasNext(); run.Next++)
+        transaction = null;
+        for (; batch.Count < MaxTogether && run.HasNext(); run.Next++)
         {
             var command = run.Commands[run.Next];
             if ((RefusalOf(ref command, run.Options) ?? OutageOf(in command, run.Options)) is { } refusal)
@@ -250,16 +253,16 @@ internal sealed class Gateway : IGateway, IDisposable
     private List<int> TakeAnswers(BatchRun run, CallBatch batch, Instant began)
     {
         List<int> locked = [];
-        var written = 0;
+        var successfulWrites = 0;
         for (var i = 0; i < batch.Count; i++)
         {
-            var (index, slot, name) = run.Part[i];
-            var command = run.Commands[index] with { WriteIdentity = name };
+            var (index, slot, identity) = run.Part[i];
+            var command = run.Commands[index] with { WriteIdentity = identity };
             var outcome = ResponseFor(in command, in batch.OutcomeOf(i), run.Options);
             if (outcome.Code == ResultCode.Ok && !command.IsRead)
             {
                 FreeLongResult(in command, in outcome);
-                written += RedisBatch.CountOf(in command, outcome.Result);
+                successfulWrites += RedisBatch.CountOf(in command, outcome.Result);
                 run.Answers[index] = ToAnswer(isRead: false, _cluster.Table.Of(slot), in outcome, run.Options);
             }
             else if (outcome.Result.Reason is Reason.Conflict)
@@ -272,9 +275,9 @@ internal sealed class Gateway : IGateway, IDisposable
             }
         }
 
-        if (written > 0)
+        if (successfulWrites > 0)
         {
-            Meter.Count(CallKind.Command, ResultCode.Ok, began, written);
+            Meter.Count(CallKind.Command, ResultCode.Ok, began, successfulWrites);
         }
 
         return locked;
@@ -324,9 +327,9 @@ internal sealed class Gateway : IGateway, IDisposable
             return refusal;
         }
 
-        if (command.WriteIdentity is not (null
-            or WriteIdentity.NameWanted
-            or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes }))
+        var hasValidIdentity = command.WriteIdentity
+            is null or WriteIdentity.NameWanted or WriteIdentity.ByKey { Key.Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes };
+        if (!hasValidIdentity)
         {
             return $"an idempotency key has 1 to {WriteIdentity.ByKey.MaxKeyBytes} bytes";
         }
@@ -387,7 +390,8 @@ internal sealed class Gateway : IGateway, IDisposable
     private Instant DeadlineOf(Instant began, CallOptions options) =>
         began.PlusMs(options.TimeoutMs > 0 ? options.TimeoutMs : _defaultTimeout.TotalMilliseconds);
 
-    // The answer for the client after a call was executed.
+    // Adjusts the outcome of a call for the client. A write may involve an issued idempotency key. A read in mode async is refused if the
+    // client has asked for a linearizable one.
     private Outcome ResponseFor(in Command command, in Outcome outcome, CallOptions options)
     {
         if (!command.IsRead)
@@ -409,7 +413,7 @@ internal sealed class Gateway : IGateway, IDisposable
     {
         if (code is not (ResultCode.NoQuorum or ResultCode.Indeterminate) || route is null or IRoute { Awaited.Count: > 0 })
         {
-            return detail; // The detail already names the nodes that a new shard waits for.
+            return detail; // If a new shard still awaits nodes, the detail names them already.
         }
 
         var why = detail ?? (code == ResultCode.NoQuorum

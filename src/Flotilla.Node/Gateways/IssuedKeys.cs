@@ -22,18 +22,21 @@ namespace Flotilla.Node.Gateways;
 internal static class IssuedKeys
 {
     private const string Prefix = "flotilla:";
-    private const int Parts = 4;
+    private const int FieldCount = 4;
 
     /// <summary>
-    /// A write is ordered by when its key was issued. If the first attempt came later than this, it would report success although
-    /// newer writes of others had replaced the value.
+    /// How long after its issue a key may first be used. The key's version orders the write at the time of issue. So a much later first
+    /// attempt would report success, although it loses against the writes that others have made in between.
     /// </summary>
     private const long MaxFirstAttemptDelayMs = 60_000;
 
     // Long enough for retries, and well within the hour for which the log stores keys, even if its clock differs.
     private const long LogKeyMs = 1_800_000;
 
-    /// <summary>No coordinator issues a higher counter (the wall clock is at 2^57), and it would leave too few values above it.</summary>
+    /// <summary>
+    /// The limit for the counter of a key's version. Counters follow the wall clock, which is near 2^57, so no node issues a higher one. A
+    /// forged counter beyond this limit would leave too few versions for later writes.
+    /// </summary>
     private const ulong HighestCounter = 1UL << 60;
 
     /// <summary>The kinds of keys.</summary>
@@ -52,12 +55,12 @@ internal static class IssuedKeys
         Late = 3,
     }
 
-    private const string Ended =
+    private const string ExpiredAndInDoubt =
         "The shard that issued this Idempotency-Key has changed its mode since, or no longer has the record's slot. "
         + "This request wrote nothing. An earlier attempt that got no response may have written: read the record, "
         + "and then request another key.";
 
-    private const string Settled =
+    private const string ExpiredAndUnused =
         "This Idempotency-Key is from a time before the shard changed its mode or got the record's slot. "
         + "Nothing was written under it. Use another key.";
 
@@ -76,6 +79,7 @@ internal static class IssuedKeys
     {
         switch (command.WriteIdentity)
         {
+            // The client has asked for a key, and a shard in a register mode has chosen the version for the write.
             case WriteIdentity.NameWanted when outcome.Result.DrawnName is { } name:
                 var key = string.Create(
                     CultureInfo.InvariantCulture,
@@ -83,25 +87,29 @@ internal static class IssuedKeys
                 return outcome with { Result = new CommandResult(ResultCode.Ok, default, Encoding.ASCII.GetBytes(key)) };
 
             // The shard is in a log mode. The key names the shard's current period in that mode (the stretch), and its own expiry.
-            case WriteIdentity.NameWanted when outcome.Result.Reason is Reason.OtherPath log:
-                byte[] drawn =
+            case WriteIdentity.NameWanted when outcome.Result.Reason is Reason.OtherPath logMode:
+                byte[] logModeKey =
                 [
-                    .. LogKeys.Draw(log.Stretch),
+                    .. LogKeys.Draw(logMode.Stretch),
                     .. Encoding.ASCII.GetBytes(
                         string.Create(CultureInfo.InvariantCulture, $";until={clock.GetUtcNow().ToUnixTimeMilliseconds() + LogKeyMs}"))
                 ];
-                return outcome with { Result = new CommandResult(ResultCode.Ok, default, drawn) };
+                return outcome with { Result = new CommandResult(ResultCode.Ok, default, logModeKey) };
+
+            // The key is from a register mode, which the shard has left. SameWrite marks a retry.
             case WriteIdentity.ByRegister or WriteIdentity.SameWrite when outcome.Code == ResultCode.InOtherMode:
                 return outcome with
                 {
                     Result = CommandResult.Of(ResultCode.KeyExpired),
-                    Detail = command.WriteIdentity is WriteIdentity.SameWrite ? Settled : Ended,
+                    Detail = command.WriteIdentity is WriteIdentity.SameWrite ? ExpiredAndUnused : ExpiredAndInDoubt,
                 };
+
+            // The key is from a stretch that has ended. If there is no present stretch, the shard is in a register mode now.
             case WriteIdentity.ByKey
                 when !isRetry && outcome.Result.Reason is Reason.StretchEnded { Present.IsNone: true } && !command.FitsRegisters:
                 return outcome with { Result = CommandResult.Of(ResultCode.UnsupportedInMode) }; // Registers never support the command.
             case WriteIdentity.ByKey when outcome.Result.Reason is Reason.StretchEnded:
-                return outcome with { Detail = Settled };
+                return outcome with { Detail = ExpiredAndUnused };
             default:
                 return outcome;
         }
@@ -121,13 +129,13 @@ internal static class IssuedKeys
             return Kind.Free;
         }
 
-        Span<Range> parts = stackalloc Range[Parts + 1];
+        Span<Range> fields = stackalloc Range[FieldCount + 1];
         var text = Encoding.ASCII.GetString(key[Prefix.Length..]).AsSpan();
-        if (text.Split(parts, ':') != Parts
-            || !Data.Version.TryParse(text[parts[0]], out var version) || version.Counter >= HighestCounter
-            || !long.TryParse(text[parts[1]], NumberStyles.None, CultureInfo.InvariantCulture, out var expiresAtMs)
-            || !long.TryParse(text[parts[2]], NumberStyles.None, CultureInfo.InvariantCulture, out var issuedAtMs)
-            || !UInt128.TryParse(text[parts[3]], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var digest))
+        if (text.Split(fields, ':') != FieldCount
+            || !Data.Version.TryParse(text[fields[0]], out var version) || version.Counter >= HighestCounter
+            || !long.TryParse(text[fields[1]], NumberStyles.None, CultureInfo.InvariantCulture, out var expiresAtMs)
+            || !long.TryParse(text[fields[2]], NumberStyles.None, CultureInfo.InvariantCulture, out var issuedAtMs)
+            || !UInt128.TryParse(text[fields[3]], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var digest))
         {
             return Kind.Free;
         }

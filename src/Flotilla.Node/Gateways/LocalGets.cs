@@ -28,8 +28,8 @@ internal sealed class LocalGets
     /// <param name="gets">A batch of gets.</param>
     /// <param name="table">The routing table.</param>
     /// <param name="targets">Says whether a shard is read here.</param>
-    /// <param name="how">All of the request but its keys.</param>
-    /// <param name="answer">Gets the place in the batch, the shard and the outcome.</param>
+    /// <param name="how">The template for the requests, without a shard and keys.</param>
+    /// <param name="answer">Is called for each answered get, with its index in the batch, its shard and its outcome.</param>
     public static async ValueTask RunAsync(
         IReadOnlyList<Command> gets, RoutingTable table, Targets targets, ReplicaRequest how, Action<int, ShardRoute, Outcome> answer)
     {
@@ -61,10 +61,13 @@ internal sealed class LocalGets
                 continue;
             }
 
-            // Begin a group for a new shard, or if the shard's group is full. Its capacity is twice an even share of the gets.
+            // Begin a group for a new shard, or if the shard's group is full.
             if (!byShard.TryGetValue(route, out var group) || group._keys.Count == ScanRequest.MaxKeys)
             {
-                groups.Add(byShard[route] = group = new LocalGets(route, (2 * gets.Count / table.Shards.Count) + 1));
+                var twiceEvenShare = (2 * gets.Count / table.Shards.Count) + 1;
+                group = new LocalGets(route, expected: twiceEvenShare);
+                byShard[route] = group;
+                groups.Add(group);
             }
 
             group._gets.Add((index, slot));
@@ -97,11 +100,15 @@ internal sealed class LocalGets
         }
 
         // The page has the records in the order of the keys, without the missing ones, and only those of the slots that it names.
-        // So walk through the gets and the records together; next is the first record that no get has matched yet. If the page was cut
-        // short (More), stop after its last record, because the later keys may exist.
-        var next = 0;
-        for (var i = 0; i < _gets.Count && (next < page.Records.Count || !page.More); i++)
+        // So walk through the gets and the records together.
+        var next = 0; // The first record that no get has matched yet.
+        for (var i = 0; i < _gets.Count; i++)
         {
+            if (page.More && next >= page.Records.Count)
+            {
+                break; // The page was cut short, so it does not tell whether the remaining keys exist.
+            }
+
             if (!page.Slots.Contains(_gets[i].Slot))
             {
                 continue;

@@ -61,12 +61,15 @@ internal sealed class LocalReads : ILocalReads
     /// <inheritdoc/>
     public ValueTask<bool> RunAsync(BatchHead head)
     {
-        (_began, _unansweredShards) = (NodeClock.Now, _shardsInUse);
+        _began = NodeClock.Now;
+        _unansweredShards = _shardsInUse;
         Interlocked.Increment(ref _source.Running);
         for (var i = 0; i < _shardsInUse; i++)
         {
             var read = _shards[i];
             read.Deadline = _began.PlusMs(_source.TimeoutMs);
+
+            // The caller's size limit is the average for one reply. A group's limit is for all its replies together.
             read.Commands!.Head = head with { ReplyBytes = read.Commands.Count * head.ReplyBytes };
             if (read.Route?.CaughtUp is not { } local || local.Loop.TrySubmit(local, read) != Posted.Taken)
             {
@@ -93,7 +96,8 @@ internal sealed class LocalReads : ILocalReads
             read.Commands.Clear();
         }
 
-        (_shardsInUse, _table) = (0, RoutingTable.Empty);
+        _shardsInUse = 0;
+        _table = RoutingTable.Empty;
         _ended.Reset();
         if (bytes <= MaxPooledBytes)
         {
@@ -122,7 +126,8 @@ internal sealed class LocalReads : ILocalReads
         }
     }
 
-    private sealed class ShardRead(LocalReads all) : Attempt(default)
+    /// <summary>The group of commands for one shard. The last group to complete ends the whole run.</summary>
+    private sealed class ShardRead(LocalReads owner) : Attempt(default)
     {
         public ReadOnlyMemory<byte> Replies;
 
@@ -133,13 +138,13 @@ internal sealed class LocalReads : ILocalReads
             if (outcome.Code == ResultCode.Ok)
             {
                 Replies = outcome.Result.Value;
-                all._source.Meter.Count(CallKind.Get, ResultCode.Ok, all._began, Commands!.Answered);
+                owner._source.Meter.Count(CallKind.Get, ResultCode.Ok, owner._began, Commands!.Answered);
             }
 
-            if (Interlocked.Decrement(ref all._unansweredShards) == 0)
+            if (Interlocked.Decrement(ref owner._unansweredShards) == 0)
             {
-                Interlocked.Decrement(ref all._source.Running);
-                all._ended.Set(true);
+                Interlocked.Decrement(ref owner._source.Running);
+                owner._ended.Set(true);
             }
         }
     }

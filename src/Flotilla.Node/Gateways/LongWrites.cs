@@ -19,7 +19,7 @@ internal sealed class LongWrites(long maxBytes)
 
     private readonly Lock _gate = new();
     private readonly Queue<(int Bytes, TaskCompletionSource<bool> Turn)> _waiting = [];
-    private long _taken;
+    private long _bytesInFlight;
 
     /// <summary>Derives the limit from the number of cores of this machine, because that of the other node is not known.</summary>
     public LongWrites()
@@ -39,10 +39,10 @@ internal sealed class LongWrites(long maxBytes)
         TaskCompletionSource<bool> turn;
         lock (_gate)
         {
-            // A waiting write implies that another one is under way. Its return starts the next.
+            // A write must not overtake those that wait. They wait only while another write is under way, whose Return starts them.
             if (_waiting.Count == 0 && HasCapacity(bytes))
             {
-                _taken += bytes;
+                _bytesInFlight += bytes;
                 return new(true);
             }
 
@@ -58,7 +58,7 @@ internal sealed class LongWrites(long maxBytes)
     {
         lock (_gate)
         {
-            _taken -= bytes;
+            _bytesInFlight -= bytes;
             while (_waiting.TryPeek(out var next) && (next.Turn.Task.IsCompleted || HasCapacity(next.Bytes)))
             {
                 _waiting.Dequeue();
@@ -66,7 +66,7 @@ internal sealed class LongWrites(long maxBytes)
                 // A write whose deadline has passed has completed its turn with false, and takes no capacity.
                 if (next.Turn.TrySetResult(true))
                 {
-                    _taken += next.Bytes;
+                    _bytesInFlight += next.Bytes;
                 }
             }
         }
@@ -80,5 +80,5 @@ internal sealed class LongWrites(long maxBytes)
         return !hasTimedOut && await turn.Task;
     }
 
-    private bool HasCapacity(int bytes) => _taken == 0 || _taken + bytes <= maxBytes;
+    private bool HasCapacity(int bytes) => _bytesInFlight == 0 || _bytesInFlight + bytes <= maxBytes;
 }

@@ -16,8 +16,8 @@ namespace Flotilla.Node.Gateways;
 /// Why the merged page is right:
 /// 1. All records of a slot come from one page. It was made after the request arrived, by a linearizable read of the slot's owner.
 ///    Of two shards that claim a slot, the one with the higher epoch owns it (<see cref="ShardFacts.Overruled"/>).
-/// 2. So the page contains each key that existed all the time once, and whatever it says about a key was true at some moment since
-///    the request arrived. A page without moves promises no more, because each shard is read at its own moment.
+/// 2. So a key that existed during the whole request appears exactly once, and whatever the page says about a key was true at some
+///    moment since the request arrived. Without moves the guarantee is the same, because each shard is read at its own moment.
 /// 3. The cursor is the key to continue from and names no shard. So moves between two pages do not matter.
 /// </remarks>
 /// <param name="cluster">The routing table.</param>
@@ -35,9 +35,10 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
     {
         var pages = new List<PagePart>();
         var wanted = options.Slots ?? SlotSet.All;
-        if (Slot.Hashed(request.Prefix.Span).Length < request.Prefix.Length)
+        var prefixHasHashTag = Slot.Hashed(request.Prefix.Span).Length < request.Prefix.Length;
+        if (prefixHasHashTag)
         {
-            // The prefix has a hash tag, which all its keys share.
+            // All keys with this prefix share the hash tag, and so they are in one slot.
             wanted = wanted.Intersect(SlotSet.Of([Slot.Of(request.Prefix.Span)]));
         }
 
@@ -62,28 +63,26 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
             var outcomes = await Task.WhenAll(shards.Select(route => read(replicaRequest with { Shard = route.Shard }).AsTask()));
             for (var i = 0; i < outcomes.Length; i++)
             {
-                if (outcomes[i] is not { Code: ResultCode.Ok, Page: { } page })
+                var outcome = outcomes[i];
+                var route = shards[i];
+                var mode = outcome.Mode ?? route.Facts.Mode;
+                if (outcome is not { Code: ResultCode.Ok, Page: { } page })
                 {
-                    return new ScanAnswer(
-                        outcomes[i].Code,
-                        [],
-                        null,
-                        shards[i].Shard,
-                        outcomes[i].Leader,
-                        cluster.HttpOf(outcomes[i].Leader),
-                        outcomes[i].Detail)
+                    var leaderHttp = cluster.HttpOf(outcome.Leader);
+                    return new ScanAnswer(outcome.Code, [], null, route.Shard, outcome.Leader, leaderHttp, outcome.Detail)
                     {
-                        Modes = [outcomes[i].Mode ?? shards[i].Facts.Mode],
+                        Modes = [mode],
                     };
                 }
 
                 // The slots that this page adds: those still missing, unless another shard has a newer claim to them.
-                var part = page.Slots.Intersect(missing).Except(shards[i].Facts.Overruled);
-                if (!part.IsEmpty)
+                var added = page.Slots.Intersect(missing).Except(route.Facts.Overruled);
+                if (!added.IsEmpty)
                 {
-                    modes.UnionWith(outcomes[i].Mode is { } mode ? [mode] : [shards[i].Facts.Mode]);
-                    pages.Add(new PagePart(page, part.Count == page.Slots.Count ? null : part));
-                    missing = missing.Except(part);
+                    modes.Add(mode);
+                    var usesWholePage = added.Count == page.Slots.Count;
+                    pages.Add(new PagePart(page, usesWholePage ? null : added));
+                    missing = missing.Except(added);
                 }
             }
 
@@ -95,18 +94,17 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
                     return new ScanAnswer(ResultCode.Ok, merged, next, default, default, null, null)
                     {
                         Modes = [.. modes],
-                        // A Redis database with a prefix of its own is in one shard. Otherwise the counts of the pages are added up,
-                        // and the sum is unknown (null) if only some slots of a page are used.
-                        Count = RedisDatabase.PrefixLength(request.Prefix.Span) > 0 ? pages[0].Page.Count
-                            : pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
+                        Count = TotalCount(request, pages),
                         Moments = [.. pages.Where(static part => !part.Page.Moment.IsEmpty).Select(static part => part.Page.Moment)],
                         TimeMs = pages.Min(static part => part.Page.TimeMs),
                         IsStale = options.Stale || modes.Contains(ShardMode.Async),
                     };
                 }
 
-                // All records read are of other slots. An empty page would look like the last one, so read on.
-                (request, pages, missing) = (request with { From = from }, [], wanted);
+                // The pages had only records of unwanted slots. To the client, an empty page would look like the end, so read on.
+                request = request with { From = from };
+                pages = [];
+                missing = wanted;
                 continue;
             }
 
@@ -124,6 +122,19 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
 
             await runner.UntilAsync(changed, Math.Min(pauseMs, deadline.MsSince(NodeClock.Now)));
         }
+    }
+
+    // Adds up the key counts that the shards have reported. The sum is unknown (null) if only some slots of a page are used.
+    private static long? TotalCount(ScanRequest request, List<PagePart> pages)
+    {
+        if (RedisDatabase.PrefixLength(request.Prefix.Span) > 0)
+        {
+            return pages[0].Page.Count; // A Redis database with a prefix of its own is in one shard.
+        }
+
+        return pages.Exists(static part => part.Slots is not null)
+            ? null
+            : pages.Aggregate((long?)0, static (sum, part) => sum + part.Page.Count);
     }
 
     // Waits until every slot has an owner. Otherwise the page would silently lack the keys of some slots.

@@ -26,13 +26,13 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
     public bool Any => _outages.Count > 0;
 
     /// <inheritdoc cref="IShardProbes.CanServe"/>
-    public bool CanServe => cluster.Table.Shards.Any(route => !route.Slots.IsEmpty && !HasLasted(route, FailoverMs));
+    public bool CanServe => cluster.Table.Shards.Any(route => !route.Slots.IsEmpty && !IsSilentFor(route, FailoverMs));
 
     /// <summary>The shard does not answer at present.</summary>
-    public bool IsSilent(ShardRoute? route) => HasLasted(route, 0);
+    public bool IsSilent(ShardRoute? route) => IsSilentFor(route, 0);
 
     /// <summary>The shard has been silent for a second longer than a request waits. So the next one would wait in vain, too.</summary>
-    public bool IsDown(ShardRoute? route) => HasLasted(route, Math.Max(FailoverMs, requestTimeoutMs + 1000));
+    public bool IsDown(ShardRoute? route) => IsSilentFor(route, Math.Max(FailoverMs, requestTimeoutMs + 1000));
 
     /// <summary>The answer for a shard that <see cref="IsDown"/>.</summary>
     public static Outcome RefusalFor(ShardRoute route) =>
@@ -60,19 +60,28 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
         _outages = outages;
     }
 
-    private bool HasLasted(ShardRoute? route, double ms) =>
-        route is not null && _outages.TryGetValue(route, out var outage) && outage.Ms >= ms && !outage.HasEnded && IsInTrouble(route);
+    private bool IsSilentFor(ShardRoute? route, double ms)
+    {
+        if (route is null || !_outages.TryGetValue(route, out var outage))
+        {
+            return false;
+        }
+
+        // The shard may have recovered since the last poll.
+        return outage.Ms >= ms && !outage.HasEnded && IsInTrouble(route);
+    }
 
     /// <summary>This process sees no leader or no majority of a shard.</summary>
     public bool IsInTrouble(ShardRoute route)
     {
-        var leader = route.Leader.Leader;
         if (route.Slots.IsEmpty)
         {
             return false;
         }
 
-        return leader.IsNone || !cluster.IsAlive(leader) || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2;
+        var leader = route.Leader.Leader;
+        var hasLeader = !leader.IsNone && cluster.IsAlive(leader);
+        return !hasLeader || route.Voters.Count(cluster.IsAlive) <= route.Voters.Count / 2;
     }
 
     /// <summary>How long a shard has not answered, and its latest probe. The outage has ended once a probe succeeds.</summary>

@@ -18,7 +18,7 @@ internal interface IReplicas
     /// <param name="more">More requests for the same target follow at once. Only <see cref="Flush"/> then wakes it.</param>
     ValueTask<Outcome> RequestAsync(in Target target, in ReplicaRequest request, bool more = false);
 
-    /// <summary>Makes the attempt of a batch, and fills in its outcomes. <see cref="Flush"/> must follow. The result is true.</summary>
+    /// <summary>Makes the attempt of a batch, and fills in its outcomes. <see cref="Flush"/> must follow. Always returns true.</summary>
     ValueTask<bool> RequestAsync(ShardBatch batch);
 
     /// <summary>Wakes a target after the last of several attempts. Does nothing if no attempt waits for that.</summary>
@@ -38,7 +38,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 
     /// <inheritdoc/>
     public ValueTask<Outcome> RequestAsync(in Target target, in ReplicaRequest request, bool more = false) =>
-        more || !LongWrites.Concerns(in request) ? RequestNowAsync(in target, in request, more) : RequestInTurnAsync(target, request);
+        !more && LongWrites.Concerns(in request) ? RequestInTurnAsync(target, request) : RequestNowAsync(in target, in request, more);
 
     /// <inheritdoc/>
     public ValueTask<bool> RequestAsync(ShardBatch batch) =>
@@ -65,6 +65,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 
         try
         {
+            // The leader may have changed while the write waited for its turn.
             var leader = route.Leader.Leader;
             return target.IsOpen || leader == target.Leader
                 ? await RequestNowAsync(in target, in request, more: false)

@@ -44,12 +44,9 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
                 call.Fail(ResultCode.NotLeader);
             }
         }
-        else if (request.Hops + 1 < Attempts.HopLimit
-            && leader != cluster.Self
-            && leader != session.Remote.Node
-            && transport.LinkOf(leader)?.Session is { } next)
+        else if (SessionForRelay(session, leader, request.Hops) is { } leaderSession)
         {
-            _ = RelayAsync(session, next, route, request);
+            _ = RelayAsync(session, leaderSession, route, request);
         }
         else
         {
@@ -63,6 +60,13 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
         {
             Page = request.Kind == CallKind.Scan ? request.Scan : null,
         };
+
+    /// <summary>The session to the leader; null if there is none, the hop limit is reached, or the request would go in a circle.</summary>
+    private PeerSession? SessionForRelay(PeerSession sender, NodeId leader, int hops)
+    {
+        var mayRelay = hops + 1 < Attempts.HopLimit && leader != cluster.Self && leader != sender.Remote.Node;
+        return mayRelay ? transport.LinkOf(leader)?.Session : null;
+    }
 
     /// <summary>The local replica if it may serve the request; otherwise null.</summary>
     private HostedReplica? LocalReplicaFor(ShardRoute route, NodeId leader, in CallRequest request)
@@ -89,9 +93,9 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             || route.Facts.EpochVoters.Contains(cluster.Self);
 
     /// <summary>Forwards a request and returns the answer to its sender. Never throws, so it needs no awaiter.</summary>
-    private async Task RelayAsync(PeerSession session, PeerSession next, ShardRoute route, CallRequest request)
+    private async Task RelayAsync(PeerSession session, PeerSession leaderSession, ShardRoute route, CallRequest request)
     {
-        var outcome = await Attempts.RemoteAsync(next, route, RequestOf(in request), request.Hops + 1, anyReplica: false);
+        var outcome = await Attempts.RemoteAsync(leaderSession, route, RequestOf(in request), request.Hops + 1, anyReplica: false);
         session.Reply(
             new CallReply(
                 request.Id, outcome.Result, outcome.Page, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail)

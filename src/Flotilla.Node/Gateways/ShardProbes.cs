@@ -19,7 +19,7 @@ internal sealed class ShardProbes : IShardProbes
 {
     private const int ProbeMs = 2000;
 
-    private static readonly ScanRequest Nothing = new(default, "\0probe\0"u8.ToArray(), Limit: 1, MaxBytes: 1);
+    private static readonly ScanRequest ProbeScan = new(default, "\0probe\0"u8.ToArray(), Limit: 1, MaxBytes: 1);
 
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
@@ -34,7 +34,7 @@ internal sealed class ShardProbes : IShardProbes
 
         async Task<bool> AnswersAsync(ShardRoute route)
         {
-            var call = new ReadCall(targets, RequestOf(route, ProbeMs));
+            var call = new ReadCall(targets, ProbeFor(route, ProbeMs));
             await runner.RunAsync(call);
             return call.Outcome.Code == ResultCode.Ok;
         }
@@ -81,8 +81,8 @@ internal sealed class ShardProbes : IShardProbes
         return (await Task.WhenAll(shards.Select(route => CountCopiesAsync(route, wanted, timeoutMs)))).DefaultIfEmpty(1).Min();
     }
 
-    private static ReplicaRequest RequestOf(ShardRoute route, int timeoutMs) =>
-        new(default, route.Shard, Stale: false, Forward: true, NodeClock.Now.PlusMs(timeoutMs)) { Page = Nothing };
+    private static ReplicaRequest ProbeFor(ShardRoute route, int timeoutMs) =>
+        new(default, route.Shard, Stale: false, Forward: true, NodeClock.Now.PlusMs(timeoutMs)) { Page = ProbeScan };
 
     private async Task<int> CountCopiesAsync(ShardRoute route, long wanted, int timeoutMs)
     {
@@ -93,8 +93,9 @@ internal sealed class ShardProbes : IShardProbes
             return promised;
         }
 
-        var (request, copies) = (RequestOf(route, timeoutMs), 0);
-        await foreach (var hasAllWrites in Waits.Each(route.Voters.Select(voter => HasAllAsync(route, voter, request))))
+        var request = ProbeFor(route, timeoutMs);
+        var copies = 0;
+        await foreach (var hasAllWrites in Waits.Each(route.Voters.Select(voter => HasAllWritesAsync(route, voter, request))))
         {
             if (!hasAllWrites)
             {
@@ -111,8 +112,9 @@ internal sealed class ShardProbes : IShardProbes
         return Math.Max(promised, copies);
     }
 
-    // A replica answers a linearizable read only after it has applied all that was committed before. It must not forward this read.
-    private async Task<bool> HasAllAsync(ShardRoute route, NodeId voter, ReplicaRequest request)
+    // A replica answers a linearizable read only after it has applied all that was committed before.
+    // A remote replica must not forward the read to the leader, so the read is sent with its hops used up.
+    private async Task<bool> HasAllWritesAsync(ShardRoute route, NodeId voter, ReplicaRequest request)
     {
         Outcome outcome;
         if (voter == _cluster.Self && route.Serving is { } local)

@@ -36,7 +36,7 @@ internal sealed class AwaitedReply(IRoute? leaderOf, Instant deadline) : Complet
     /// <summary>The request was passed to the stream. Guarded by the session's lock.</summary>
     public bool Sent { get; set; }
 
-    /// <summary>Since when a node other than the receiver is known to lead; else default. Only the stream monitor uses it.</summary>
+    /// <summary>When <see cref="StreamMonitor"/> first saw that the receiver was replaced as leader; default if it was not.</summary>
     public Instant DeposedAt { get; set; }
 
     /// <summary>Completes the request with the other node's answer.</summary>

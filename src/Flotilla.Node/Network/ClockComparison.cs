@@ -21,34 +21,45 @@ public static class ClockComparison
     public static IReadOnlyList<(string Name, StatusProblem Problem)> Of(IEnumerable<(string Name, long AheadMs)> clocks)
     {
         var sorted = clocks.OrderBy(static clock => clock.AheadMs).ThenBy(static clock => clock.Name, StringComparer.Ordinal).ToArray();
-        if (sorted.Length < 2 || sorted[^1].AheadMs - sorted[0].AheadMs <= LimitMs)
+        if (sorted.Length < 2)
         {
             return [];
         }
 
-        // The largest group of clocks that are all within the limit of each other.
+        var spreadMs = sorted[^1].AheadMs - sorted[0].AheadMs;
+        if (spreadMs <= LimitMs)
+        {
+            return [];
+        }
+
+        // Find the largest group of clocks that agree. Each clock begins a group with the clocks that are at most the limit ahead of it.
         var agreeing = sorted.Select(first => Array.FindAll(sorted, other => other.AheadMs - first.AheadMs is >= 0 and <= LimitMs))
             .MaxBy(static group => group.Length)!;
-        if (agreeing.Length * 2 <= sorted.Length)
+        var isMajority = agreeing.Length * 2 > sorted.Length;
+        if (!isMajority)
         {
             return [(sorted[0].Name, Warning(
                 node: null,
-                $"The clocks of {sorted[0].Name} and {sorted[^1].Name} differ by {Span(sorted[^1].AheadMs - sorted[0].AheadMs)}, so "
+                $"The clocks of {sorted[0].Name} and {sorted[^1].Name} differ by {Span(spreadMs)}, so "
                     + "locks, other records and tokens may expire too early or too late. "
                     + "Start time synchronization (NTP) on both machines."))];
         }
 
         // The median of that majority counts as the right time.
-        var right = agreeing[agreeing.Length / 2].AheadMs;
+        var medianMs = agreeing[agreeing.Length / 2].AheadMs;
         return
         [
-            .. sorted.Where(clock => Math.Abs(clock.AheadMs - right) > LimitMs).Select(clock => (clock.Name, Warning(
-                clock.Name,
-                $"The clock of {clock.Name} is {Span(Math.Abs(clock.AheadMs - right))} {(clock.AheadMs > right ? "ahead of" : "behind")} "
-                    + "the others, so locks, other records and tokens may expire too early or too late. "
-                    + "Start time synchronization (NTP) on its machine."))),
+            .. sorted
+                .Where(clock => Math.Abs(clock.AheadMs - medianMs) > LimitMs)
+                .Select(clock => (clock.Name, WrongClock(clock.Name, clock.AheadMs - medianMs))),
         ];
     }
+
+    private static StatusProblem WrongClock(string name, long aheadMs) => Warning(
+        name,
+        $"The clock of {name} is {Span(Math.Abs(aheadMs))} {(aheadMs > 0 ? "ahead of" : "behind")} "
+            + "the others, so locks, other records and tokens may expire too early or too late. "
+            + "Start time synchronization (NTP) on its machine.");
 
     private static StatusProblem Warning(string? node, string text) =>
         new(StatusProblem.Warning, text, Command) { Kind = StatusKinds.ClockSkew, Node = node };

@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Network;
 
 /// <summary>Compares the clocks of all nodes every two seconds, and logs which are wrong (<see cref="ClockComparison"/>).</summary>
-internal sealed class ClockMonitor(NodeId self, PeerTransport transport, ClusterClock agreed, ILogger log)
+internal sealed class ClockMonitor(NodeId self, PeerTransport transport, ClusterClock clusterClock, ILogger log)
     : PeriodicTask("the comparison of clocks")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(2);
@@ -23,9 +23,9 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        agreed.Refresh();
+        clusterClock.Refresh();
         LogIfAgreedTimeJumped();
-        var clocks = new List<(string, long)> { (self.Value!, 0) };
+        var clocks = new List<(string Name, long AheadMs)> { (self.Value!, 0) }; // This process's clock is the reference.
         foreach (var link in transport.Links)
         {
             if (link is { IsRouter: false, Session: { } session })
@@ -52,15 +52,15 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
             log.ClocksAgree();
         }
 
-        _wrong = [.. wrong.Select(static one => one.Name)];
+        _wrong = [.. wrong.Select(static clock => clock.Name)];
         return new(Period);
     }
 
     private void LogIfAgreedTimeJumped()
     {
         // A process that has lost its peers trivially agrees with itself. That does not mean that a clock was corrected.
-        var isAlone = agreed.Peers.OriginsMs.Count == 0 && transport.Links.Any(static link => !link.IsRouter);
-        if (isAlone || agreed.Vote is not { Agreement: ClockAgreement.Agreed, OriginMs: var originMs })
+        var isAlone = clusterClock.Peers.OriginsMs.Count == 0 && transport.Links.Any(static link => !link.IsRouter);
+        if (isAlone || clusterClock.Vote is not { Agreement: ClockAgreement.Agreed, OriginMs: var originMs })
         {
             return;
         }

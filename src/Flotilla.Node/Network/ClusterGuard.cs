@@ -84,7 +84,8 @@ internal sealed class ClusterGuard
 
         if (!IsOtherBootstrap(remote))
         {
-            // Only the side with the id can refuse. If it accepts this node, its gossip soon makes it known here.
+            // This process has no bootstrap id yet, so it can't tell whether the other node is of its cluster; only the other node can.
+            // Note the contact provisionally. If that node accepts this one, its gossip soon makes it known here, which clears the contact.
             if (AssignedBootstrapId == 0 && remote is { AssignedBootstrapId: not 0, IsRouter: false, Rpc: { } address })
             {
                 NoteContact(address, unlessKnown: remote.Node);
@@ -119,8 +120,13 @@ internal sealed class ClusterGuard
             return false;
         }
 
-        return remote.AssignedBootstrapId != 0
-            || (remote is { IsRouter: false, HasJoined: false } && DirectoryOf(remote.Node) != remote.Incarnation);
+        if (remote.AssignedBootstrapId != 0)
+        {
+            return true;
+        }
+
+        var beganACluster = remote is { IsRouter: false, HasJoined: false };
+        return beganACluster && DirectoryOf(remote.Node) != remote.Incarnation;
     }
 
     /// <summary>Notes that a process of another cluster is at an address.</summary>
@@ -194,8 +200,9 @@ internal sealed class ClusterGuard
         }
     }
 
-    private bool IsObsolete(Contact contact) =>
-        NodeClock.Now.MsSince(contact.At) >= ReportMs || (!contact.UnlessKnown.IsNone && !DirectoryOf(contact.UnlessKnown).IsNone);
+    private bool IsObsolete(Contact contact) => NodeClock.Now.MsSince(contact.At) >= ReportMs || IsKnown(contact.UnlessKnown);
+
+    private bool IsKnown(NodeId node) => !node.IsNone && !DirectoryOf(node).IsNone;
 
     private sealed record Contact(Instant At, NodeId UnlessKnown);
 }

@@ -13,12 +13,12 @@ internal sealed class Complaints
     private readonly Lock _gate = new();
     private readonly Dictionary<string, Instant> _loggedAt = new(StringComparer.Ordinal);
 
-    /// <summary>Returns true if the message was not logged within the last minute.</summary>
-    public bool IsDue(string words, Instant now)
+    /// <summary>Returns true if the message was not logged within the last minute. It then counts as logged now.</summary>
+    public bool IsDue(string message, Instant now)
     {
         lock (_gate)
         {
-            if (_loggedAt.TryGetValue(words, out var last) && now.MsSince(last) < RepeatAfterMs)
+            if (_loggedAt.TryGetValue(message, out var last) && now.MsSince(last) < RepeatAfterMs)
             {
                 return false;
             }
@@ -28,7 +28,7 @@ internal sealed class Complaints
                 _loggedAt.Clear();
             }
 
-            _loggedAt[words] = now;
+            _loggedAt[message] = now;
             return true;
         }
     }

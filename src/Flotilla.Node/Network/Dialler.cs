@@ -22,6 +22,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
 {
     private const int ForgottenPauseMs = 60_000;
     private const int DoubtfulAttempts = 3;
+    private const int BackoffResetMs = 1000;
 
     private volatile string? _refusal;
 
@@ -37,11 +38,15 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     /// </summary>
     public void Connect(NodeId peer, string? address)
     {
-        if (!context.Self.IsCompletedSuccessfully
-            || context.Self.Result is var self && peer == self.Node
-            || (context.Links.Find(peer) is { IsDialled: true } known && (address is null || known.Address == address)))
+        if (!context.Self.IsCompletedSuccessfully)
         {
-            return; // The transport has not started, or the peer is this process, or the peer is already dialled at this address.
+            return;
+        }
+
+        var self = context.Self.Result;
+        if (peer == self.Node || IsDialledAt(peer, address))
+        {
+            return;
         }
 
         var link = context.Links.GetOrAdd(peer, isRouter: false);
@@ -57,12 +62,21 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     /// Whether a process of a node runs and could answer, although it may be starting, overloaded or frozen. False if its machine refuses
     /// the connection or is silent, or if another process answers there.
     /// </summary>
-    /// <remarks>The stream is checked a second time, because the node may have connected during the probe.</remarks>
-    public async Task<bool> MayRunAsync(NodeId node) =>
-        context.Links.Find(node) is { } link
-        && (link.Session is not null
-            || (link.Address is { } address && await MayRunAtAsync(node, address, hello => hello.Node == node))
-            || link.Session is not null);
+    public async Task<bool> MayRunAsync(NodeId node)
+    {
+        if (context.Links.Find(node) is not { } link)
+        {
+            return false;
+        }
+
+        if (link.Session is not null)
+        {
+            return true;
+        }
+
+        var isAtAddress = link.Address is { } address && await MayRunAtAsync(node, address, hello => hello.Node == node);
+        return isAtAddress || link.Session is not null; // The node may have connected during the probe.
+    }
 
     /// <summary>
     /// Guards against two processes that run on copies of one data directory (<see cref="ProcessName"/>). A new process may connect only
@@ -71,18 +85,23 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     /// <exception cref="NotYetException">The earlier process is neither gone, nor does it answer.</exception>
     public async Task<Hello?> FindTwinAsync(Hello remote)
     {
-        if (remote.IsRouter || context.Links.Find(remote.Node) is not { Last: { } first } link
-            || first.Name.Judge(remote.Name) != Newcomer.CheckTheOther)
+        if (remote.IsRouter || context.Links.Find(remote.Node) is not { Last: { } earlier } link)
+        {
+            return null;
+        }
+
+        var mayBeCopy = earlier.Name.Judge(remote.Name) == Newcomer.CheckTheOther;
+        if (!mayBeCopy)
         {
             return null;
         }
 
         // If the earlier process still has a stream, ping it there.
-        if (link.Session is { } openStream && openStream.Remote.Name == first.Name)
+        if (link.Session is { } openStream && openStream.Remote.Name == earlier.Name)
         {
             if (await openStream.AnswersAsync(context.Options.ResponseTimeout))
             {
-                return first;
+                return earlier;
             }
 
             if (!openStream.Ended.IsCompleted)
@@ -93,15 +112,22 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
 
         // Without a stream, probe the earlier process at its address. If the new process has the same address, the earlier one is gone,
         // because two processes can't listen at one address.
-        return first.Rpc is { } address && address != remote.Rpc
-            && await MayRunAtAsync(first.Node, address, hello => hello.Name == first.Name)
-                ? throw NotYet()
-                : null;
+        if (earlier.Rpc is not { } address || address == remote.Rpc)
+        {
+            return null;
+        }
+
+        var mayStillRun = await MayRunAtAsync(earlier.Node, address, hello => hello.Name == earlier.Name);
+        return mayStillRun ? throw NotYet() : null;
 
         NotYetException NotYet() => new(
-            $"an earlier process of node {remote.Node} may still run at {first.Rpc}, with the same data directory. "
+            $"an earlier process of node {remote.Node} may still run at {earlier.Rpc}, with the same data directory. "
             + "The new one is let in once that one is gone: stop it if it hangs");
     }
+
+    // A null address matches any.
+    private bool IsDialledAt(NodeId peer, string? address) =>
+        context.Links.Find(peer) is { IsDialled: true } link && (address is null || link.Address == address);
 
     // Keeps a stream to the peer open, with exponential backoff. Both nodes of a pair run this loop. After a stream has ended, the one with
     // the lower name redials first, and the other waits longer, so that they rarely dial at once. A router always redials first.
@@ -122,7 +148,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
             pauseMs = IsForgotten(link.Peer)
                 ? ForgottenPauseMs
                 : Math.Clamp(pauseMs * 2, context.Options.MinBackoffMs, context.Options.MaxBackoffMs);
-            var (started, isNewDoubt) = (NodeClock.Now, false);
+            var started = NodeClock.Now;
+            var isNewDoubt = false;
             try
             {
                 var address = link.Address ?? throw new FormatException("its RPC address is not known yet");
@@ -133,7 +160,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                 }
                 else
                 {
-                    await streams.RunAsync(link, await OpenAsync(link, address, self));
+                    await streams.RunAsync(link, await OpenToPeerAsync(link, address, self));
                 }
             }
             catch (Exception e)
@@ -151,10 +178,11 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
 
             if (isNewDoubt)
             {
-                // Replicas give up on a doubtful witness before the longest backoff ends. One broken connection must not cause that.
+                // Retry soon. Replicas wait only briefly for the answer of a doubtful peer, for less than the longest backoff. One broken
+                // connection must not make them give up on that peer.
                 pauseMs = context.Options.MinBackoffMs;
             }
-            else if (NodeClock.Now.MsSince(started) > 1000)
+            else if (NodeClock.Now.MsSince(started) > BackoffResetMs)
             {
                 // The stream has lasted for a while, or the attempt itself took long, so the backoff starts again.
                 pauseMs = redialsFirst ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
@@ -211,7 +239,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     /// <summary>
     /// Opens a stream to a peer. If another node of the cluster answers there, it has replaced the peer, and the stream is used for it.
     /// </summary>
-    private async Task<PeerSession> OpenAsync(PeerLink link, string address, Hello self)
+    private async Task<PeerSession> OpenToPeerAsync(PeerLink link, string address, Hello self)
     {
         var session = await OpenAsync(address, self);
         if (session.Remote.Node == link.Peer)
@@ -295,8 +323,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
     // handshake that gets no answer in time counts as true, because the process may be frozen or overloaded.
     private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isExpected)
     {
-        if (context.Links.All.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address)
-            || await ports.ConnectAsync(address) != Presence.Present)
+        var isOtherNodeThere = context.Links.All.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address);
+        if (isOtherNodeThere || await ports.ConnectAsync(address) != Presence.Present)
         {
             return false;
         }
@@ -311,7 +339,7 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
         async Task<bool> IdentifyAsync()
         {
             // Only a doubtful failure is retried. A timeout (presence null) counts as a process that may run.
-            for (var left = DoubtfulAttempts; ;)
+            for (var attempt = 1; ; attempt++)
             {
                 try
                 {
@@ -328,7 +356,8 @@ internal sealed class Dialler(TransportContext context, StreamRunner streams, Po
                 catch (Exception e)
                 {
                     var presence = DialFailures.PresenceAfter(e);
-                    if (presence != Presence.Doubtful || --left == 0 || !await PauseAsync(context.Options.MinBackoffMs))
+                    var mayRetry = presence == Presence.Doubtful && attempt < DoubtfulAttempts;
+                    if (!mayRetry || !await PauseAsync(context.Options.MinBackoffMs))
                     {
                         return presence is Presence.Present or null;
                     }

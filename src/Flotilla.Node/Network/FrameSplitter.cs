@@ -31,6 +31,7 @@ internal sealed class FrameSplitter(ulong clusterId)
             return;
         }
 
+        // The small fields all go into the first part.
         _part.Ping = frame.Ping;
         _part.Pong = frame.Pong;
         _part.Heartbeats.AddRange(frame.Heartbeats);
@@ -42,47 +43,47 @@ internal sealed class FrameSplitter(ulong clusterId)
         _part.Report = frame.Report;
         foreach (var envelope in frame.Messages)
         {
-            await SendPartIfFull(PeerFrame.ApproximateBytes(envelope.Message), stream);
+            await ReserveInPartAsync(PeerFrame.ApproximateBytes(envelope.Message), stream);
             _part.Messages.Add(envelope);
         }
 
         foreach (var register in frame.Registers)
         {
-            await SendPartIfFull(register.Cost, stream);
+            await ReserveInPartAsync(register.Cost, stream);
             _part.Registers.Add(register);
         }
 
         foreach (var reply in frame.Replies)
         {
-            await SendPartIfFull(PeerFrame.ApproximateBytes(reply), stream);
+            await ReserveInPartAsync(PeerFrame.ApproximateBytes(reply), stream);
             _part.Replies.Add(reply);
         }
 
         foreach (var request in frame.Requests)
         {
-            await SendPartIfFull(PeerFrame.ApproximateBytes(request), stream);
+            await ReserveInPartAsync(PeerFrame.ApproximateBytes(request), stream);
             _part.Requests.Add(request);
         }
 
         foreach (var gossip in frame.Gossip)
         {
-            await SendPartIfFull(gossip.Length, stream);
+            await ReserveInPartAsync(gossip.Length, stream);
             _part.Gossip.Add(gossip);
         }
 
         foreach (var move in frame.Moves)
         {
-            await SendPartIfFull(move.Message.Length, stream);
+            await ReserveInPartAsync(move.Message.Length, stream);
             _part.Moves.Add(move);
         }
 
         foreach (var publication in frame.Publications)
         {
-            await SendPartIfFull(publication.Cost, stream);
+            await ReserveInPartAsync(publication.Cost, stream);
             _part.Publications.Add(publication);
         }
 
-        await SendPart(stream);
+        await SendPartAsync(stream);
     }
 
     private static long Measure(PeerFrame frame)
@@ -127,17 +128,17 @@ internal sealed class FrameSplitter(ulong clusterId)
     }
 
     // Counts an item towards the current part. If the item does not fit, the part is sent first, and the item begins the next one.
-    private async ValueTask SendPartIfFull(int bytes, RpcDuplex stream)
+    private async ValueTask ReserveInPartAsync(int bytes, RpcDuplex stream)
     {
         if (_partBytes > 0 && _partBytes + bytes > FrameBytes)
         {
-            await SendPart(stream);
+            await SendPartAsync(stream);
         }
 
         _partBytes += bytes;
     }
 
-    private async ValueTask SendPart(RpcDuplex stream)
+    private async ValueTask SendPartAsync(RpcDuplex stream)
     {
         if (!_part.IsEmpty)
         {

@@ -60,7 +60,7 @@ internal static class Handshake
         {
             await SendHelloAsync(stream, self, guard, cancellation);
         }
-        catch (RpcException over) when (over.Failure == RpcFailure.Closed)
+        catch (RpcException closed) when (closed.Failure == RpcFailure.Closed)
         {
             // A refusal may end the stream before the flush returns. Its reason can still be read.
         }

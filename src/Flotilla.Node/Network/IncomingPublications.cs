@@ -16,30 +16,32 @@ internal sealed class HeldBatch
 
 /// <summary>
 /// The unfinished pub/sub work of the connection (stream) from one node: the messages that are held back from subscribers until that node
-/// releases them, and the first parts of a long question or answer. <see cref="PubSubBroadcast"/> explains the protocol. Not thread-safe.
+/// releases them, and the first parts of a long question or answer. A question is a request of the publishing node; after held messages it
+/// asks for their subscriber counts. <see cref="PubSubBroadcast"/> explains the protocol. Not thread-safe.
 /// </summary>
 internal sealed class IncomingPublications
 {
-    private Instant _heard;
+    private Instant _heardAtLastCheck;
     private int _silentChecks;
 
-    /// <summary>The messages whose question has not come yet.</summary>
+    /// <summary>The messages of the publish that is still arriving; null if there is none. The publisher's question ends them.</summary>
     public HeldBatch? Open { get; set; }
 
     /// <summary>The messages that wait for their release, by the number of their question.</summary>
     public Dictionary<ulong, HeldBatch> Held { get; } = [];
 
+    /// <summary>The parts of a long question or answer that have arrived so far; null if there are none.</summary>
     public ArrayBufferWriter<byte>? Parts { get; set; }
 
     /// <summary>Subscribers may be waiting for a release.</summary>
     public bool Holds => Held.Count > 0 || Open is { Release.Task.IsCompleted: false };
 
     /// <summary>Counts this check, and returns for how many checks in a row messages were held and nothing arrived.</summary>
-    public int CountSilence(Instant heard)
+    public int CountSilence(Instant lastHeard)
     {
-        var isSilent = Holds && heard == _heard;
+        var isSilent = Holds && lastHeard == _heardAtLastCheck;
         _silentChecks = isSilent ? _silentChecks + 1 : 0;
-        _heard = heard;
+        _heardAtLastCheck = lastHeard;
         return _silentChecks;
     }
 
@@ -55,7 +57,8 @@ internal sealed class IncomingPublications
     }
 
     /// <summary>
-    /// Holds the open messages and returns their subscriber counts. An empty answer (no subscribers) gets no release.
+    /// Files the open messages under the number of their question, and returns the answer: their subscriber counts. If no message has a
+    /// subscriber, the answer is empty, and nothing is filed, because the publisher then sends no release.
     /// </summary>
     public ReadOnlyMemory<byte> Hold(ulong number)
     {
@@ -77,7 +80,7 @@ internal sealed class IncomingPublications
     }
 
     /// <summary>Joins the last bytes of a question or answer with its parts.</summary>
-    public ReadOnlyMemory<byte> Whole(ReadOnlyMemory<byte> last)
+    public ReadOnlyMemory<byte> JoinParts(ReadOnlyMemory<byte> last)
     {
         var parts = Parts;
         Parts = null;

@@ -12,7 +12,7 @@ namespace Flotilla.Node.Network;
 /// <summary>The node that answers at an HTTP address.</summary>
 /// <param name="Node">Its name.</param>
 /// <param name="Rpc">Its RPC address.</param>
-/// <param name="OnlyShard">The shard of a process for one shard that waits to be added.</param>
+/// <param name="OnlyShard">If the process waits to be added to one particular shard, that shard; otherwise null.</param>
 internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
 {
     /// <summary>Whether the node is waiting to join, and belongs to no cluster yet.</summary>
@@ -32,18 +32,21 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
             if (answer.StatusCode == HttpStatusCode.ServiceUnavailable)
             {
                 var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, limit.Token);
-                if (problem?.Node is not { } waiting)
+                if (problem?.Node is not { } waitingNode)
                 {
                     return (Node: null, Reason: problem?.Detail ?? "it serves nothing", IsLate: true);
                 }
 
                 // A node that waits to join a cluster serves nothing yet, but names itself in its refusal.
-                var probe = new NodeProbe(new NodeId(waiting.Id), waiting.Rpc, waiting.Shard is { } shard ? new ShardId(shard) : null);
+                ShardId? onlyShard = waitingNode.Shard is { } shard ? new ShardId(shard) : null;
+                var probe = new NodeProbe(new NodeId(waitingNode.Id), waitingNode.Rpc, onlyShard);
                 return (Node: probe with { Waits = true }, Reason: "", IsLate: false);
             }
 
             var status = await answer.EnsureSuccessStatusCode().Content
                 .ReadFromJsonAsync(DocumentsJson.Default.StatusDocument, limit.Token);
+
+            // The status lists all nodes. Take the RPC address of the node that has answered.
             var rpc = status?.Nodes.FirstOrDefault(node => string.Equals(node.Id, status.Node, StringComparison.Ordinal))?.Rpc;
             return rpc is { Length: > 0 }
                 ? (Node: new NodeProbe(new NodeId(status!.Node), rpc, OnlyShard: null), Reason: "", IsLate: false)

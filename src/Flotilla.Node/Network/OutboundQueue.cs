@@ -26,8 +26,8 @@ internal sealed class OutboundQueue(int maxBytes)
     private const int PublicationBytesOfFrame = 1 << 20;
 
     // The size of each Raft message and each register message in the frame that is being filled, in the same order.
-    private readonly List<int> _messageBytes = [];
-    private readonly List<int> _registerBytes = [];
+    private readonly List<int> _messageSizes = [];
+    private readonly List<int> _registerSizes = [];
     private readonly Queue<Publication> _publications = new();
     private PeerFrame _filling = new();
     private PeerFrame _sending = new();
@@ -51,11 +51,11 @@ internal sealed class OutboundQueue(int maxBytes)
         var cost = PeerFrame.ApproximateBytes(message);
         if (_bytesOfMessages + cost > maxBytes)
         {
-            DropOldest(_filling.Messages, _messageBytes, ref _bytesOfMessages, _bytesOfMessages + cost - maxBytes);
+            DropOldest(_filling.Messages, _messageSizes, ref _bytesOfMessages, _bytesOfMessages + cost - maxBytes);
         }
 
         _filling.Messages.Add(new PeerEnvelope(group, message));
-        _messageBytes.Add(cost);
+        _messageSizes.Add(cost);
         AddToWaitingBytes(ref _bytesOfMessages, cost);
     }
 
@@ -64,11 +64,11 @@ internal sealed class OutboundQueue(int maxBytes)
     {
         if (_bytesOfRegisters + register.Cost > maxBytes)
         {
-            DropOldest(_filling.Registers, _registerBytes, ref _bytesOfRegisters, _bytesOfRegisters + register.Cost - maxBytes);
+            DropOldest(_filling.Registers, _registerSizes, ref _bytesOfRegisters, _bytesOfRegisters + register.Cost - maxBytes);
         }
 
         _filling.Registers.Add(register);
-        _registerBytes.Add(register.Cost);
+        _registerSizes.Add(register.Cost);
         AddToWaitingBytes(ref _bytesOfRegisters, register.Cost);
     }
 
@@ -123,8 +123,8 @@ internal sealed class OutboundQueue(int maxBytes)
     /// </summary>
     public void Add(in Publication publication)
     {
-        if (publication.IsControl || _bytesOfPublications == 0
-            || _bytesOfPublications + publication.Cost <= Math.Min(maxBytes, MaxPublicationBytes))
+        var fits = _bytesOfPublications == 0 || _bytesOfPublications + publication.Cost <= Math.Min(maxBytes, MaxPublicationBytes);
+        if (publication.IsControl || fits)
         {
             Enqueue(publication);
             return;
@@ -135,7 +135,8 @@ internal sealed class OutboundQueue(int maxBytes)
         var kept = _publications.Where(static other => other.IsControl).ToList();
         _publications.Clear();
         _bytesOfPublications = 0;
-        Enqueue(new Publication(publication.Number, publication.Kind == PublicationKind.Last ? publication.Kind : PublicationKind.Count));
+        var kind = publication.Kind == PublicationKind.Last ? PublicationKind.Last : PublicationKind.Count; // Both carry only a number.
+        Enqueue(new Publication(publication.Number, kind));
         kept.ForEach(other => Enqueue(other));
     }
 
@@ -199,8 +200,8 @@ internal sealed class OutboundQueue(int maxBytes)
 
         _sending.Clear();
         (_filling, _sending) = (_sending, _filling);
-        _messageBytes.Clear();
-        _registerBytes.Clear();
+        _messageSizes.Clear();
+        _registerSizes.Clear();
         _bytesOfGossip = 0;
         _bytesOfMoves = 0;
         AddToWaitingBytes(ref _bytesOfMessages, -_bytesOfMessages);
@@ -215,19 +216,20 @@ internal sealed class OutboundQueue(int maxBytes)
         _bytesOfPublications += publication.IsControl ? 0 : publication.Cost;
     }
 
+    // Changes a byte count together with the metric for all queues.
     private static void AddToWaitingBytes(ref int waiting, int bytes)
     {
         waiting += bytes;
         NodeMetrics.PeerQueueBytes.Add(bytes);
     }
 
-    private static void DropOldest<T>(List<T> messages, List<int> costs, ref int waiting, int bytes)
+    private static void DropOldest<T>(List<T> messages, List<int> costs, ref int waiting, int bytesToFree)
     {
         var freed = 0;
         var dropped = 0;
         foreach (var cost in CollectionsMarshal.AsSpan(costs))
         {
-            if (freed >= bytes)
+            if (freed >= bytesToFree)
             {
                 break;
             }

@@ -10,6 +10,7 @@ namespace Flotilla.Node.Network;
 internal sealed class PeerClock
 {
     private const long Unknown = long.MinValue;
+    private const ulong MaxPlausibleMs = long.MaxValue / 2; // A larger time could overflow in the calculations.
 
     private ClockReading _pinged;
     private long _aheadMs = Unknown;
@@ -30,7 +31,7 @@ internal sealed class PeerClock
     /// <summary>The answer to the last ping has arrived, with the other side's time. Earlier releases send 0.</summary>
     public void Answered(ulong clockMs, ClockReading now)
     {
-        if (clockMs is 0 or > long.MaxValue / 2)
+        if (clockMs is 0 or > MaxPlausibleMs)
         {
             return;
         }
@@ -43,8 +44,8 @@ internal sealed class PeerClock
         Volatile.Write(ref _aheadMs, Math.Clamp(AheadMs ?? 0, leastAheadMs, mostAheadMs));
 
         // The same estimate against this process's monotonic clock, which stays valid if the local wall clock is set.
-        var earliestMs = theirsMs - Math.Max(_pinged.MonotonicMs, now.MonotonicMs);
-        var latestMs = theirsMs - _pinged.MonotonicMs;
-        Volatile.Write(ref _originMs, Math.Clamp(OriginMs ?? now.OriginMs, earliestMs, latestMs));
+        var earliestOriginMs = theirsMs - Math.Max(_pinged.MonotonicMs, now.MonotonicMs);
+        var latestOriginMs = theirsMs - _pinged.MonotonicMs;
+        Volatile.Write(ref _originMs, Math.Clamp(OriginMs ?? now.OriginMs, earliestOriginMs, latestOriginMs));
     }
 }

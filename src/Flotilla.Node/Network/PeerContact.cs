@@ -34,7 +34,7 @@ internal sealed record PeerContact(NodeId Node, string Address, bool IsHttp = fa
             return Address;
         }
 
-        var (visit, reason, _) = await NodeProbe.ProbeAsync(Contracts.HostPort.Parse(Address), credentials);
-        return visit?.Rpc ?? throw new FormatException(reason);
+        var (node, reason, _) = await NodeProbe.ProbeAsync(Contracts.HostPort.Parse(Address), credentials);
+        return node?.Rpc ?? throw new FormatException(reason);
     }
 }

@@ -83,7 +83,8 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
         lock (_gate)
         {
             // Present is reported even if it is no change, because each sign of life extends the time that replicas wait for the peer.
-            if (presence == Presence.Present || (presence != _presence && Session is null))
+            var isChangeWithoutStream = presence != _presence && Session is null;
+            if (presence == Presence.Present || isChangeWithoutStream)
             {
                 _presence = presence;
                 events.OnPresence(peer, presence);
@@ -92,7 +93,8 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     }
 
     /// <summary>
-    /// Returns true if the process was not found at the last attempt. The caller must then probe it and report the result.
+    /// If the process was not found at the last attempt, resets its presence to unknown and returns true. The caller must then probe the
+    /// process and report the result.
     /// </summary>
     public bool BeginProbe(IPeerEvents events)
     {
@@ -137,9 +139,8 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
                 throw new NotYetException($"another process of node {peer} has just connected");
             }
 
-            // Both streams lead to the same process, so both sides have dialled at once.
-            if (current is { IsPreferred: true, Ended.IsCompleted: false } && !session.IsPreferred
-                && (current.Remote.Name, current.Remote.BootNumber) == (session.Remote.Name, session.Remote.BootNumber))
+            // If both streams lead to the same process, both sides have dialled at once.
+            if (current is { IsPreferred: true, Ended.IsCompleted: false } && !session.IsPreferred && HaveSameProcess(current, session))
             {
                 return false;
             }
@@ -155,6 +156,9 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
 
     /// <summary>Removes a stream that has ended. Returns false if a newer one is open.</summary>
     public bool Remove(PeerSession session) => Interlocked.CompareExchange(ref _session, null, session) == session;
+
+    private static bool HaveSameProcess(PeerSession one, PeerSession other) =>
+        one.Remote.Name == other.Remote.Name && one.Remote.BootNumber == other.Remote.BootNumber;
 
     private static string? Refusal(PeerSession? open, Hello remote) =>
         open is null || open.Remote.Name.Judge(remote.Name) != Newcomer.Refuse

@@ -68,8 +68,8 @@ internal sealed partial class PeerSession
         if (frame.LoopLagMs > 0)
         {
             // The peer sends a lag of 0 as 1, because 0 would mean "not reported".
-            _loopLag = frame.LoopLagMs == 1 ? 0 : (int)Math.Min(frame.LoopLagMs, LoopLagMeter.LongestMs);
-            _events.OnLoopLag(Remote, _loopLag);
+            _peerLoopLagMs = frame.LoopLagMs == 1 ? 0 : (int)Math.Min(frame.LoopLagMs, LoopLagMeter.LongestMs);
+            _events.OnLoopLag(Remote, _peerLoopLagMs);
         }
 
         HandlePingAndPong(frame.Ping, frame.Pong, frame.ClockMs);

@@ -25,12 +25,12 @@ internal sealed partial class PeerSession : IPublicationStream
     private readonly Action _onForward;
     private readonly Action _flush;
     private readonly OutboundQueue _queue;
-    private readonly AsyncSignal _signal = new();
+    private readonly AsyncSignal _wakeSender = new();
     private readonly Dictionary<ulong, AwaitedReply> _forwards = [];
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private TaskCompletionSource? _pong;
     private ulong _lastPing;
-    private ulong _lastCall;
+    private ulong _lastCallId;
     private bool _closed;
     private bool _sendingReplies;
     private volatile bool _dirty; // Something was queued since the sending task was last woken.
@@ -43,8 +43,7 @@ internal sealed partial class PeerSession : IPublicationStream
     private long _reportedDiskSpace;
     private int _reportedPercent;
     private int _reportedLoopLag;
-
-    private volatile int _loopLag;
+    private volatile int _peerLoopLagMs;
 
     /// <summary>Creates a session. It calls <paramref name="onForward"/> when a request begins to wait; that must not block.</summary>
     public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, int maxQueueBytes, IPeerEvents events, Action onForward)
@@ -96,7 +95,7 @@ internal sealed partial class PeerSession : IPublicationStream
     public bool IsSilent(double ms)
     {
         var silenceMs = NodeClock.Now.MsSince(LastHeard);
-        var excusedMs = Math.Min(4 * Math.Max(_loopLag, _events.LoopLagMs), MaxSilenceMs);
+        var excusedMs = Math.Min(4 * Math.Max(_peerLoopLagMs, _events.LoopLagMs), MaxSilenceMs);
         return silenceMs > Math.Max(ms, excusedMs);
     }
 
@@ -159,7 +158,7 @@ internal sealed partial class PeerSession : IPublicationStream
         if (_dirty && !EventLoop.TryPutOff(_flush))
         {
             _dirty = false;
-            _signal.Set(here: true);
+            _wakeSender.Set(here: true);
         }
     }
 
@@ -183,16 +182,18 @@ internal sealed partial class PeerSession : IPublicationStream
     {
         lock (_gate)
         {
-            if (_closed || (_reportedPercent == percent && Math.Abs(diskSpace - _reportedDiskSpace) <= diskSpace / 32))
+            var isUnchanged = _reportedPercent == percent && Math.Abs(diskSpace - _reportedDiskSpace) <= diskSpace / 32;
+            if (_closed || isUnchanged)
             {
                 return;
             }
 
-            (_reportedPercent, _reportedDiskSpace) = (percent, diskSpace);
+            _reportedPercent = percent;
+            _reportedDiskSpace = diskSpace;
             _queue.SetSpace(percent, budget, diskSpace);
         }
 
-        _signal.Set();
+        _wakeSender.Set();
     }
 
     /// <summary>Requests the other side's report. Older releases do not answer.</summary>
@@ -258,17 +259,17 @@ internal sealed partial class PeerSession : IPublicationStream
     public ValueTask<Forwarded> ForwardAsync(AwaitedReply call, in CallRequest request, bool more = false)
     {
         bool queued;
-        bool isAlone;
+        bool isOnlyRequest;
         lock (_gate)
         {
-            var id = ++_lastCall;
+            var id = ++_lastCallId;
             queued = !_closed && _queue.TryAdd(request with { Id = id });
             if (queued)
             {
                 _forwards.Add(id, call);
             }
 
-            isAlone = _forwards.Count == 1;
+            isOnlyRequest = _forwards.Count == 1;
         }
 
         if (queued)
@@ -277,7 +278,7 @@ internal sealed partial class PeerSession : IPublicationStream
             _dirty = true;
             if (!more && !EventLoop.TryPutOff(_flush))
             {
-                _signal.Set(here: isAlone); // If others wait, more will follow, and all share the next frame.
+                _wakeSender.Set(here: isOnlyRequest); // Under load, leave the sending to the pool, so that requests share a frame.
             }
 
             _onForward();
@@ -354,7 +355,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
 
         _stream.Abort();
-        _signal.Set();
+        _wakeSender.Set();
         _ended.TrySetResult();
         foreach (var call in forwards)
         {
@@ -372,19 +373,19 @@ internal sealed partial class PeerSession : IPublicationStream
     }
 
     /// <summary>Adds something to the queue and sends it. Does nothing if the session has ended.</summary>
-    private void QueueAndFlush<T>(T what, Action<OutboundQueue, T> add)
+    private void QueueAndFlush<T>(T item, Action<OutboundQueue, T> add)
     {
-        Queue(what, add);
+        Queue(item, add);
         FlushIfDirty();
     }
 
-    private void Queue<T>(T what, Action<OutboundQueue, T> add)
+    private void Queue<T>(T item, Action<OutboundQueue, T> add)
     {
         lock (_gate)
         {
             if (!_closed)
             {
-                add(_queue, what);
+                add(_queue, item);
                 _dirty = true;
             }
         }
@@ -397,7 +398,7 @@ internal sealed partial class PeerSession : IPublicationStream
         {
             while (true)
             {
-                await _signal.WaitAsync();
+                await _wakeSender.WaitAsync();
                 if (TakeOutbound(out var pulse) is not { } frame)
                 {
                     return null;
@@ -436,12 +437,12 @@ internal sealed partial class PeerSession : IPublicationStream
                 return null;
             }
 
-            // The frame before this one has been flushed.
+            // The previous frame has been flushed, so only this frame's answers count as being sent.
             _sendingReplies = _queue.HasReplies || _queue.HasPublications;
             var frame = _queue.TakeAll();
             if (_queue.HasPublications)
             {
-                _signal.Set(); // This task sends the rest next.
+                _wakeSender.Set(); // This task sends the rest next.
             }
 
             var lagMs = _events.LoopLagMs;
@@ -451,8 +452,7 @@ internal sealed partial class PeerSession : IPublicationStream
                 _reportedLoopLag = lagMs;
             }
 
-            frame.ClockMs = frame.Pong > 0 ? (ulong)NodeClock.Read().WallMs : 0;
-
+            frame.ClockMs = frame.Pong > 0 ? (ulong)NodeClock.Read().WallMs : 0; // The answer to a ping carries this process's time.
             foreach (var request in frame.Requests)
             {
                 if (_forwards.TryGetValue(request.Id, out var call))

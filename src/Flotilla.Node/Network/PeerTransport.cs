@@ -108,6 +108,7 @@ internal sealed class PeerTransport : IAsyncDisposable
                 continue;
             }
 
+            // A message is either for Raft, or a register message, with which the modes quorum and async replicate.
             if (message.Register is not { } register)
             {
                 session.Enqueue(message.Group, message.Message!);
@@ -117,7 +118,8 @@ internal sealed class PeerTransport : IAsyncDisposable
             if (!ReferenceEquals(register, lastEncoded))
             {
                 // A request to all voters comes several times in a row, and is encoded once.
-                (lastEncoded, bytes) = (register, RegisterMessageCodec.Encode(register));
+                bytes = RegisterMessageCodec.Encode(register);
+                lastEncoded = register;
             }
 
             session.Enqueue(message.ReceiverIncarnation, new RegisterEnvelope(message.Group, bytes));

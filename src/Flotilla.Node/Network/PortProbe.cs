@@ -3,8 +3,8 @@ using Flotilla.Raft.Identity;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// Finds out whether the RPC port of a node without a stream accepts connections, and reports that as the node's <see cref="Presence"/>.
-/// Thread-safe.
+/// Finds out whether the RPC port of a node accepts connections, while this process has no open connection (stream) to that node. It
+/// reports the result as the node's <see cref="Presence"/>. Thread-safe.
 /// </summary>
 internal sealed class PortProbe(TransportContext context)
 {
@@ -43,7 +43,10 @@ internal sealed class PortProbe(TransportContext context)
         }
     }
 
-    /// <summary>Reports a failed attempt to open a stream. It proves nothing about a node that may be at another address.</summary>
+    /// <summary>
+    /// Reports what a failed attempt to connect has shown; null for nothing. If the node has several possible addresses, only
+    /// <c>Present</c> is reported, because a failure at one address says nothing about the others.
+    /// </summary>
     public void Report(PeerLink link, Presence? presence)
     {
         if (presence is { } found && (found == Presence.Present || AddressesOf(link).Length <= 1))

@@ -25,7 +25,7 @@ internal sealed partial class PubSubBroadcast
     private const int ArrivalsPerRun = 1000;
 
     /// <summary>The pause of the delivery task while it is idle, and how long after the last question it becomes idle.</summary>
-    private const double RestMs = 1000;
+    private const double IdleMs = 1000;
 
     private readonly Lock _receiving = new();
     private readonly Publishers _publishers = new();
@@ -99,8 +99,8 @@ internal sealed partial class PubSubBroadcast
             }
         }
 
-        var count = 0;
-        for (; count < ArrivalsPerRun && _waiting.TryDequeue(out var next); count++)
+        var handled = 0;
+        for (; handled < ArrivalsPerRun && _waiting.TryDequeue(out var next); handled++)
         {
             HandleArrival(next, subscribers);
         }
@@ -129,9 +129,9 @@ internal sealed partial class PubSubBroadcast
             }
 
             // The task stays awake for a while, so that not every question has to wake it.
-            _isIdle = now.MsSince(_requestedAt) > RestMs && !_questions.Any && !awaitsRelease;
-            pauseMs = _isIdle ? RestMs : PubSubQuestions.CheckMs - now.MsSince(_checkedAt);
-            if (count == ArrivalsPerRun)
+            _isIdle = now.MsSince(_requestedAt) > IdleMs && !_questions.Any && !awaitsRelease;
+            pauseMs = _isIdle ? IdleMs : PubSubQuestions.CheckMs - now.MsSince(_checkedAt);
+            if (handled == ArrivalsPerRun)
             {
                 pauseMs = 0; // More arrivals may be waiting.
             }
@@ -139,7 +139,7 @@ internal sealed partial class PubSubBroadcast
 
         _done.ForEach(Finish);
         _done.Clear();
-        if (count > 0 || pauseMs < RestMs)
+        if (handled > 0 || pauseMs < IdleMs)
         {
             Flush();
         }
@@ -153,12 +153,15 @@ internal sealed partial class PubSubBroadcast
         _delivery.Wake();
     }
 
-    /// <summary>Queues a report of missing messages, in order with the messages. Consecutive reports are merged into one.</summary>
+    /// <summary>
+    /// Queues a report of missing messages, in order with the messages; a null reason means that none is missing. Consecutive reports are
+    /// merged into one. An <paramref name="age"/> says how long ago the loss ended, so newer subscribers are not affected.
+    /// </summary>
     private void ReportLoss(string? missing, TimeSpan age = default)
     {
         if (missing is not null && !_isLossReportLast)
         {
-            _isLossReportLast = age == default; // A report with an age does not concern all subscribers.
+            _isLossReportLast = age == default; // Only a report for all subscribers can stand for later ones.
             Queue(new Arrival(null, null, missing, age));
         }
     }
@@ -193,11 +196,17 @@ internal sealed partial class PubSubBroadcast
     {
         if (arrival.From is not { } from)
         {
-            _isLossReportLast &= arrival.Age != default; // Before the call, so that the report covers all losses until then.
+            // A report of a loss. End the merging first, so that a loss during the call below gets a report of its own.
+            if (arrival.Age == default)
+            {
+                _isLossReportLast = false;
+            }
+
             Miss(arrival.Missing!, arrival.Age, subscribers);
         }
         else if (arrival.Publication is not { } publication)
         {
+            // The stream has ended.
             Forget(from);
             lock (_sending)
             {
@@ -207,7 +216,7 @@ internal sealed partial class PubSubBroadcast
         else if (publication.IsMessage)
         {
             Interlocked.Add(ref _waitingBytes, -publication.Cost);
-            Take(from, publication, subscribers);
+            PassToSubscribers(from, publication, subscribers);
         }
         else
         {
@@ -232,7 +241,7 @@ internal sealed partial class PubSubBroadcast
         }
     }
 
-    private void Take(IPublicationStream from, in Publication publication, ISubscribers? subscribers)
+    private void PassToSubscribers(IPublicationStream from, in Publication publication, ISubscribers? subscribers)
     {
         var message = new ChannelMessage(publication.Channel, publication.Message);
         if (subscribers is null)
@@ -246,7 +255,11 @@ internal sealed partial class PubSubBroadcast
         }
         else if (publication.Kind == PublicationKind.Skipped)
         {
-            _hasMissed = subscribers.Take(message, Task.FromResult<string?>(TooLateFor(from))) > 0 || _hasMissed;
+            // Only the channel's name has arrived, so the subscribers of that channel miss the message.
+            if (subscribers.Take(message, Task.FromResult<string?>(TooLateFor(from))) > 0)
+            {
+                _hasMissed = true;
+            }
         }
         else
         {
@@ -262,11 +275,17 @@ internal sealed partial class PubSubBroadcast
         var number = publication.Number;
         switch (publication.Kind)
         {
-            case PublicationKind.Part when (incoming.Parts ??= new()).WrittenCount < MaxAnswerBytes:
-                incoming.Parts.Write(publication.Message.Span);
+            case PublicationKind.Part:
+                incoming.Parts ??= new();
+                if (incoming.Parts.WrittenCount < MaxAnswerBytes)
+                {
+                    incoming.Parts.Write(publication.Message.Span);
+                }
+
                 break;
             case PublicationKind.Question:
-                var question = incoming.Whole(publication.Message);
+                // An empty question follows held messages, and asks for their subscriber counts.
+                var question = incoming.JoinParts(publication.Message);
                 var answer = question.IsEmpty ? incoming.Hold(number) : subscribers?.Answer(question) ?? default;
                 lock (_sending)
                 {
@@ -275,7 +294,7 @@ internal sealed partial class PubSubBroadcast
 
                 break;
             case PublicationKind.Answer:
-                var bytes = incoming.Whole(publication.Message);
+                var bytes = incoming.JoinParts(publication.Message);
                 lock (_sending)
                 {
                     _questions.Answer(from, number, bytes, _done);

@@ -29,7 +29,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     private readonly PeriodicCheck _delivery;
     private readonly Lock _sending = new();
     private readonly PubSubQuestions _questions = new();
-    private readonly TaskCompletionSource _allMet = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _allConnected = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Task _start = Task.CompletedTask; // Completes when the other nodes are connected, or the wait for them has timed out.
     private volatile ISubscribers? _subscribers;
     private volatile Action<ReadOnlyMemory<byte>>? _onNote;
@@ -52,7 +52,8 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     /// <inheritdoc/>
     public void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear)
     {
-        (_onNote, _subscribers) = (hear, subscribers);
+        _onNote = hear;
+        _subscribers = subscribers;
         _delivery.Wake();
     }
 
@@ -66,7 +67,8 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
             _publishers.Expect(nodes, NodeClock.Now);
             if (_publishers.ExpectsAny)
             {
-                _start = Waits.Any(_allMet.Task, timeout ?? Machine.Current.Delay(TimeSpan.FromMilliseconds(PubSubQuestions.SilenceMs)));
+                timeout ??= Machine.Current.Delay(TimeSpan.FromMilliseconds(PubSubQuestions.SilenceMs));
+                _start = Waits.Any(_allConnected.Task, timeout);
             }
         }
     }
@@ -100,7 +102,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         {
             await question.Result;
 
-            // A node that counts fewer messages has missed some, and has disconnected its subscribers.
+            // An answer has one count for each message. A node with fewer counts has missed messages, and has disconnected its subscribers.
             foreach (var (_, bytes) in question.Answers.Where(answer => answer.Bytes.Length == counts.Length * sizeof(int)))
             {
                 for (var i = 0; i < counts.Length; i++)
@@ -120,9 +122,10 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         Question? requested = null;
         lock (_sending)
         {
-            foreach (var stream in Receivers.Where(stream => !_hasEnded && Answers(stream) && !_questions.IsBehind(stream)))
+            foreach (var stream in Receivers.Where(stream => !_hasEnded && CanAnswer(stream) && !_questions.IsBehind(stream)))
             {
-                _questions.Request(stream, requested ??= Begin(holdsMessages: false), question);
+                requested ??= Begin(holdsMessages: false);
+                _questions.Request(stream, requested, question);
             }
         }
 
@@ -173,7 +176,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         {
             if (!_publishers.ExpectsAny)
             {
-                _allMet.TrySetResult();
+                _allConnected.TrySetResult();
             }
         }
     }
@@ -194,7 +197,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     }
 
     /// <summary>Whether the node's release answers questions.</summary>
-    private static bool Answers(IPublicationStream stream) => stream.Remote.Release.Reads(FormatLevel.OrderedMessages);
+    private static bool CanAnswer(IPublicationStream stream) => stream.Remote.Release.Reads(FormatLevel.OrderedMessages);
 
     /// <summary>Subscribers may connect while the process still loads its data, long before this object exists.</summary>
     private static Instant ProcessStart() => NodeClock.Now.PlusMs(-Machine.Current.Uptime.TotalMilliseconds);
@@ -220,7 +223,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
             foreach (var stream in Receivers)
             {
                 var kind = PublicationKind.Message;
-                if (isInOrder && Answers(stream))
+                if (isInOrder && CanAnswer(stream))
                 {
                     // A node that still owes an overdue answer is not asked, and gets only the channel names (rule 4).
                     kind = _questions.IsBehind(stream) ? PublicationKind.Skipped : PublicationKind.Held;
@@ -234,7 +237,8 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
 
                 if (kind == PublicationKind.Held)
                 {
-                    _questions.Request(stream, question ??= Begin(holdsMessages: true), default);
+                    question ??= Begin(holdsMessages: true);
+                    _questions.Request(stream, question, bytes: default);
                 }
             }
 

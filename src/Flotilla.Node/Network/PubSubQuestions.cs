@@ -55,7 +55,8 @@ internal sealed class PubSubQuestions
     {
         if (!_respondents.TryGetValue(stream, out var respondent))
         {
-            _respondents.Add(stream, respondent = new Respondent());
+            respondent = new Respondent();
+            _respondents.Add(stream, respondent);
         }
 
         respondent.Open.Add(question.Number, question);
@@ -85,7 +86,7 @@ internal sealed class PubSubQuestions
                 question.Answers.Add((from, bytes));
             }
 
-            Settle(question, done);
+            CountDown(question, done);
         }
     }
 
@@ -95,7 +96,8 @@ internal sealed class PubSubQuestions
         foreach (var (stream, respondent) in _respondents)
         {
             respondent.Checks = respondent.Open.Count == 0 ? 0 : respondent.Checks + 1;
-            if (respondent.Checks >= ChecksOfBusy || (respondent.Checks >= ChecksOfSilent && stream.IsSilent(SilenceMs)))
+            var isOverdue = respondent.Checks >= ChecksOfBusy || (respondent.Checks >= ChecksOfSilent && stream.IsSilent(SilenceMs));
+            if (isOverdue)
             {
                 GiveUp(stream, respondent, done);
             }
@@ -125,14 +127,14 @@ internal sealed class PubSubQuestions
         foreach (var question in respondent.Open.Values)
         {
             stream.Enqueue(new Publication(question.Number, PublicationKind.Late));
-            Settle(question, done);
+            CountDown(question, done);
         }
 
         respondent.Open.Clear();
         respondent.IsBehind = true;
     }
 
-    private static void Settle(Question question, List<Question> done)
+    private static void CountDown(Question question, List<Question> done)
     {
         if (--question.Unanswered == 0)
         {

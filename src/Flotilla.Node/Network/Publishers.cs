@@ -67,14 +67,16 @@ internal sealed class Publishers
         if (_known.TryGetValue(from.Node, out var known) && known.Process == from.Name)
         {
             known.Streams++;
-            (known.IsReported, known.IsPartitioned) = (false, false);
+            known.IsReported = false;
+            known.IsPartitioned = false;
             return null;
         }
 
         // This is a new process (rule 4). It causes no report if its predecessor ended gracefully, with no other process between them. If
         // no predecessor is known here, Take decides when the first publication arrives.
         _known[from.Node] = new Publisher(from) { Streams = 1, HasUnknownPast = known is null && from.BootNumber > 1 };
-        return known is null || (known.HasEnded && known.IsFollowedBy(from)) ? null : $"node {from.Node} was restarted";
+        var isNothingMissing = known is null || (known.HasEnded && known.IsFollowedBy(from));
+        return isNothingMissing ? null : $"node {from.Node} was restarted";
     }
 
     /// <summary>A stream has ended.</summary>
@@ -83,7 +85,9 @@ internal sealed class Publishers
         if (Find(from) is { } known)
         {
             known.Streams--;
-            known.AloneSince = now;
+            known.StreamEndedAt = now;
+
+            // If that was the last stream to any node, this process is probably partitioned (rule 6).
             if (!known.HasEnded && _known.Values.All(static other => other.Streams == 0))
             {
                 foreach (var other in _known.Values)
@@ -115,11 +119,18 @@ internal sealed class Publishers
             return false; // A late arrival from a stream that was replaced.
         }
 
-        // There are two kinds of loss: a gap in the numbers (rule 3), or earlier processes of the node that were never connected here
-        // (rule 4). The second kind is reported with the publication that begins the stream, the only one that has QuietMs.
-        missing = publication.Number > expected ? $"messages of node {from.Node} did not arrive"
-            : known.HasUnknownPast && publication.QuietMs > 0 ? $"node {from.Node} was restarted" : null;
-        (known.Number, known.HasUnknownPast) = (publication.Number, false);
+        var beginsStream = publication.QuietMs > 0; // Only the first publication of a stream has this field.
+        if (publication.Number > expected)
+        {
+            missing = $"messages of node {from.Node} did not arrive"; // Rule 3.
+        }
+        else if (known.HasUnknownPast && beginsStream)
+        {
+            missing = $"node {from.Node} was restarted"; // Rule 4.
+        }
+
+        known.Number = publication.Number;
+        known.HasUnknownPast = false;
         known.HasEnded |= publication.Kind == PublicationKind.Last;
         return isMessage;
     }
@@ -129,7 +140,7 @@ internal sealed class Publishers
     {
         foreach (var (node, known) in _known)
         {
-            if (known is { Streams: 0, HasEnded: false, IsReported: false } && now.MsSince(known.AloneSince) >= TimeoutMs)
+            if (known is { Streams: 0, HasEnded: false, IsReported: false } && now.MsSince(known.StreamEndedAt) >= TimeoutMs)
             {
                 known.IsReported = true;
                 return $"node {node} is not connected";
@@ -180,7 +191,7 @@ internal sealed class Publishers
         public int Streams { get; set; }
 
         /// <summary>When a stream to the process last ended. It matters only while no stream is open.</summary>
-        public Instant AloneSince { get; set; }
+        public Instant StreamEndedAt { get; set; }
 
         /// <summary>Whether the node's absence was already reported.</summary>
         public bool IsReported { get; set; }

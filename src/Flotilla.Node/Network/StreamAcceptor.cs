@@ -82,10 +82,10 @@ internal sealed class StreamAcceptor(TransportContext context, StreamRunner stre
             throw new HandshakeException(reason);
         }
 
-        // The other node has dialled although that is this node's role, and a stream is already open. Replacing that stream would abort its
-        // requests. A restarted process, however, needs a new stream.
-        if (!remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && context.Links.Find(remote.Node)?.Session is { } open
-            && open.Remote.Name == remote.Name && open.Remote.BootNumber == remote.BootNumber)
+        // Of two nodes, the one with the lower id should dial. If the other one dials although it has a stream already, refuse: replacing
+        // that stream would abort its requests.
+        var shouldDialHere = !remote.IsRouter && self.Node.CompareTo(remote.Node) < 0;
+        if (shouldDialHere && HasStreamTo(remote))
         {
             throw new NotYetException($"a stream with node {remote.Node} is already open") { IsRoutine = true };
         }
@@ -101,6 +101,12 @@ internal sealed class StreamAcceptor(TransportContext context, StreamRunner stre
             + $"(it called from {stream.Target}). The second one stops. If it is the one to keep, stop the other one first; "
             + $"to make it a separate node, start it with an empty data directory, another --node-id and --join {self.Rpc}");
     }
+
+    // Whether a stream to this very process is open. A restarted process has another boot number, and needs a new stream.
+    private bool HasStreamTo(Hello remote) =>
+        context.Links.Find(remote.Node)?.Session is { } open
+        && open.Remote.Name == remote.Name
+        && open.Remote.BootNumber == remote.BootNumber;
 
     private string? RefusalOf(Hello remote)
     {

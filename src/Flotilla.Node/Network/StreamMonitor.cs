@@ -61,10 +61,10 @@ internal sealed class StreamMonitor : IAsyncDisposable
     private double CheckStreams()
     {
         var now = NodeClock.Now;
-        var passed = now.MsSince(_checkedAt);
-        if (passed < BusyIntervalMs)
+        var sinceLastCheckMs = now.MsSince(_checkedAt);
+        if (sinceLastCheckMs < BusyIntervalMs)
         {
-            return BusyIntervalMs - passed; // A new request woke this check from its idle interval.
+            return BusyIntervalMs - sinceLastCheckMs; // A new request woke this check from its idle interval.
         }
 
         _checkedAt = now;

@@ -39,10 +39,14 @@ internal static class TcpProbe
     {
         // The attempts start at even intervals until one has ended. Each gets the rest of the timeout, so all time out together.
         var attempts = new List<Task<Presence?>>();
-        for (var left = Attempts; left > 0 && !attempts.Exists(static attempt => attempt.IsCompleted); left--)
+        for (var intervalsLeft = Attempts; intervalsLeft > 0; intervalsLeft--)
         {
-            attempts.Add(ConnectAsync(target, timeout * left / Attempts));
+            attempts.Add(ConnectAsync(target, timeout * intervalsLeft / Attempts));
             await Waits.Any([.. attempts, Machine.Current.Delay(timeout / Attempts)]);
+            if (attempts.Exists(static attempt => attempt.IsCompleted))
+            {
+                break;
+            }
         }
 
         await foreach (var attempt in Waits.Each(attempts))

@@ -52,13 +52,9 @@ internal sealed class BackupServer(
                 return Refused(failure.Code, failure.Detail!);
             }
 
-            // A cross-shard transaction is acknowledged before all its shards have applied their prepared writes. So wait for those that
-            // were prepared when the first check ran. That check fixes the log index, and later checks reuse it.
-            LogIndex? read = null;
-            if (awaitsTransactions
-                && await reader.AwaitAsync(replica => replica.Backups.PartRefusal(read ??= replica.LastApplied)) is { } open)
+            if (awaitsTransactions && await WaitForPreparedWritesAsync(reader) is { } refusal)
             {
-                return Refused(ResultCode.NoQuorum, open);
+                return Refused(ResultCode.NoQuorum, refusal);
             }
 
             if (await reader.TakeAsync(records, static _ => true) is var (image, disk))
@@ -66,6 +62,7 @@ internal sealed class BackupServer(
                 return new BackupAnswer(ResultCode.Ok, table.ClusterId, image, route.Leader.Leader, null, null) { View = disk };
             }
 
+            // There is no state to take: either time has run out, or a register epoch is open, which only the leader can end.
             if (local.Status.Epoch is null && NodeClock.Now.PlusMs(EpochPollMs) >= deadline)
             {
                 return Refused(ResultCode.NoQuorum, ReplicaReader.Late);
@@ -104,5 +101,19 @@ internal sealed class BackupServer(
             _ => null,
         };
         return new BackupAnswer(code, cluster.Table.ClusterId, state?.Image, default, null, detail) { View = state };
+    }
+
+    /// <summary>
+    /// Waits until the writes that are prepared now have been committed or aborted. A cross-shard transaction is acknowledged before all
+    /// its shards have applied it, so the backup could miss it otherwise. Returns null on success, or else the reason for the failure.
+    /// </summary>
+    private static Task<string?> WaitForPreparedWritesAsync(ReplicaReader reader)
+    {
+        LogIndex? appliedAtFirstPoll = null;
+        return reader.AwaitAsync(replica =>
+        {
+            appliedAtFirstPoll ??= replica.LastApplied;
+            return replica.Backups.PartRefusal(appliedAtFirstPoll.Value);
+        });
     }
 }

@@ -48,13 +48,15 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         while (true)
         {
-            var (id, begun) = (Machine.Current.UniqueNumber(), NodeClock.Now);
+            var id = Machine.Current.UniqueNumber();
+            var begun = NodeClock.Now;
             var snapshot = await TryCreateAsync(id);
             TellAll(snapshot.Code == ResultCode.Ok ? BackupStep.Release : BackupStep.Drop, id);
 
             // Pause for at least as long as the attempt has held up transactions.
             var pauseMs = ShortestPauseMs + (int)NodeClock.Now.MsSince(begun);
-            if (snapshot.Code != ResultCode.NoQuorum || NodeClock.Now.PlusMs(2 * pauseMs) >= deadline)
+            var retryMs = 2 * pauseMs; // The pause, and another attempt of about the same length.
+            if (snapshot.Code != ResultCode.NoQuorum || NodeClock.Now.PlusMs(retryMs) >= deadline)
             {
                 return snapshot;
             }
@@ -72,8 +74,8 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
     private async Task<BackupSnapshot> TryCreateAsync(ulong id)
     {
         // At first all voters of a shard take part, with the leader in front. Each round leaves only those at which it has succeeded.
-        Keepers[] shards = [.. cluster.Table.Shards.Select(
-            static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], NoAnswer))];
+        Participants[] shards = [.. cluster.Table.Shards.Select(
+            static route => new Participants(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], NoAnswer))];
         foreach (var step in Rounds)
         {
             shards = await Task.WhenAll(shards.Select(shard => RequestAsync(shard, step, id)));
@@ -90,19 +92,19 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
             : new(ResultCode.Ok, null) { Id = id, Shards = [.. shards.Select(static shard => (shard.Route.Shard, shard.Nodes))] };
     }
 
-    /// <summary>Returns the replicas at which a step has succeeded in time.</summary>
-    private async Task<Keepers> RequestAsync(Keepers shard, BackupStep step, ulong id)
+    /// <summary>Sends a step to the remaining replicas of a shard. Returns those at which it has succeeded in time.</summary>
+    private async Task<Participants> RequestAsync(Participants shard, BackupStep step, ulong id)
     {
         var request = new BackupStepRequest(step, id);
-        Task<BackupStepReply>[] requested = [.. shard.Nodes.Select(async node =>
+        Task<BackupStepReply>[] replies = [.. shard.Nodes.Select(async node =>
             (await calls.CallAsync(node, shard.Route.Shard, request, KeptSnapshots.RoundTimeout)).Reply ?? NoAnswer)];
         var failure = NoAnswer;
-        await foreach (var reply in Waits.Each(requested))
+        await foreach (var reply in Waits.Each(replies))
         {
             if (reply.Code == ChangeCode.Done)
             {
-                await Waits.All(requested).Within(Grace).Quietly();
-                return new(shard.Route, await SuccessfulAsync(shard.Nodes, requested), reply);
+                await Waits.All(replies).Within(Grace).Quietly();
+                return new(shard.Route, await SuccessfulAsync(shard.Nodes, replies), reply);
             }
 
             if (reply.Code != ChangeCode.Unreachable)
@@ -114,10 +116,10 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
         return new(shard.Route, [], failure);
     }
 
-    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<BackupStepReply>[] requested)
+    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<BackupStepReply>[] replies)
     {
         var successful = new List<NodeId>();
-        foreach (var (node, reply) in nodes.Zip(requested))
+        foreach (var (node, reply) in nodes.Zip(replies))
         {
             if (reply.IsCompleted && (await reply).Code == ChangeCode.Done)
             {
@@ -133,5 +135,5 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls 
         _ = calls.CallAllAsync(cluster.Nodes.Keys, PeerCalls.AnyShard, new BackupStepRequest(step, id), KeptSnapshots.RoundTimeout);
 
     /// <summary>The nodes at which all steps for a shard have succeeded so far, with one of the last replies.</summary>
-    private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, BackupStepReply Reply);
+    private sealed record Participants(ShardRoute Route, IReadOnlyList<NodeId> Nodes, BackupStepReply Reply);
 }

@@ -38,7 +38,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
     {
         if (request.Step is BackupStep.Release or BackupStep.Renew or BackupStep.Drop)
         {
-            EndHolds(request.SnapshotId, drops: request.Step == BackupStep.Drop);
+            EndHoldsAndSetExpiry(request.SnapshotId, drops: request.Step == BackupStep.Drop);
             return new(ChangeCode.Done);
         }
 
@@ -54,7 +54,8 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
         }
 
         // Check is the first step, and creates the entry for this shard. The later steps look that entry up.
-        if ((step == BackupStep.Check ? Add(id, local) : Find(id, shard)) is not { } kept)
+        var kept = step == BackupStep.Check ? Add(id, local) : Find(id, shard);
+        if (kept is null)
         {
             return step == BackupStep.Check
                 ? new(ChangeCode.Busy, $"{MaxSnapshots} backups are under way; one that was interrupted counts for {LifeMs / 1000} s")
@@ -64,6 +65,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
         var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(StepMs));
         if (step != BackupStep.Check)
         {
+            // Hold begins the hold, and Mark and Keep extend it.
             _ = local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, NodeClock.After(RoundTimeout)));
         }
 
@@ -77,7 +79,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
     }
 
     /// <summary>Ends the holds of a backup snapshot in all shards, and either drops the snapshot or renews it.</summary>
-    private void EndHolds(ulong id, bool drops)
+    private void EndHoldsAndSetExpiry(ulong id, bool drops)
     {
         lock (_gate)
         {
@@ -106,7 +108,8 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
                 return (ResultCode.Overloaded, null);
             }
 
-            (kept.IsLent, kept.WasRead) = (true, true);
+            kept.IsLent = true;
+            kept.WasRead = true;
             Wake();
             return (ResultCode.Ok, state with { Disk = new Loan(this, kept) });
         }
@@ -126,16 +129,16 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         // A backup reads its snapshot at one node at a time. So a snapshot that was read here is renewed at all nodes.
-        List<ulong> read;
+        List<ulong> readIds;
         lock (_gate)
         {
-            read = [.. _kept.Where(static kept => kept.WasRead && kept.Until != default).Select(static kept => kept.Id).Distinct()];
-            _kept.ForEach(static kept => kept.WasRead = kept.IsLent);
-            read.ForEach(id => EndHolds(id, drops: false));
+            readIds = [.. _kept.Where(static kept => kept.WasRead && !kept.IsDropped).Select(static kept => kept.Id).Distinct()];
+            _kept.ForEach(static kept => kept.WasRead = kept.IsLent); // A state that is still lent counts for the next period too.
+            readIds.ForEach(id => EndHoldsAndSetExpiry(id, drops: false));
             RemoveExpired();
         }
 
-        foreach (var id in read)
+        foreach (var id in readIds)
         {
             var others = cluster.Nodes.Keys.Where(node => node != cluster.Self);
             _ = calls.CallAllAsync(others, PeerCalls.AnyShard, new BackupStepRequest(BackupStep.Renew, id), RoundTimeout);
@@ -144,15 +147,20 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
         return new(Period);
     }
 
-    // What may take long happens before any hold: the end of a register epoch, and the wait for a leader or a stuck transaction.
+    // This step and the two below return why they have failed, or null on success. Check waits for all that may take long, before any
+    // hold begins: for a leader, for a stuck transaction, and for the shard to interrupt mode quorum or async.
     private static async Task<string?> CheckAsync(ReplicaReader reader)
     {
-        LogIndex? begun = null;
-        return (await reader.CatchUpAsync())?.Detail
-            ?? await reader.AwaitAsync(replica => replica.Backups.MarkRefusal(begun ??= replica.LastApplied));
+        LogIndex? appliedAtFirstPoll = null;
+        return (await reader.CatchUpAsync())?.Detail ?? await reader.AwaitAsync(replica =>
+        {
+            appliedAtFirstPoll ??= replica.LastApplied;
+            return replica.Backups.MarkRefusal(appliedAtFirstPoll.Value);
+        });
     }
 
-    // Hold ends with a mark too, but transactions that drain at other shards may still change it.
+    // Serves both Hold and Mark: waits until no transaction is open, and records the mark. The mark from Hold is provisional, because
+    // transactions that are still ending at other shards may change it.
     private static async Task<string?> MarkAsync(ReplicaReader reader, Kept kept)
     {
         BackupMark? mark = null;
@@ -226,6 +234,8 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
 
         /// <summary>When the entry expires; <c>default</c> once it has been dropped.</summary>
         public Instant Until { get; set; }
+
+        public bool IsDropped => Until == default;
 
         public BackupMark? Mark { get; set; }
 

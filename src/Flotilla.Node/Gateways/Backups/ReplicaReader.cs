@@ -43,15 +43,13 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
     /// </summary>
     public async Task<Outcome?> CatchUpAsync()
     {
-        var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline)
-        {
-            Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and space in the log.
-        };
         if (local.Status.Divergence is not null)
         {
             return null;
         }
 
+        // The read asks for no records. If it met an expired record, it would need the leader and space in the log.
+        var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline) { Page = ScanRequest.Nothing };
         var outcome = await Attempts.LocalAsync(local, read, route.Leader.Leader);
         return outcome is { Code: not ResultCode.Ok } failure
             ? failure with { Detail = failure.Detail ?? $"shard {route.Shard} has no leader that confirms what the replica here has" }
@@ -93,7 +91,8 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
         otherwise: null,
         cancellation);
 
-    // The work begins on the loop, between two entries.
+    // Begins the work on the replica's loop, between two log entries. Returns the value "otherwise" if the work has not ended by the
+    // deadline. A result that comes later is disposed of, because nobody takes it.
     private async Task<T> RunAsync<T>(Func<Replica, Task<T>> work, T otherwise, CancellationToken cancellation = default)
     {
         var done = new TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously);

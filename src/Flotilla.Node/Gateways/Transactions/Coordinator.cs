@@ -25,6 +25,7 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <param name="probes">Knows the format levels of the shards, and which shards may be down.</param>
 internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRunner runner, ShardProbes probes)
 {
+    private const int AnchorShare = 0;
     private const int MaxPauseMs = 32;
 
     /// <summary>If the queue stalls for this long, a transaction begins before its turn, and waits at the shards instead.</summary>
@@ -37,22 +38,22 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private const double SlowFraction = 0.9;
 
     private readonly TransactionQueue _queue = new();
-    private readonly ulong _process = Machine.Current.UniqueNumber();
+    private readonly ulong _processId = Machine.Current.UniqueNumber();
     private ulong _attempts;
-    private long _aheadMs = Math.Max(0, NodeClock.Read().WallMs) - Machine.Current.NowMs;
+    private long _attemptClockOffsetMs = Math.Max(0, NodeClock.Read().WallMs) - Machine.Current.NowMs;
 
     /// <summary>Commits or aborts the prepared parts of transactions.</summary>
     public Settler Settler { get; } = new(book.Targets, runner);
 
-    // Attempts are numbered by a count of milliseconds. An anchor refuses numbers below its floor, and reports that floor in the conflict.
-    // The count then jumps to the floor, so the counts of all gateways stay close.
-    private long CountMs => Machine.Current.NowMs + Volatile.Read(ref _aheadMs);
+    // This gateway's clock for numbering attempts. An anchor refuses an attempt whose number is below a minimum (its floor), and reports
+    // the floor in the conflict. This clock then jumps to the floor, so the clocks of all gateways stay close.
+    private long AttemptClockMs => Machine.Current.NowMs + Volatile.Read(ref _attemptClockOffsetMs);
 
     /// <summary>Waits for its turn, and makes attempts until one has a result, a shard refuses, or the time is over.</summary>
     public async ValueTask<Outcome> RunAsync(Command request, CallOptions options, Instant deadline)
     {
         var run = new Run(request, options, deadline);
-        var plan = Divide(in request);
+        var plan = PlanFor(in request);
 
         // Skip the queue: a single shard needs no locks, a retry may have its result already, and a transaction that waits out an outage
         // must not block others.
@@ -93,11 +94,15 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
         var isPinned = Array.TrueForAll(await Task.WhenAll(pins), static pin => pin.Code == ResultCode.Ok);
 
-        // After a conflict, release the other pins first: the read must not wait while it holds them.
-        var result = isPinned ? read(true) : null;
-        await (result ?? Task.CompletedTask);
+        // With all pins, read and then release them. With only some, release them first: the read must not wait while it holds pins.
+        var pinnedRead = isPinned ? read(true) : null;
+        if (pinnedRead is not null)
+        {
+            await pinnedRead;
+        }
+
         Drop(attempt, shares.Select(static share => share.Route));
-        return await (result ?? read(false));
+        return await (pinnedRead ?? read(false));
     }
 
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);
@@ -191,7 +196,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         {
             var changed = cluster.TableChanged;
             var began = NodeClock.Now;
-            var plan = firstPlan?.Table == cluster.Table ? firstPlan : Divide(run.Request);
+            var plan = firstPlan?.Table == cluster.Table ? firstPlan : PlanFor(run.Request);
             firstPlan = null;
             if (await AttemptAsync(run, plan) is { } outcome)
             {
@@ -224,7 +229,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     }
 
     private TransactionAttempt Begin(ShardRoute anchor, ClockReading born, int timeoutMs) => new(
-        new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + timeoutMs),
+        new UInt128(_processId, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(AttemptClockMs + timeoutMs),
         (long)NodeClock.Now.MsSince(born.Now), timeoutMs)
     {
         BornMs = Math.Max(1, born.WallMs),
@@ -239,11 +244,9 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             return null;
         }
 
-        // An existing result can be recalled from the anchor alone. And an anchor below the required format level could not even abort.
-        var (attempt, holders) = (Begin(shards[0], run.Born, run.TimeoutMs), shards[1..]);
-        if (holders.Count > 0
-            && (run.IsInDoubt || !probes.CapabilitiesOf(Slot.Of(run.Request.Key.Span)).LogSupports(FormatLevel.Transactions))
-            && await DecideAsync(run, plan, StepKind.Recall, attempt, []) is { } known)
+        var attempt = Begin(shards[AnchorShare], run.Born, run.TimeoutMs);
+        var holders = shards[1..];
+        if (holders.Count > 0 && MustAskAnchorFirst(run) && await DecideAsync(run, plan, StepKind.Recall, attempt, []) is { } known)
         {
             return known;
         }
@@ -266,14 +269,21 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var answers = await LockAsync(run, plan, attempt);
         var outcome = await ConcludeAsync(run, plan, attempt, answers);
 
-        // A Decide that has not reached the anchor's lock queue leaves its reservation there. So may one that got an earlier result.
-        if (answers[0] is not null && run.Committed != attempt.Id)
+        // Release the reservation at the anchor, unless this attempt has committed. A Decide leaves the reservation in place if it has
+        // not reached the anchor's lock queue, and may do so if it only got the result of an earlier attempt.
+        var sentReserve = answers[AnchorShare] is not null;
+        if (sentReserve && run.Committed != attempt.Id)
         {
-            Drop(attempt, [shards[0]]);
+            Drop(attempt, [shards[AnchorShare]]);
         }
 
         return outcome;
     }
+
+    // Whether to send a Recall before any key is locked. The anchor may have a result already, which needs no other shard. Or its format
+    // level may be too low for transactions, and then it could not even abort the parts.
+    private bool MustAskAnchorFirst(Run run) =>
+        run.IsInDoubt || !probes.CapabilitiesOf(Slot.Of(run.Request.Key.Span)).LogSupports(FormatLevel.Transactions);
 
     // Returns the answer of each shard, or null where nothing was sent. The anchor's answer is to a Reserve.
     private async ValueTask<Outcome?[]> LockAsync(Run run, Plan plan, TransactionAttempt attempt)
@@ -288,14 +298,15 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             }
         }
 
-        var rest = Enumerable.Range(1, answers.Length - 1).Where(share => answers[share] is null);
-        await Task.WhenAll(rest.Select(share => SendAsync(share, isOneOfSeveral: answers.Length > 2)));
+        var holderCount = answers.Length - 1;
+        var unsent = Enumerable.Range(1, holderCount).Where(share => answers[share] is null);
+        await Task.WhenAll(unsent.Select(share => SendAsync(share, isOneOfSeveral: holderCount > 1)));
         return answers;
 
         async Task SendAsync(int share, bool isOneOfSeveral)
         {
             var route = plan.Shards[share];
-            var step = share == 0
+            var step = share == AnchorShare
                 ? new TransactionStep(StepKind.Reserve, attempt, route.Group, plan.Division.ToReserve())
                 : new TransactionStep(StepKind.Prepare, attempt, route.Group, plan.Division.Share(share))
                 {
@@ -312,22 +323,28 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var holders = plan.Shards[1..];
         if (Array.Exists(answers, static answer => answer is { Code: not ResultCode.Ok }))
         {
-            Drop(attempt, holders.Where((_, i) => answers[i + 1] is not null));
-            var refusal = answers.OfType<Outcome>().Select(run.Judge).FirstOrDefault(static end => end is not null);
-            var mayHaveResult = refusal is not null && run.Request.WriteIdentity is not null;
-            return (mayHaveResult ? await DecideAsync(run, plan, StepKind.Recall, attempt, []) : null) ?? refusal;
+            Drop(attempt, holders.Where((_, i) => answers[i + 1] is not null)); // Holder i has share i + 1.
+            var refusal = answers.OfType<Outcome>().Select(run.Judge).FirstOrDefault(static verdict => verdict is not null);
+            if (refusal is null || run.Request.WriteIdentity is null)
+            {
+                return refusal;
+            }
+
+            // The idempotency key may have a result already, which takes precedence over the refusal.
+            return await DecideAsync(run, plan, StepKind.Recall, attempt, []) ?? refusal;
         }
 
         var parts = new PartName[holders.Count];
         for (var i = 0; i < parts.Length; i++)
         {
-            var answer = answers[i + 1]!.Value;
+            var share = i + 1;
+            var answer = answers[share]!.Value;
             var (index, result) = TransactionStep.PreparedIn(answer.Result);
             parts[i] = new PartName(PartyOf(holders[i]), index);
-            if (division.Prepared(i + 1, in result) is { } end)
+            if (division.Prepared(share, in result) is { } finalResult)
             {
                 Drop(attempt, holders);
-                return answer with { Result = end };
+                return answer with { Result = finalResult };
             }
         }
 
@@ -357,9 +374,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     }
 
     // Null if the owner of a key is not known.
-    private Plan? Divide(in Command request)
+    private Plan? PlanFor(in Command request)
     {
-        var (table, shards) = (cluster.Table, new List<ShardRoute?>());
+        var table = cluster.Table;
+        var shards = new List<ShardRoute?>();
         var keys = new List<(ReadOnlyMemory<byte> Key, bool Locks)>();
         var division = Division.Of(in request, key =>
         {
@@ -405,33 +423,40 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var mayBeCommitted = call.IsInDoubt || result.Code == ResultCode.Indeterminate;
         foreach (var (holder, index) in parts)
         {
-            _ = isCommitted ? Settler.FinishAsync(holder, [(attempt.Id, index)])
-                : mayBeCommitted ? Settler.ResolveAsync(holder, [attempt])
-                : Settler.FinishAsync(holder, [(attempt.Id, LogIndex.Zero)]);
+            if (!isCommitted && mayBeCommitted)
+            {
+                _ = Settler.ResolveAsync(holder, [attempt]);
+            }
+            else
+            {
+                _ = Settler.FinishAsync(holder, [(attempt.Id, isCommitted ? index : Settler.Abort)]);
+            }
         }
 
         run.Committed = isCommitted ? attempt.Id : null;
         if (result.Reason is not Reason.Conflict conflict)
         {
-            return call.Outcome with { Result = division.Join(result.Code == ResultCode.Ok ? result with { Version = default } : result) };
+            var anchorResult = result.Code == ResultCode.Ok ? result with { Version = default } : result;
+            return call.Outcome with { Result = division.Join(anchorResult) };
         }
 
         // A session stores the conflict, which ends all doubt. Under an idempotency key an earlier copy may still be decided.
         run.IsInDoubt |= call.IsInDoubt && run.Request.WriteIdentity is not null;
-        if ((long)conflict.Floor is var floor && floor > CountMs)
+        var floor = (long)conflict.Floor;
+        if (floor > AttemptClockMs)
         {
-            Volatile.Write(ref _aheadMs, floor - Machine.Current.NowMs);
+            Volatile.Write(ref _attemptClockOffsetMs, floor - Machine.Current.NowMs);
         }
 
         return null;
     }
 
-    // Only for an attempt whose Decide was not sent, or for its anchor, which has no part.
+    // Aborts an attempt at these shards. That is safe only if its Decide was not sent, or at its anchor, which has no part.
     private void Drop(TransactionAttempt attempt, IEnumerable<ShardRoute> holders)
     {
         foreach (var holder in holders)
         {
-            _ = Settler.FinishAsync(PartyOf(holder), [(attempt.Id, LogIndex.Zero)]);
+            _ = Settler.FinishAsync(PartyOf(holder), [(attempt.Id, Settler.Abort)]);
         }
     }
 }

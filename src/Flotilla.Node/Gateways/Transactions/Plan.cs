@@ -16,10 +16,17 @@ internal sealed record Plan(
 {
     private const int AnchorShare = 0;
 
-    /// <summary>The values that merged MSETs (blind writes) have for the keys of one share, write by write.</summary>
-    public ReadOnlyMemory<byte>[] ValuesOf(BlindWrite[] writes, int share) => writes.Length == 0
-        ? []
-        : [.. writes.SelectMany(write => write.Values.Where((_, i) => Table.Of(write.Keys[i].Span) == Shards[share]))];
+    /// <summary>
+    /// Selects, from MSETs (blind writes) that were merged into the transaction, the values whose keys belong to one share. The values of
+    /// the first write come first.
+    /// </summary>
+    public ReadOnlyMemory<byte>[] ValuesOf(BlindWrite[] writes, int share)
+    {
+        return writes.Length == 0 ? [] : [.. writes.SelectMany(ValuesInShare)];
+
+        IEnumerable<ReadOnlyMemory<byte>> ValuesInShare(BlindWrite write) =>
+            write.Values.Where((_, i) => Table.Of(write.Keys[i].Span) == Shards[share]);
+    }
 
     /// <summary>
     /// The shares whose locks the attempt waits for one after the other, by shard number. The remaining shares are then sent at once. An
@@ -33,6 +40,7 @@ internal sealed record Plan(
         }
 
         var shares = Enumerable.Range(0, Shards.Count).OrderBy(share => Shards[share].Shard.Value).ToArray();
+
         // InOrder waits up to the last share that is not the anchor's, and FirstThenRest up to the first such share.
         var last = locking == Locking.InOrder
             ? shares.AsSpan().LastIndexOfAnyExcept(AnchorShare)

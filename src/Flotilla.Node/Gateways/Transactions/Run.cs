@@ -11,7 +11,7 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// </summary>
 internal sealed record Run(Command Request, CallOptions Options, Instant Deadline)
 {
-    private static readonly Outcome Conflicts =
+    private static readonly Outcome TimedOutOnLocks =
         Outcome.Of(ResultCode.NoQuorum, $"time ran out; nothing was written: {StepCall.KeyIsLocked}");
 
     /// <summary>When the request began. Its age gives it priority in conflicts with other transactions.</summary>
@@ -25,7 +25,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>The timeout of the next attempt. It doubles after a slow attempt.</summary>
     public int TimeoutMs { get; set; } = TransactionAttempt.FirstTimeoutMs;
 
-    /// <summary>Earlier writes of the same keys that commit with the request, oldest first.</summary>
+    /// <summary>Earlier MSETs of the same keys that were merged into this transaction, and commit with it; oldest first.</summary>
     public BlindWrite[] Overwritten { get; init; } = [];
 
     /// <summary>The request is an MSET that has waited in the queue, and may have shared its transaction with others.</summary>
@@ -41,7 +41,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     public bool IsInDoubt { get; set; } = Options.IsRetry;
 
     /// <summary>The refusal to return if the deadline passes.</summary>
-    public Outcome Obstacle { get; set; } = Conflicts;
+    public Outcome Obstacle { get; set; } = TimedOutOnLocks;
 
     /// <summary>The outcome to give up with: the refusal, or indeterminate if an earlier attempt may have committed.</summary>
     public Outcome Refused(in Outcome refusal) => IsInDoubt
@@ -49,24 +49,24 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
         : refusal;
 
     /// <summary>
-    /// Takes a shard's answer to a Prepare, and updates <see cref="Obstacle"/>. Returns the final outcome of the request, or null if
-    /// another attempt may do better.
+    /// Takes a shard's answer to a Prepare (the first phase), and updates <see cref="Obstacle"/>. Returns the final outcome of the request,
+    /// or null if another attempt may do better.
     /// </summary>
     public Outcome? Judge(Outcome answer)
     {
         Obstacle = answer.Code switch
         {
-            ResultCode.Ok or ResultCode.VersionMismatch => Obstacle,
-            ResultCode.Locked => Conflicts,
+            ResultCode.Ok or ResultCode.VersionMismatch => Obstacle, // The obstacle stays as it is.
+            ResultCode.Locked => TimedOutOnLocks,
             // If time ran out after an overload, the overload tells the client more.
             ResultCode.NoQuorum when NodeClock.Now >= Deadline && Obstacle.Code == ResultCode.Overloaded => Obstacle,
             ResultCode.NotOwner or ResultCode.SlotMoving => Outcome.Of(ResultCode.SlotMoving, null),
             _ => answer,
         };
 
-        // A Prepare waits only for the timeout of its attempt, and the request may have more time.
-        var hasWaited = Obstacle.Result.Reason is Reason.Busy(BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint);
-        var mayRetry = IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving;
+        // A busy shard lets a Prepare wait only until the attempt times out. The request may have time left for another attempt.
+        var timedOutAtBusyShard = Obstacle.Result.Reason is Reason.Busy(BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint);
+        var mayRetry = IsInDoubt || timedOutAtBusyShard || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving;
         return mayRetry ? null : Obstacle;
     }
 }

@@ -12,9 +12,12 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// </summary>
 internal sealed class Settler(ITargets targets, CallRunner runner)
 {
+    /// <summary>The log index that tells <see cref="FinishAsync"/> to abort a part.</summary>
+    public static LogIndex Abort => LogIndex.Zero;
+
     /// <summary>
-    /// Commits or aborts parts whose outcome is known. Each attempt comes with the log index of its part to commit it, or with zero to
-    /// abort it. Returns true if the holder's log has done so.
+    /// Commits or aborts parts whose outcome is known. Each attempt comes with the log index of its part to commit it, or with
+    /// <see cref="Abort"/>. Returns true if the holder's log has done so.
     /// </summary>
     public async Task<bool> FinishAsync(Party holder, IReadOnlyList<(UInt128 Id, LogIndex Committed)> attempts) =>
         (await SendAsync(holder, new Settlement.Finish(holder.Group, attempts))).Code == ResultCode.Ok;

@@ -15,8 +15,8 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A page comes from one state after a read index, which serves all its slots, and has none of its keys locked. So one page is
-/// enough for the keys of one shard.</item>
+/// <item>A shard reads its page from a single state, after a read index. In that state it owns the slots of all keys of the page, and none
+/// of these keys is locked. So one round is enough if all keys are in one shard.</item>
 /// <item>Otherwise two rounds must agree in all versions, and in what they say of missing keys. The second begins after the first has
 /// ended, so all records had these values at the moment between them (Afek et al., JACM 1993).</item>
 /// <item>If that keeps failing, the keys are pinned during the rounds. Pins are needed only for progress, not for correctness.</item>
@@ -28,22 +28,22 @@ internal sealed class TogetherRead(
     private const int TriesWithoutPins = 2;
     private const double MaxPauseMs = 20;
 
-    /// <summary>After this fraction of its time, a read begins no round without pins. With them it needs up to three more rounds.</summary>
-    private const double PartWithoutPins = 0.2;
+    /// <summary>After this fraction of its timeout, a read turns to pins, since it then needs time for up to three more rounds.</summary>
+    private const double TimeFractionWithoutPins = 0.2;
 
     private static readonly Comparer<ReadOnlyMemory<byte>> ByBytes =
         Comparer<ReadOnlyMemory<byte>>.Create(static (a, b) => a.Span.SequenceCompareTo(b.Span));
 
-    private static readonly ScanAnswer Changing = Refusal(ResultCode.NoQuorum, "time ran out: the keys changed during each attempt");
+    private static readonly ScanAnswer KeysChanged = Refusal(ResultCode.NoQuorum, "time ran out: the keys changed during each attempt");
 
-    private static readonly ScanAnswer Moving =
+    private static readonly ScanAnswer SlotsMoved =
         Refusal(ResultCode.SlotMoving, "the keys' slots were moving to another shard during each attempt");
 
-    private static readonly ScanAnswer Unknown =
+    private static readonly ScanAnswer OwnerUnknown =
         Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");
 
-    private List<ScanPage> _lastPages = []; // The pages of the last round, if it has read all keys by the present table.
-    private RoutingTable? _table;
+    private List<ScanPage> _lastPages = []; // The pages of the last round; empty if that round failed, or the routing table has changed.
+    private RoutingTable? _tableOfLastPages;
     private Instant _pinsNeededAt;
 
     /// <summary>
@@ -51,44 +51,70 @@ internal sealed class TogetherRead(
     /// </summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
-        var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read());
-        _pinsNeededAt = born.Now.PlusMs(PartWithoutPins * deadline.MsSince(born.Now));
-        for (var (tries, changes) = (0, 0); ; tries++)
+        var sortedKeys = keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray();
+        var born = NodeClock.Read();
+        _pinsNeededAt = born.Now.PlusMs(TimeFractionWithoutPins * deadline.MsSince(born.Now));
+        var conflicts = 0; // The tries that failed because a writer changed or locked a key.
+        for (var tries = 0; ; tries++)
         {
-            var (changed, table) = (cluster.TableChanged, cluster.Table);
-            _lastPages = table == _table ? _lastPages : [];
-            _table = table;
-            var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
-            (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
-            var how = new ReplicaRequest(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
-            var locking = changes > TriesWithoutPins ? Locking.InOrder : Locking.AtOnce;
+            var tableChanged = cluster.TableChanged;
+            var table = cluster.Table;
+            if (table != _tableOfLastPages)
+            {
+                _lastPages = [];
+                _tableOfLastPages = table;
+            }
 
-            // Without an owner for every key there is nothing to read. Otherwise read without pins, until that has failed too often.
-            var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
-                : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
-                : await coordinator.WhilePinnedAsync(shares, born, deadline, locking, pinned => TryAsync(shares, how, maxBytes, pinned));
+            var keysByOwner = sortedKeys.GroupBy(key => table.Of(key.Span)).ToArray();
+            (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares =
+                [.. keysByOwner.Select(static share => (share.Key!, share.ToArray()))];
+            var template = new ReplicaRequest(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
+            ScanAnswer answer;
+            if (Array.Exists(keysByOwner, static share => share.Key is null))
+            {
+                answer = OwnerUnknown;
+            }
+            else if (conflicts < TriesWithoutPins)
+            {
+                answer = await TryAsync(shares, template, maxBytes);
+            }
+            else
+            {
+                // The first try with pins takes them all at once. Later tries take them in order, which meets fewer conflicts.
+                var locking = conflicts == TriesWithoutPins ? Locking.AtOnce : Locking.InOrder;
+                answer = await coordinator.WhilePinnedAsync(
+                    shares, born, deadline, locking, arePinned => TryAsync(shares, template, maxBytes, arePinned));
+            }
 
-            // If time ran out after the keys had changed, report the changes as the cause.
-            answer = changes > 0 && answer.Code == ResultCode.NoQuorum && NodeClock.Now >= deadline ? Changing : answer;
             if (answer.Code == ResultCode.Ok)
             {
                 var found = answer.Records.ToDictionary(static record => record.Key, KeyComparer.Instance);
                 return answer with { Records = [.. keys.Where(found.ContainsKey).Select(key => found[key])] };
             }
 
-            // Only these three refusals are worth another try.
-            if ((answer != Changing && answer != Moving && answer != Unknown) || NodeClock.Now >= deadline || runner.HasEnded)
+            // If time ran out after conflicts, report the conflicts as the cause.
+            if (conflicts > 0 && answer.Code == ResultCode.NoQuorum && NodeClock.Now >= deadline)
+            {
+                answer = KeysChanged;
+            }
+
+            var isWorthRetrying = answer == KeysChanged || answer == SlotsMoved || answer == OwnerUnknown;
+            if (!isWorthRetrying || NodeClock.Now >= deadline || runner.HasEnded)
             {
                 return answer;
             }
 
-            if (answer == Changing)
+            if (answer == KeysChanged)
             {
-                // Once it is late, count enough changes so that the next try uses pins.
-                changes = NodeClock.Now >= _pinsNeededAt ? Math.Max(changes + 1, TriesWithoutPins) : changes + 1;
+                conflicts++;
+                if (NodeClock.Now >= _pinsNeededAt)
+                {
+                    conflicts = Math.Max(conflicts, TriesWithoutPins); // No time is left for another try without pins.
+                }
             }
 
-            await runner.UntilAsync(changed, Math.Min(Math.Min(tries, MaxPauseMs), deadline.MsSince(NodeClock.Now)));
+            var pauseMs = Math.Min(tries, MaxPauseMs); // Each pause is a millisecond longer than the one before.
+            await runner.UntilAsync(tableChanged, Math.Min(pauseMs, deadline.MsSince(NodeClock.Now)));
         }
     }
 
@@ -101,13 +127,14 @@ internal sealed class TogetherRead(
     private static bool IsSame(Record first, Record second) =>
         first.Version == second.Version && first.Key.Span.SequenceEqual(second.Key.Span);
 
-    // Compares one more round with the last one. If the keys were pinned since that, a further round will agree.
+    // Reads one round, and compares it with the round before. The template is the request to each shard, without the keys.
     private async Task<ScanAnswer> TryAsync(
-        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest how, int maxBytes, bool arePinned = false)
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest template, int maxBytes,
+        bool arePinned = false)
     {
-        var first = _lastPages;
-        (var answer, _lastPages) = await RoundAsync(shares, how, maxBytes);
-        if (answer.Code != ResultCode.Ok || shares.Length == 1 || how.Stale)
+        var previousPages = _lastPages;
+        (var answer, _lastPages) = await RoundAsync(shares, template, maxBytes);
+        if (answer.Code != ResultCode.Ok || shares.Length == 1 || template.Stale)
         {
             return answer;
         }
@@ -118,22 +145,28 @@ internal sealed class TogetherRead(
             return Refusal(ResultCode.NeedsUpgrade, null);
         }
 
-        // If both rounds agree, the answer stands. If not, read again at once when the keys are pinned, or when this was the first
-        // round and it is not late yet. Otherwise the caller decides how to go on.
-        return first.Count > 0 && first.Zip(_lastPages, Agree).All(static same => same) ? answer
-            : arePinned || (first.Count == 0 && NodeClock.Now < _pinsNeededAt) ? await TryAsync(shares, how, maxBytes)
-            : Changing;
+        var isFirstRound = previousPages.Count == 0;
+        if (!isFirstRound && previousPages.Zip(_lastPages, Agree).All(static same => same))
+        {
+            return answer;
+        }
+
+        // A round under pins should agree with the next one, and a first round has nothing to compare with. Both need one more round.
+        var readsAgain = arePinned || (isFirstRound && NodeClock.Now < _pinsNeededAt);
+        return readsAgain ? await TryAsync(shares, template, maxBytes) : KeysChanged;
     }
 
     private async Task<(ScanAnswer Answer, List<ScanPage> Pages)> RoundAsync(
-        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest how, int maxBytes)
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest template, int maxBytes)
     {
-        var outcomes = await Task.WhenAll(shares.Select(share => read(how with
+        var outcomes = await Task.WhenAll(shares.Select(share => read(template with
         {
             Shard = share.Route.Shard,
             Page = new ScanRequest(default, default, share.Keys.Count, maxBytes) { Keys = share.Keys },
         }).AsTask()));
-        var (pages, modes, bytes) = (new List<ScanPage>(), new SortedSet<ShardMode>(), 0L);
+        var pages = new List<ScanPage>();
+        var modes = new SortedSet<ShardMode>();
+        var bytes = 0L;
         foreach (var ((route, keys), outcome) in shares.Zip(outcomes))
         {
             var mode = outcome.Mode ?? route.Facts.Mode;
@@ -141,7 +174,7 @@ internal sealed class TogetherRead(
             {
                 var refusal = new ScanAnswer(
                     outcome.Code, [], null, route.Shard, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail);
-                return (outcome.Code == ResultCode.VersionMismatch ? Changing : refusal with { Modes = [mode] }, []);
+                return (outcome.Code == ResultCode.VersionMismatch ? KeysChanged : refusal with { Modes = [mode] }, []);
             }
 
             bytes += page.Records.Sum(static record => (long)record.Value.Length);
@@ -153,7 +186,7 @@ internal sealed class TogetherRead(
 
             if (!keys.All(key => page.Slots.Contains(Slot.Of(key.Span))))
             {
-                return (Moving, []);
+                return (SlotsMoved, []);
             }
 
             pages.Add(page);
@@ -161,7 +194,8 @@ internal sealed class TogetherRead(
         }
 
         Record[] records = [.. pages.SelectMany(static page => page.Records)];
-        var answer = new ScanAnswer(ResultCode.Ok, records, null, shares is [var only] ? only.Route.Shard : default, default, null, null);
-        return (answer with { Modes = [.. modes], IsStale = how.Stale || modes.Contains(ShardMode.Async) }, pages);
+        var singleShard = shares.Length == 1 ? shares[0].Route.Shard : default;
+        var answer = new ScanAnswer(ResultCode.Ok, records, null, singleShard, default, null, null);
+        return (answer with { Modes = [.. modes], IsStale = template.Stale || modes.Contains(ShardMode.Async) }, pages);
     }
 }

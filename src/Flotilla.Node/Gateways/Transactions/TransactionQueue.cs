@@ -41,11 +41,12 @@ internal sealed class TransactionQueue
                 if (!_queues.TryGetValue(key, out var queue))
                 {
                     // The queue may outlive the memory of this request.
-                    queue = new KeyQueue(key.ToArray()) { MovedAt = now };
+                    queue = new KeyQueue(key.ToArray()) { LastProgressAt = now };
                     _queues.Add(queue.Key, queue);
                 }
 
-                if (queue.Places.Last?.Value.Turn != turn)
+                var isRepeatedKey = queue.Places.Last?.Value.Turn == turn;
+                if (!isRepeatedKey)
                 {
                     turn.Places.Add(queue.Places.AddLast(new Place(turn, queue, locks)));
                 }
@@ -74,7 +75,7 @@ internal sealed class TransactionQueue
                 }
                 else if (hasResult)
                 {
-                    queue.MovedAt = now;
+                    queue.LastProgressAt = now;
                 }
             }
         }
@@ -109,8 +110,15 @@ internal sealed class TransactionQueue
         var bytes = 0;
         lock (_gate)
         {
-            for (var place = turn.Places[0].Next; place?.Value.Turn is { Offered: { } write } next; place = place.Next)
+            // A write of the same keys is in the queues of all these keys, so it is enough to walk one of the queues.
+            for (var place = turn.Places[0].Next; place is not null; place = place.Next)
             {
+                var next = place.Value.Turn;
+                if (next.Offered is not { } write)
+                {
+                    break;
+                }
+
                 bytes += write.Request.Value.Length;
                 if (!own.HasKeysOf(write) || next.Deadline < turn.Deadline || bytes > BlindWrite.MaxMergedBytes)
                 {
@@ -132,11 +140,14 @@ internal sealed class TransactionQueue
     {
         lock (_gate)
         {
-            return turn.Places.Exists(place => !place.Value.IsGranted && place.Value.Queue.MovedAt <= since);
+            return turn.Places.Exists(place => !place.Value.IsGranted && place.Value.Queue.LastProgressAt <= since);
         }
     }
 
-    /// <summary>Notes how a turn must lock its keys, since it meets others at the shards.</summary>
+    /// <summary>
+    /// Records that a turn has met conflicts at the shards, and now locks its keys in this way. Later turns with one of these keys then
+    /// begin with the same strategy (<see cref="AdviceFor"/>).
+    /// </summary>
     public void Advise(Turn turn, Locking locking, Instant now)
     {
         lock (_gate)
@@ -153,7 +164,7 @@ internal sealed class TransactionQueue
         }
     }
 
-    /// <summary>How earlier turns have lately had to lock the keys of this one.</summary>
+    /// <summary>The most careful locking strategy that earlier turns have recently needed for any key of this turn.</summary>
     public Locking AdviceFor(Turn turn, Instant now)
     {
         var advice = Locking.AtOnce;
@@ -182,6 +193,7 @@ internal sealed class TransactionQueue
         }
     }
 
+    // The first place gets the key. A later place shares it if the place before has the key, and neither of the two locks it.
     private static bool MayHaveKey(LinkedListNode<Place> place) =>
         place.Previous is null || (!place.Value.Locks && place.Previous.Value is { IsGranted: true, Locks: false });
 
@@ -223,7 +235,7 @@ internal sealed class TransactionQueue
 
         public LinkedList<Place> Places { get; } = new();
 
-        public Instant MovedAt { get; set; }
+        public Instant LastProgressAt { get; set; }
 
         public Locking Advice { get; set; }
 

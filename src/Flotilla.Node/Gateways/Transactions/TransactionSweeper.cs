@@ -19,14 +19,14 @@ namespace Flotilla.Node.Gateways.Transactions;
 internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, Settler settler) : PeriodicTask("the end of transactions")
 {
     private readonly ConcurrentQueue<(Party Own, Part[] Parts, Decision[] Decisions)> _overdue = new();
-    private readonly Dictionary<(Party Anchor, Party Holder, bool IsOfParts), Task> _running = [];
+    private readonly Dictionary<(Party Anchor, Party Holder, bool RunsAtHolder), Task> _running = [];
     private Instant _nextCheck;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         // Awaiting a task that has ended passes its exception on.
-        foreach (var (pair, ended) in _running.Where(static one => one.Value.IsCompleted).ToArray())
+        foreach (var (pair, ended) in _running.Where(static entry => entry.Value.IsCompleted).ToArray())
         {
             _running.Remove(pair);
             await ended;
@@ -63,25 +63,37 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     private void Sweep(Party own, Part[] parts, Decision[] decisions)
     {
         var retired = ShardLife.Gone(gossip.View);
+        SettleParts(own, parts, retired.Contains);
+        RepeatDecisions(own, decisions, retired.Contains);
+    }
 
-        // This shard as a holder. A retired anchor has no commit left to report, so its attempts are aborted (index zero).
+    // This shard is the holder. A retired anchor has no commit left to report, so its attempts are aborted.
+    private void SettleParts(Party own, Part[] parts, Func<GroupId, bool> isRetired)
+    {
         foreach (var attempts in parts.Select(static part => part.Attempt).GroupBy(static attempt => attempt.Anchor))
         {
-            Begin((attempts.Key, own, IsOfParts: true), attempts, batch => retired.Contains(attempts.Key.Group)
-                ? settler.FinishAsync(own, [.. batch.Select(static attempt => (attempt.Id, LogIndex.Zero))])
+            var anchor = attempts.Key;
+            Begin((anchor, own, RunsAtHolder: true), attempts, batch => isRetired(anchor.Group)
+                ? settler.FinishAsync(own, [.. batch.Select(static attempt => (attempt.Id, Settler.Abort))])
                 : settler.ResolveAsync(own, batch));
         }
+    }
 
-        // This shard as the anchor. An aborted attempt has no part to commit, so it is grouped under the default party, and is only
-        // forgotten.
-        var committed = decisions.SelectMany(static one => one.Committed.DefaultIfEmpty(), static (one, part) => (one.Attempt.Id, part));
-        foreach (var ofHolder in committed.GroupBy(static one => one.part.Party, static one => (one.Id, one.part.Index)))
+    // This shard is the anchor. It may forget a decision for a holder once that holder has committed its part, or has retired.
+    private void RepeatDecisions(Party own, Decision[] decisions, Func<GroupId, bool> isRetired)
+    {
+        // An aborted attempt has no committed parts. DefaultIfEmpty gives it one without a holder, so that it is forgotten too.
+        var commits = decisions.SelectMany(
+            static decision => decision.Committed.DefaultIfEmpty(), static (decision, part) => (decision.Attempt.Id, Part: part));
+        foreach (var ofHolder in commits.GroupBy(static commit => commit.Part.Party, static commit => (commit.Id, commit.Part.Index)))
         {
-            Begin((own, ofHolder.Key, IsOfParts: false), ofHolder, async batch =>
+            var holder = ofHolder.Key;
+            Begin((own, holder, RunsAtHolder: false), ofHolder, async batch =>
             {
-                if (ofHolder.Key == default || retired.Contains(ofHolder.Key.Group) || await settler.FinishAsync(ofHolder.Key, batch))
+                var hasNobodyToTell = holder == default || isRetired(holder.Group);
+                if (hasNobodyToTell || await settler.FinishAsync(holder, batch))
                 {
-                    var forget = new Settlement.Forget(own.Group, ofHolder.Key.Group, [.. batch.Select(static one => one.Id)]);
+                    var forget = new Settlement.Forget(own.Group, holder.Group, [.. batch.Select(static commit => commit.Id)]);
                     await settler.SendAsync(own, forget);
                 }
             });
@@ -89,7 +101,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     }
 
     /// <summary>Starts to settle attempts in batches, unless the same kind of work is still running for this pair of shards.</summary>
-    private void Begin<T>((Party Anchor, Party Holder, bool IsOfParts) pair, IEnumerable<T> attempts, Func<T[], Task> settle)
+    private void Begin<T>((Party Anchor, Party Holder, bool RunsAtHolder) pair, IEnumerable<T> attempts, Func<T[], Task> settle)
     {
         if (!_running.ContainsKey(pair))
         {

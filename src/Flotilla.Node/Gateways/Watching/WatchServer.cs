@@ -67,33 +67,33 @@ internal sealed class WatchServer
         CancellationToken cancellation)
     {
         var events = new List<ShardEvent>();
-        var at = pull.From;
+        var position = pull.From;
         while (true)
         {
             var (log, applied) = local.Feed.Now;
             var inRegisters = local.Feed.IsInRegisters;
-            if (at > log.End(applied))
+            if (position > log.End(applied))
             {
                 return WatchReply.Of(PullCode.Behind);
             }
 
-            if (!log.Read(at, applied, pull.Filter, pull.MaxBytes, MaxScanned, events, out var reached))
+            if (!log.Read(position, applied, pull.Filter, pull.MaxBytes, MaxScanned, events, out var reached))
             {
                 return WatchReply.Of(PullCode.Compacted);
             }
 
-            at = reached;
+            position = reached;
             if (events.Count > 0 || cancellation.IsCancellationRequested || NodeClock.Now >= deadline)
             {
-                return new WatchReply(PullCode.Ok, at, events);
+                return new WatchReply(PullCode.Ok, position, events);
             }
 
-            if (at == log.End(applied))
+            if (position == log.End(applied))
             {
                 // The modes quorum and async bypass the log, so no more events come. Their changes become events when the mode ends.
                 if (inRegisters)
                 {
-                    return WatchReply.Of(PullCode.InRegisters) with { Reached = at };
+                    return WatchReply.Of(PullCode.InRegisters) with { Reached = position };
                 }
 
                 await local.Feed.WaitAsync(applied, deadline.MsSince(NodeClock.Now), cancellation);
@@ -106,10 +106,10 @@ internal sealed class WatchServer
     /// </summary>
     private static async ValueTask<WatchReply> EndAsync(ShardRoute route, HostedReplica local, Instant deadline)
     {
-        // Reading keys together needs the log's state. So the read is refused if the shard is in a register mode, even if this
-        // replica has not applied that yet.
-        var together = new ScanRequest(default, default, Limit: 1, MaxBytes: 1) { Keys = [new byte[1]] };
-        var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline) { Page = together };
+        // The read is a multi-key read of a dummy key. Such a read is refused in the modes quorum and async (the register modes), which
+        // have no events. So the refusal reveals the mode even if this replica has not applied the change of mode yet.
+        var dummyKeyRead = new ScanRequest(default, default, Limit: 1, MaxBytes: 1) { Keys = [new byte[1]] };
+        var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline) { Page = dummyKeyRead };
         var outcome = await Attempts.LocalAsync(local, read, route.Leader.Leader);
 
         var (log, applied) = local.Feed.Now;
@@ -131,7 +131,8 @@ internal sealed class WatchServer
     /// </summary>
     private static async ValueTask<WatchReply> FreezeAsync(HostedReplica local, WatchPull pull, Instant deadline)
     {
-        // The move was accepted. If the replica no longer knows it, its slots were frozen, and the move has been closed since.
+        // First ask whether this replica has applied the freeze. A move is named by the log index at which it began. If the replica has
+        // applied that index and no longer knows the move, the move has finished, and its slots were frozen before that.
         var hasFrozen = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
         var question = LoopInput.ForAct(
             local, (replica, _) => hasFrozen.TrySetResult(replica.Ownership.HasFrozen(pull.Move) ?? pull.Move <= replica.LastApplied));

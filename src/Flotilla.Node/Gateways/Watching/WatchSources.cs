@@ -28,7 +28,7 @@ internal interface IWatchSources
 /// Asks the local replica if it has a leader, because it then gets new events. Otherwise it asks the leader, then the other voters.
 /// A replica may have lost old events after a restart or a snapshot. Another replica may still have them.
 /// </summary>
-internal sealed class WatchSources(ClusterState cluster, PeerTransport transport, WatchServer? here) : IWatchSources
+internal sealed class WatchSources(ClusterState cluster, PeerTransport transport, WatchServer? localServer) : IWatchSources
 {
     private const double MinPauseMs = 4;
     private const double MaxPauseMs = 100;
@@ -57,11 +57,12 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
         {
             cancellation.ThrowIfCancellationRequested();
             var isRetired = cluster.IsRetired(key);
-            var (compacted, undecided) = (0, 0);
+            var compacted = 0; // Replicas that no longer have the events.
+            var undecided = 0; // Replicas that gave no events, but may still have them.
             var candidates = Candidates(route, forward);
             foreach (var node in candidates)
             {
-                var requesting = RequestAsync(node, route, pull, waitMs, cancellation);
+                var requesting = AskNodeAsync(node, route, pull, waitMs, cancellation);
                 if (requesting == Unreachable)
                 {
                     continue;
@@ -88,7 +89,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             // other replicas.
             var now = NodeClock.Now;
             var seemsGone = undecided == 0 && (compacted > 0 || isRetired);
-            goneSince = seemsGone ? goneSince ?? now : null;
+            goneSince = seemsGone ? (goneSince ?? now) : null;
             var isCompactedEverywhere = compacted > 0 && compacted == candidates.Count;
             var hasSeemedGoneForLong = goneSince is { } since && now.MsSince(since) >= GoneAfterMs;
             if (isCompactedEverywhere || hasSeemedGoneForLong)
@@ -102,6 +103,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
                 return WatchReply.Of(compacted > 0 ? PullCode.Compacted : PullCode.NotServed);
             }
 
+            // Pause before the next round, but not beyond a change of leader.
             await route.Leader.Superseded
                 .Within(TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(pauseMs, leftMs))), cancellation).Quietly();
             pauseMs = Math.Min(2 * pauseMs, MaxPauseMs);
@@ -113,7 +115,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     {
         var candidates = new List<NodeId>();
         var leader = route.Leader.Leader;
-        var local = here is null ? null : route.Serving;
+        var local = localServer is null ? null : route.Serving;
         var isLocalCurrent = local is { Status.Leader.IsNone: false };
         if (isLocalCurrent)
         {
@@ -145,19 +147,21 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     }
 
     /// <summary>Asks one replica. Returns <see cref="Unreachable"/> if it can't be reached.</summary>
-    private Task<WatchReply> RequestAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation)
+    private Task<WatchReply> AskNodeAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation)
     {
         if (node == cluster.Self)
         {
-            return route.Hosted is { } local && here is not null ? here.AnswerAsync(route, local, pull, waitMs, cancellation) : Unreachable;
+            return route.Hosted is { } local && localServer is not null
+                ? localServer.AnswerAsync(route, local, pull, waitMs, cancellation)
+                : Unreachable;
         }
 
         return cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session
-            ? RequestAsync(session, route, pull, waitMs)
+            ? AskRemoteAsync(session, route, pull, waitMs)
             : Unreachable;
     }
 
-    private static async Task<WatchReply> RequestAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
+    private static async Task<WatchReply> AskRemoteAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {
         // Any replica may answer, so a change of leader does not make the answer unclear.
         var call = new AwaitedReply(leaderOf: null, NodeClock.Now.PlusMs(waitMs));

@@ -48,16 +48,16 @@ internal sealed class WatchStream : IWatchStream
     private readonly int _batchBytes;
     private readonly Channel<Batch> _queue;
     private readonly CancellationTokenSource _stop = new();
-    private readonly Task _opening;
+    private readonly Task _followingTable;
     private readonly ulong _clusterId;
     private readonly List<(ShardId Shard, EventPosition At)> _positions;
-    private readonly Dictionary<ShardId, GroupId> _groups; // of the positions
-    private readonly bool _namesGroups;
-    private readonly HashSet<ShardId> _over;
+    private readonly Dictionary<ShardId, GroupId> _groups; // The Raft group that each position refers to.
+    private readonly bool _cursorHasGroups;
+    private readonly HashSet<ShardId> _retiredShards;
     private Dictionary<ShardId, ShardTask> _tasks = [];
     private Batch? _current;
-    private int _next;
-    private string? _cursor;
+    private int _next; // The index in _current of the next event for the client.
+    private string? _cursor; // Cached; null after a position has changed.
     private int _end;
     private int _endShard;
     private int _disposed;
@@ -71,7 +71,7 @@ internal sealed class WatchStream : IWatchStream
         Action closed,
         ILogger log)
     {
-        _over = [.. over];
+        _retiredShards = [.. over];
         _cluster = cluster;
         _sources = sources;
         _request = request;
@@ -80,12 +80,12 @@ internal sealed class WatchStream : IWatchStream
         _clusterId = cluster.Table.ClusterId;
         _batchBytes = BatchBytesOf(starts.Count);
         _queue = Channel.CreateBounded<Batch>(new BoundedChannelOptions(Math.Max(1, starts.Count)) { SingleReader = true });
-        _namesGroups = cluster.Level >= FormatLevel.CursorGroups;
-        _groups = starts.ToDictionary(static begin => begin.Route.Shard, static begin => begin.Route.Group);
+        _cursorHasGroups = cluster.Level >= FormatLevel.CursorGroups;
+        _groups = starts.ToDictionary(static start => start.Route.Shard, static start => start.Route.Group);
         _positions =
         [
             .. starts
-                .Select(begin => (begin.Route.Shard, begin.At))
+                .Select(start => (start.Route.Shard, start.At))
                 .Concat(over.Select(static shard => (Shard: shard, At: EventPosition.Over)))
                 .OrderBy(static position => position.Shard)
         ];
@@ -94,12 +94,12 @@ internal sealed class WatchStream : IWatchStream
             Begin(route, at);
         }
 
-        _opening = Machine.Current.Pool.Run(FollowTableAsync);
+        _followingTable = Machine.Current.Pool.Run(FollowTableAsync);
     }
 
     /// <inheritdoc/>
     public string Cursor => _cursor ??=
-        WatchCursor.Encode(_clusterId, _positions, _namesGroups ? WatchCursor.GroupsOf(_positions, shard => _groups[shard]) : 0);
+        WatchCursor.Encode(_clusterId, _positions, _cursorHasGroups ? WatchCursor.GroupsOf(_positions, shard => _groups[shard]) : 0);
 
     /// <inheritdoc/>
     public WatchEnd End => (WatchEnd)Volatile.Read(ref _end);
@@ -111,7 +111,7 @@ internal sealed class WatchStream : IWatchStream
     public IReadOnlyList<ShardId> Leaderless =>
     [
         .. Tasks.Values
-            .Where(task => task.Route.Leader.Leader is var leader && (leader.IsNone || !_cluster.IsAlive(leader)))
+            .Where(task => LacksLeader(task.Route))
             .Select(static task => task.Route.Shard)
             .Order()
     ];
@@ -145,7 +145,8 @@ internal sealed class WatchStream : IWatchStream
                 return null;
             }
 
-            (_current, _next) = (next, next.From);
+            _current = next;
+            _next = next.From;
             _groups[next.Route.Shard] = next.Route.Group;
         }
     }
@@ -161,8 +162,9 @@ internal sealed class WatchStream : IWatchStream
         using var deadline = new TimeLimit(timeout, Machine.Current, cancellation);
         try
         {
-            // The result is true in both cases: a batch has arrived, or the queue was closed because the watch has ended.
-            return !await _queue.Reader.WaitToReadAsync(deadline.Token) || true;
+            // The wait ends when a batch has arrived, or when the watch has ended and closed the queue. The caller must see both.
+            _ = await _queue.Reader.WaitToReadAsync(deadline.Token);
+            return true;
         }
         catch (OperationCanceledException) when (!cancellation.IsCancellationRequested)
         {
@@ -176,12 +178,18 @@ internal sealed class WatchStream : IWatchStream
         if (Interlocked.Exchange(ref _disposed, 1) == 0)
         {
             await Machine.Current.CancelAsync(_stop);
-            await _opening;
+            await _followingTable;
             await Task.WhenAll(Tasks.Values.Select(static task => task.Running));
             _stop.Dispose();
             NodeMetrics.Watches.Add(-1);
             _closed();
         }
+    }
+
+    private bool LacksLeader(ShardRoute route)
+    {
+        var leader = route.Leader.Leader;
+        return leader.IsNone || !_cluster.IsAlive(leader);
     }
 
     private void SetPosition(ShardId shard, EventPosition at)
@@ -228,9 +236,10 @@ internal sealed class WatchStream : IWatchStream
             foreach (var route in _cluster.Table.Shards)
             {
                 var task = Tasks.GetValueOrDefault(route.Shard);
-                if (_over.Contains(route.Shard) || task is { IsOver: true, IsLast: true })
+                if (_retiredShards.Contains(route.Shard) || task is { IsOver: true, IsLast: true })
                 {
-                    // This node may not have heard of the retirement yet.
+                    // The watch is done with this shard number. The table may still list the retired shard, which does no harm. But the
+                    // cursor has no way to name a new shard with the same number, so that ends the watch.
                     if (_cluster.ReusesNumber(route))
                     {
                         Finish(WatchEnd.Slow);
@@ -280,16 +289,18 @@ internal sealed class WatchStream : IWatchStream
                     return;
                 }
 
-                var from = 0;
+                // Queue the events in batches that end at each notice, and act on the notices.
+                var from = 0; // The first event that is not in the queue yet.
                 for (var i = 0; i < reply.Events.Count; i++)
                 {
                     if (reply.Events[i] is { Kind: ShardEventKind.Ended } ended)
                     {
-                        // If two groups have the same shard number, only the end of the one that has owned slots ends the shard.
-                        var isLast = task.IsLast = ended.Move.Value > 0;
-                        await EnqueueAsync(
-                            task,
-                            new Batch(task.Route, reply.Events, from, i, isLast ? ended.After : EventPosition.Zero) { IsLast = isLast });
+                        // Two Raft groups may have the same shard number. The shard is over only when the group that has owned slots
+                        // ends. Otherwise the position returns to zero, for the other group.
+                        var hasOwnedSlots = ended.Move.Value > 0;
+                        task.IsLast = hasOwnedSlots;
+                        var reached = hasOwnedSlots ? ended.After : EventPosition.Zero;
+                        await EnqueueAsync(task, new Batch(task.Route, reply.Events, from, i, reached) { IsLast = hasOwnedSlots });
                         task.IsOver = true;
                         FollowTable();
                         return;
@@ -297,10 +308,11 @@ internal sealed class WatchStream : IWatchStream
 
                     if (reply.Events[i] is { Kind: ShardEventKind.Came } came)
                     {
-                        // Stop right before the notice. A cursor after it would not wait again. A cursor at the event before could
-                        // hide a Freeze in between from another task.
+                        // Move the position to just before the notice. From a later position, a resumed watch would not wait for the
+                        // source shard. At an earlier position, another task might wait forever for this task to pass a Freeze that
+                        // lies in between.
                         await EnqueueAsync(task, new Batch(task.Route, reply.Events, from, i, came.Before));
-                        await FrozenAsync(came);
+                        await WaitForSourceAsync(came);
                         from = i + 1;
                     }
                 }
@@ -333,11 +345,11 @@ internal sealed class WatchStream : IWatchStream
     }
 
     /// <summary>Waits until the source shard's events for the moved slots are in the queue.</summary>
-    private async ValueTask FrozenAsync(ShardEvent came)
+    private async ValueTask WaitForSourceAsync(ShardEvent came)
     {
         while (true)
         {
-            if (_over.Contains(came.Source))
+            if (_retiredShards.Contains(came.Source))
             {
                 return; // All events of the source came before this cursor.
             }
@@ -373,6 +385,7 @@ internal sealed class WatchStream : IWatchStream
         }
     }
 
+    /// <summary>Ends the watch; only the first reason counts. <c>Slow</c> is the reason whenever events may be missing.</summary>
     private void Finish(WatchEnd end, ShardId shard = default)
     {
         Interlocked.CompareExchange(ref _endShard, shard.Value, 0); // Set it first, because readers check _end.
@@ -389,6 +402,7 @@ internal sealed class WatchStream : IWatchStream
 
     private sealed class ShardTask(ShardRoute route, EventPosition at)
     {
+        // The position is boxed, so that other tasks read it atomically.
         private volatile Tuple<EventPosition> _at = Tuple.Create(at);
 
         public ShardRoute Route => route;

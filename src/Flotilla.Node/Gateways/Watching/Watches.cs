@@ -63,7 +63,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
     private async ValueTask<WatchOpening> TryOpenAsync(WatchRequest request, CancellationToken cancellation)
     {
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
-        var table = await TableAsync(deadline, cancellation);
+        var table = await CompleteTableAsync(deadline, cancellation);
         if (!table.IsComplete)
         {
             return new WatchOpening(
@@ -73,10 +73,10 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         }
 
         IReadOnlyList<(ShardId Shard, EventPosition At)> cursor = [];
-        var groups = 0u;
+        var groupsDigest = 0u;
         if (request.From is { } from)
         {
-            if (!WatchCursor.TryDecode(from, out var cursorClusterId, out cursor, out groups))
+            if (!WatchCursor.TryDecode(from, out var cursorClusterId, out cursor, out groupsDigest))
             {
                 return new WatchOpening(
                     WatchOutcome.BadCursor, null, "The cursor is not valid: use the complete id of an event.");
@@ -104,21 +104,9 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                 cluster.HttpOf(leader));
         }
 
-        // This node may soon hear of an unknown shard that the cursor names. Wait for that, for at most half of the remaining time.
-        var waitTimeout = NodeClock.Now.PlusMs(deadline.MsSince(NodeClock.Now) / 2);
-        while (cursor.Any(c => c.At != EventPosition.Over && table.OfAny(c.Shard) is null && !cluster.IsRetired(c.Shard))
-            && NodeClock.Now < waitTimeout)
-        {
-            var changed = cluster.TableChanged;
-            table = cluster.Table;
-            await changed
-                .Within(
-                    TimeSpan.FromMilliseconds(Math.Min(UnheardPauseMs, Math.Max(1, waitTimeout.MsSince(NodeClock.Now)))),
-                    cancellation).Quietly();
-            cancellation.ThrowIfCancellationRequested();
-        }
+        table = await WaitForShardsOfCursorAsync(table, cursor, deadline, cancellation);
 
-        // A retired shard may still be in this node's table.
+        // A retired shard may still be in this node's table, which does no harm. A new shard with the same number does.
         HashSet<ShardId> over = [.. cursor.Where(static c => c.At == EventPosition.Over).Select(static c => c.Shard)];
         if (table.Shards.FirstOrDefault(route => over.Contains(route.Shard) && cluster.ReusesNumber(route)) is { } other)
         {
@@ -127,7 +115,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         }
 
         // The cursor has a digest of its shards' Raft groups (0 if it has none), which detects another shard with the same number.
-        if (groups != 0 && groups != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
+        if (groupsDigest != 0 && groupsDigest != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
         {
             return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard that no longer exists.{RestartAdvice}");
         }
@@ -154,10 +142,11 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         var starts = living.Select((route, i) => (Route: route, At: ends[i].Reached)).ToList();
         if (request.From is not null)
         {
-            // Shards that have retired since still answer for a while.
+            // Resume at the cursor's positions. A shard that the cursor does not name is new, and starts at position zero. Shards that
+            // have retired since the cursor was made are watched too, because their replicas still answer for a while.
             cursor = [.. cursor.Where(static c => c.At != EventPosition.Over)];
-            var past = cursor.Where(c => table.Of(c.Shard) is null).Select(c => table.OfAny(c.Shard)).OfType<ShardRoute>();
-            starts = [.. living.Concat(past).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
+            var newlyRetired = cursor.Where(c => table.Of(c.Shard) is null).Select(c => table.OfAny(c.Shard)).OfType<ShardRoute>();
+            starts = [.. living.Concat(newlyRetired).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
             var moveSources = new HashSet<ShardId>();
             if (await CheckCursorAsync(table, cursor, starts, ends, over, moveSources, request, deadline, cancellation) is { } lost)
             {
@@ -173,7 +162,31 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         return new WatchOpening(WatchOutcome.Open, new WatchStream(cluster, sources, request, starts, over, Closed, log), null);
     }
 
-    private async ValueTask<RoutingTable> TableAsync(Instant deadline, CancellationToken cancellation)
+    /// <summary>
+    /// Waits while the cursor names a shard that this node has not heard of, for at most half of the remaining time. Returns the routing
+    /// table that was read last.
+    /// </summary>
+    private async ValueTask<RoutingTable> WaitForShardsOfCursorAsync(
+        RoutingTable table, IReadOnlyList<(ShardId Shard, EventPosition At)> cursor, Instant deadline, CancellationToken cancellation)
+    {
+        var waitUntil = NodeClock.Now.PlusMs(deadline.MsSince(NodeClock.Now) / 2);
+        while (cursor.Any(IsOfUnknownShard) && NodeClock.Now < waitUntil)
+        {
+            var changed = cluster.TableChanged;
+            table = cluster.Table;
+            var pauseMs = Math.Min(UnheardPauseMs, Math.Max(1, waitUntil.MsSince(NodeClock.Now)));
+            await changed.Within(TimeSpan.FromMilliseconds(pauseMs), cancellation).Quietly();
+            cancellation.ThrowIfCancellationRequested();
+        }
+
+        return table;
+
+        bool IsOfUnknownShard((ShardId Shard, EventPosition At) position) =>
+            position.At != EventPosition.Over && table.OfAny(position.Shard) is null && !cluster.IsRetired(position.Shard);
+    }
+
+    /// <summary>Waits until the routing table has an owner for every slot, or the deadline passes.</summary>
+    private async ValueTask<RoutingTable> CompleteTableAsync(Instant deadline, CancellationToken cancellation)
     {
         while (true)
         {
@@ -190,7 +203,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         }
     }
 
-    // Also needed with a cursor: if it is beyond the end, the cluster was restored to an older state.
+    // Asks each shard where its events end. A watch with a cursor needs that too: a cursor beyond the end shows that the cluster was
+    // restored to an older state.
     private Task<WatchReply[]> EndsAsync(IReadOnlyList<ShardRoute> routes, bool forward, Instant deadline, CancellationToken cancellation)
     {
         var pull = new WatchPull(PullKind.End, default, default, 1);
@@ -232,19 +246,20 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
 
         // The living shards come first in starts, in the order of ends. The retired shards behind them have no known end.
         var batchBytes = WatchStream.BatchBytesOf(starts.Count);
-        var walks = await Task.WhenAll(starts.Select((begin, i) => WalkAsync(
-            begin.Route,
-            new WatchPull(PullKind.Events, begin.At, request.Filter, batchBytes),
-            i < ends.Length ? ends[i].Reached : begin.At,
+        var readAhead = await Task.WhenAll(starts.Select((start, i) => ReadAheadAsync(
+            start.Route,
+            new WatchPull(PullKind.Events, start.At, request.Filter, batchBytes),
+            i < ends.Length ? ends[i].Reached : start.At,
             request.Forward,
             deadline,
             cancellation)));
-        for (var i = 0; i < walks.Length; i++)
+        for (var i = 0; i < readAhead.Length; i++)
         {
             var shard = starts[i].Route.Shard;
-            if (walks[i] is not (PullCode.Ok, var arrivals))
+            var (code, arrivals) = readAhead[i];
+            if (code != PullCode.Ok)
             {
-                return walks[i].Code == PullCode.Compacted
+                return code == PullCode.Compacted
                     ? Compacted($"Shard {shard} no longer has all events after the cursor.")
                     : Unserved(starts[i].Route, "no replica that confirmed that it has the events after the cursor");
             }
@@ -253,9 +268,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             {
                 var source = came.Source;
                 moveSources.Add(source);
-                if (!over.Contains(source)
-                    && !starts.Exists(begin => came.IsFrom(begin.Route.Shard, begin.Route.Group))
-                    && cluster.IsRetired(source))
+                var isCovered = over.Contains(source) || starts.Exists(start => came.IsFrom(start.Route.Shard, start.Route.Group));
+                if (!isCovered && cluster.IsRetired(source))
                 {
                     return Compacted(
                         $"Slots moved to shard {shard} from shard {source}, which no longer exists, so its events are gone.");
@@ -275,7 +289,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
     /// Reads ahead through one shard's events as the watch will, since older events are kept only for some keys. Returns the notices of
     /// slots that moved to the shard, or why there is no answer.
     /// </summary>
-    private async Task<(PullCode Code, List<ShardEvent> Arrivals)> WalkAsync(
+    private async Task<(PullCode Code, List<ShardEvent> Arrivals)> ReadAheadAsync(
         ShardRoute route,
         WatchPull pull,
         EventPosition end,
@@ -286,7 +300,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         var arrivals = new List<ShardEvent>();
         while (true)
         {
-            var reply = await sources.RequestAsync(route, pull, 1, forward, deadline, cancellation);
+            var reply = await sources.RequestAsync(route, pull, waitMs: 1, forward, deadline, cancellation);
             if (reply.Code == PullCode.InRegisters)
             {
                 return (PullCode.Ok, arrivals); // No event was lost. The stream will report the mode at once.

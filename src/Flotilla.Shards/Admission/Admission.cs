@@ -40,6 +40,8 @@ public sealed class Admission : ReplicaPart
     private readonly WaitingReads _reads;
     private readonly Waiters _waiters;
     private ReplicaOptions? _optionsForSmallestMember;
+
+    // What NoteEndedObstacles saw last. Any change means that something which blocked requests may have ended.
     private (TransactionTable? Table, long EndedParts, long EndedHolds, Slot? HalfWritten) _seenObstacles;
 
     internal Admission(
@@ -134,7 +136,7 @@ public sealed class Admission : ReplicaPart
         }
         else
         {
-            Router.RouteWrite(id, ForThisShard(in parsed), deadline, clock);
+            Router.RouteWrite(id, RecallIfStepOfOtherShard(in parsed), deadline, clock);
         }
     }
 
@@ -154,9 +156,9 @@ public sealed class Admission : ReplicaPart
         {
             Output.Replies.Add((id, invalid));
         }
-        else if (Router.Path is var path && path != CallPath.Log)
+        else if (Router.Path != CallPath.Log)
         {
-            Router.Route(RegisterCall.Get(id, key, stale, deadline), path, clock);
+            Router.Route(RegisterCall.Get(id, key, stale, deadline), Router.Path, clock);
         }
         else if (LagsTooFarForRead(stale, clock.Now))
         {
@@ -183,9 +185,9 @@ public sealed class Admission : ReplicaPart
         {
             Output.Pages.Add((id, new ScanPage(ResultCode.Overloaded, [], false)));
         }
-        else if (Router.Path is var path && path != CallPath.Log)
+        else if (Router.Path != CallPath.Log)
         {
-            Router.Route(RegisterCall.Page(id, in request, stale, deadline), path, clock);
+            Router.Route(RegisterCall.Page(id, in request, stale, deadline), Router.Path, clock);
         }
         else if (LagsTooFarForRead(stale, clock.Now))
         {
@@ -229,7 +231,7 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    /// <summary>Takes a <see cref="CommandKind.RedisWait"/>. Answered like a write.</summary>
+    /// <summary>Takes the request of a blocked Redis client (<see cref="CommandKind.RedisWait"/>). Answered like a write.</summary>
     public void Wait(RequestId id, in Command request, Instant deadline, ClockReading clock)
     {
         if (RefusalOfWait(Slot.Of(request.Key.Span)) is { } refusal)
@@ -301,7 +303,8 @@ public sealed class Admission : ReplicaPart
     }
 
     /// <summary>
-    /// Wakes requests blocked by a prepared transaction, a hold or a half-written batch. Reads treat these like disk waits.
+    /// Wakes blocked requests when an obstacle has ended. An obstacle is a prepared transaction, a hold (which stops expiry in a slot while
+    /// a script runs), or a batch that is only half written. Blocked reads are woken in the same way as reads that wait for the disk.
     /// </summary>
     internal void NoteEndedObstacles()
     {
@@ -331,8 +334,8 @@ public sealed class Admission : ReplicaPart
         Path.Locks.NoteAnswers(Output.Replies);
     }
 
-    // The pop may be held, so that woken clients take their elements in order. The client's ticket is removed, since it must not enter the
-    // log.
+    // A pop is the write with which a woken client takes its element. It may be held back, so that woken clients take their elements in
+    // order. The client's ticket is removed from the command, since the ticket must not enter the log.
     private void ExecutePopOfWaiter(RequestId id, in Command withTicket, Instant deadline, ClockReading clock)
     {
         var pop = withTicket with { Delta = 0 };
@@ -353,11 +356,13 @@ public sealed class Admission : ReplicaPart
 
     // A Decide, the commit step of a two-phase commit, follows its slot if that has moved. Only the coordinating shard may decide the
     // transaction. So at any other shard the step becomes a Recall, which only looks for a stored result.
-    private ParsedCommand ForThisShard(in ParsedCommand command) => command.Step is { } step && step.Group != Context.Group
-        ? ParsedCommand.Of((step with { Kind = StepKind.Recall }).ToCommand())
-        : command;
+    private ParsedCommand RecallIfStepOfOtherShard(in ParsedCommand command) =>
+        command.Step is { } step && step.Group != Context.Group
+            ? ParsedCommand.Of((step with { Kind = StepKind.Recall }).ToCommand())
+            : command;
 
-    // A settlement ends a prepared transaction. It may exceed the limit on waiting requests, since all of them may be waiting for it.
+    // A settlement ends a prepared transaction. It may exceed the limit on waiting requests, since all of them may be waiting for
+    // the keys that the transaction has locked.
     private void Settle(RequestId id, in Command command, Settlement settlement, Instant deadline)
     {
         if (settlement.Group != Context.Group)
@@ -418,9 +423,9 @@ public sealed class Admission : ReplicaPart
             return CommandResult.Of(Router.Path == CallPath.Registers ? ResultCode.UnsupportedInMode : ResultCode.NotLeader);
         }
 
-        if (Machine.SlotRefusal(slot, stale: false) is { } away)
+        if (Machine.SlotRefusal(slot, stale: false) is { } slotRefusal)
         {
-            return away;
+            return slotRefusal;
         }
 
         return Raft.Level < FormatLevel.Collections ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;

@@ -63,11 +63,20 @@ public sealed class CapacityRules : ReplicaPart
     public bool IsDiskVeryLow { get; set; }
 
     /// <summary>The other voters whose disks are down to their reserve, if the remaining voters are no majority; otherwise empty.</summary>
-    public IReadOnlyList<NodeId> LowMajority =>
-        Memory.LowOnDisk.Count > 0 && VotersAmong(Memory.LowOnDisk).Where(voter => voter != Context.Self).ToList() is var low
-        && 2 * low.Count >= Raft.Configuration.Voters.Count
-            ? low
-            : [];
+    public IReadOnlyList<NodeId> LowMajority
+    {
+        get
+        {
+            if (Memory.LowOnDisk.Count == 0)
+            {
+                return [];
+            }
+
+            var lowVoters = VotersAmong(Memory.LowOnDisk).Where(voter => voter != Context.Self).ToList();
+            var leavesNoMajority = 2 * lowVoters.Count >= Raft.Configuration.Voters.Count;
+            return leavesNoMajority ? lowVoters : [];
+        }
+    }
 
     /// <summary>Whether the other voters whose disks are not known to be low are a majority.</summary>
     public bool HasSpaceElsewhere =>
@@ -102,10 +111,11 @@ public sealed class CapacityRules : ReplicaPart
             return null;
         }
 
-        var isInDoubt = command.WriteIdentity is WriteIdentity.InSession { IsRetry: true }
+        // A retry is refused only while a voter is far above its budget (rule 3).
+        var isRetry = command.WriteIdentity is WriteIdentity.InSession { IsRetry: true }
             or WriteIdentity.ByKey { IsRetry: true }
             or WriteIdentity.SameWrite;
-        return RefusalBy(isInDoubt ? Memory.Overfull : Memory.Full);
+        return RefusalBy(isRetry ? Memory.Overfull : Memory.Full);
     }
 
     private CommandResult? RefusalBy(IReadOnlyList<NodeId> fullNodes)
@@ -114,13 +124,23 @@ public sealed class CapacityRules : ReplicaPart
         return full.Length == 0 ? null : CommandResult.Of(new Reason.FullMemory(full));
     }
 
-    // A write counts as growing unless it renews a lease, only moves records, or is a retry whose result is stored. The flag says what to
-    // assume about a record that is not in memory: if true, it exists, so that the write needs no new space.
+    // A write that may add records counts as growing, unless it renews a lease, only moves records, or is a retry whose result is stored.
+    // With `assumesExistence`, a record that is not in memory is assumed to exist on disk, so that the write needs no new space.
     private bool MayGrow(in Command command, bool assumesExistence)
     {
         // The node calls this before the command is validated. The replica refuses a malformed command later.
-        return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists) && !RenewsLease(in command, assumesExistence)
-            && !IsMove(parsed.Atomic) && !Machine.TryRecall(in command, outlived: false, out _);
+        if (!ParsedCommand.TryParse(in command, out var parsed) || !parsed.MayGrow(Exists))
+        {
+            return false;
+        }
+
+        if (RenewsLease(in command, assumesExistence) || IsMove(parsed.Atomic))
+        {
+            return false;
+        }
+
+        var hasStoredResult = Machine.TryRecall(in command, outlived: false, out _);
+        return !hasStoredResult;
 
         bool IsMove(List<Command>? batch) => _moves.AwaitsRecords(batch) ? assumesExistence : _moves.IsMove(batch, static _ => true);
 
@@ -129,7 +149,7 @@ public sealed class CapacityRules : ReplicaPart
     }
 
     // The .NET locks renew a lease by a compare-and-swap with the same short value, and a time to live.
-    private bool RenewsLease(in Command command, bool ifNotInMemory)
+    private bool RenewsLease(in Command command, bool assumesExistence)
     {
         if (command is not { Kind: CommandKind.CompareAndSwap, TtlMs: > 0, Value.Length: <= LongestLeaseBytes })
         {
@@ -138,7 +158,7 @@ public sealed class CapacityRules : ReplicaPart
 
         return Machine.Store.Fetch(command.Key.Span)
             ? Machine.Store.TryGet(command.Key.Span, out var lease) && command.Value.Length <= lease.Value.Length
-            : ifNotInMemory;
+            : assumesExistence;
     }
 
     private IEnumerable<NodeId> VotersAmong(IReadOnlyList<NodeId> nodes) => nodes.Count == 0 ? [] : nodes.Where(IsVoter);

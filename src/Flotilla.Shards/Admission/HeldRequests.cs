@@ -69,8 +69,8 @@ internal sealed class HeldRequests(ReplicaContext context)
     }
 
     /// <summary>
-    /// Refuses the requests with one reason whose deadline has passed. False if there was none. Call it after they had their chance in
-    /// this flush.
+    /// Refuses the requests with one reason whose deadline has passed. False if there was none. Call it only after the requests that can
+    /// proceed have been released, so that none of those times out.
     /// </summary>
     public bool RefuseLate(WaitReason reason)
     {

@@ -58,6 +58,7 @@ internal sealed class ModeRouter(
 
             if (registers.IsOpen)
             {
+                // A replica that listens has just started, and is still checking whether its disk was rolled back.
                 return Raft.IsListening ? CallPath.Held : CallPath.Registers;
             }
 
@@ -81,12 +82,11 @@ internal sealed class ModeRouter(
 
     private bool HasHeld => held.CountOf(WaitReason.Mode) > 0;
 
-    // A write behind an Open in the log would have no effect, and its client would have to retry.
-    private CallPath PathOfWrites => Path is var path && path == CallPath.Log && isEpochOpening() ? CallPath.Held : path;
+    // Writes are held while the entry that opens an epoch is under way. Behind that entry they would have no effect, and need a retry.
+    private CallPath PathOfWrites => Path == CallPath.Log && isEpochOpening() ? CallPath.Held : Path;
 
-    // A follower with a full disk may not receive the entries that held requests wait for.
-    private CallPath PathOfHeld =>
-        PathOfWrites is var path && path == CallPath.Held && Raft.HasNoSpace && !Leads ? CallPath.Elsewhere : path;
+    // A follower with a full disk may not receive the entries that held requests wait for, so it sends those requests elsewhere.
+    private CallPath PathOfHeld => PathOfWrites == CallPath.Held && Raft.HasNoSpace && !Leads ? CallPath.Elsewhere : PathOfWrites;
 
     /// <summary>Routes a valid write to the log or the registers, or holds it.</summary>
     public void RouteWrite(RequestId id, in ParsedCommand parsed, Instant deadline, ClockReading clock)
@@ -104,12 +104,14 @@ internal sealed class ModeRouter(
     /// <summary>Routes a request that owns its memory along the given path.</summary>
     public void Route(RegisterCall call, CallPath path, ClockReading clock)
     {
+        if (call.Retry is { } earlier && earlier.Version.ModeEpoch < Machine.Epochs.State.ModeEpoch)
+        {
+            AnswerRetryOfEndedEpoch(call, earlier.Version);
+            return;
+        }
+
         switch (path)
         {
-            // A retry of a write from an epoch that is over, whatever the path.
-            case var _ when call.Retry is { } name && name.Version.ModeEpoch < Machine.Epochs.State.ModeEpoch:
-                SettleLate(call, name.Version);
-                break;
             case CallPath.Held:
                 Hold(call, WaitReason.Mode);
                 break;
@@ -175,8 +177,8 @@ internal sealed class ModeRouter(
     }
 
     /// <summary>
-    /// The last merge entry was applied. This answers retries that arrived after the Seal. The merged state, tombstones
-    /// included, says of every write of the epoch whether it took effect.
+    /// Answers the retries that arrived after their epoch was sealed. Call it when the epoch's last merge entry is applied: the merged
+    /// state, tombstones included, then shows for every write of the epoch whether it took effect.
     /// </summary>
     public void SettleHeldRetries()
     {
@@ -184,10 +186,8 @@ internal sealed class ModeRouter(
         {
             if (call.Retry is { } name && Machine.IsOfLastEpoch(name.Version) && Machine.Store.Fetch(call.Command.Key.Span))
             {
-                Answer(call,
-                    Machine.Epochs.VersionOf(call.Command.Key.Span).CompareTo(name.Version) >= 0
-                        ? new RegisterAnswer.Written(name.Version)
-                        : new RegisterAnswer.NotOpen());
+                var tookEffect = Machine.Epochs.VersionOf(call.Command.Key.Span).CompareTo(name.Version) >= 0;
+                Answer(call, tookEffect ? new RegisterAnswer.Written(name.Version) : new RegisterAnswer.NotOpen());
             }
             else
             {
@@ -340,7 +340,7 @@ internal sealed class ModeRouter(
         }
     }
 
-    private IEnumerable<RegisterCall> TakeAll(WaitReason reason) => held.TakeAll(reason).Select(static one => ((HeldCall)one).Call);
+    private IEnumerable<RegisterCall> TakeAll(WaitReason reason) => held.TakeAll(reason).Select(static call => ((HeldCall)call).Call);
 
     private CommandResult? RefusalAfterConfirmation(RegisterCall call)
     {
@@ -364,10 +364,10 @@ internal sealed class ModeRouter(
         ref readonly var proposed = ref parsed.Command;
         if (RefusalInMode(in proposed) is { } refusal)
         {
-            // This state may be of an epoch that has ended. So before this refusal the replica must ask the leader. The
-            // same holds for the refusal of an expired key if registers do not support the command (IssuedKeys).
-            if (refusal.Code == ResultCode.UnsupportedInMode
-                || (refusal.Reason is Reason.StretchEnded { Present.IsNone: true } && !proposed.FitsRegisters))
+            // The applied state may be of an epoch that has ended, so two refusals need the leader's confirmation: that of an unsupported
+            // command, and that of an expired idempotency key (IssuedKeys) if registers do not support the command.
+            var hasExpiredKey = refusal.Reason is Reason.StretchEnded { Present.IsNone: true };
+            if (refusal.Code == ResultCode.UnsupportedInMode || (hasExpiredKey && !proposed.FitsRegisters))
             {
                 Hold(RegisterCall.Write(id, in proposed, deadline), WaitReason.Confirmation);
             }
@@ -395,7 +395,7 @@ internal sealed class ModeRouter(
     };
 
     // Answers a retry whose epoch is over, after the merge of that epoch has been applied here.
-    private void SettleLate(RegisterCall call, Data.Version attempt)
+    private void AnswerRetryOfEndedEpoch(RegisterCall call, Data.Version attempt)
     {
         if (!Machine.Store.Fetch(call.Command.Key.Span))
         {
@@ -413,10 +413,16 @@ internal sealed class ModeRouter(
 
     // Whether a name was issued in the running epoch, and since the slot last moved. The registers would return any other request
     // unanswered, again and again. A slot that the shard does not own passes, because the registers refuse that themselves.
-    private bool IsOfThisEpoch(Data.Version name, ReadOnlySpan<byte> key) =>
-        registers.Registers.Terms is { } terms && name.ModeEpoch == terms.ModeEpoch
-            && terms.Slots[Slot.Of(key)] is var slot
-            && (slot.IsNone || name.SlotEpoch == slot.Value);
+    private bool IsOfThisEpoch(Data.Version name, ReadOnlySpan<byte> key)
+    {
+        if (registers.Registers.Terms is not { } terms || name.ModeEpoch != terms.ModeEpoch)
+        {
+            return false;
+        }
+
+        var slotEpoch = terms.Slots[Slot.Of(key)];
+        return slotEpoch.IsNone || name.SlotEpoch == slotEpoch.Value;
+    }
 
     private void RouteToLog(RegisterCall call, ClockReading clock)
     {
@@ -454,8 +460,8 @@ internal sealed class ModeRouter(
     private CommandResult? RefusalInMode(in Command command)
     {
         var isEpochRunning = Machine.Epochs.State.IsRunning || registers.IsCatchingUp(LastApplied);
-        if (command.WriteIdentity is WriteIdentity.SameWrite
-            || (!isEpochRunning && (StateMachine.KindOf(Ownership.Mode) is null || !Leads)))
+        var enforcesRegisterMode = isEpochRunning || (Leads && StateMachine.KindOf(Ownership.Mode) is not null);
+        if (command.WriteIdentity is WriteIdentity.SameWrite || !enforcesRegisterMode)
         {
             return null;
         }

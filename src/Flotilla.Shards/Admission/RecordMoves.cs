@@ -21,8 +21,11 @@ internal sealed class RecordMoves(ReplicaContext context) : ReplicaPart(context)
     public bool AwaitsRecords(List<Command>? batch) =>
         ChecksOfRemoved(batch) is [_, ..] checks && !Machine.Store.Fetch(checks.Select(static check => check.Key));
 
-    /// <summary>Whether the batch certainly does not increase the total size of the keys that <paramref name="counts"/> selects.</summary>
-    public bool IsMove(List<Command>? batch, Func<ReadOnlyMemory<byte>, bool> counts)
+    /// <summary>
+    /// Whether the batch certainly does not increase the total size of the keys that <paramref name="isCounted"/> selects. That includes a
+    /// batch which is certain to fail.
+    /// </summary>
+    public bool IsMove(List<Command>? batch, Func<ReadOnlyMemory<byte>, bool> isCounted)
     {
         var checks = ChecksOfRemoved(batch);
         if (checks.Count == 0 || AwaitsRecords(batch))
@@ -35,20 +38,21 @@ internal sealed class RecordMoves(ReplicaContext context) : ReplicaPart(context)
         {
             if (!Machine.Store.TryGet(check.Key.Span, out var record) || record.Version != check.Expected)
             {
-                // A worker that has lost the race for a job must learn that now, and not after its retries have timed out.
-                return CanNeverHold(check);
+                // A batch that is certain to fail adds nothing, and is let through. So a worker that has lost the race for a job learns
+                // that now, and not after its retries have timed out.
+                return CanNeverSucceed(check);
             }
 
-            removedBytes += counts(check.Key) ? check.Key.Length + record.Value.Length : 0;
+            removedBytes += isCounted(check.Key) ? check.Key.Length + record.Value.Length : 0;
         }
 
         var deleted = KeysOf(batch!, CommandKind.Delete);
-        return batch!.Where(command => counts(command.Key)).Sum(command => MostBytesAdded(command, deleted)) <= removedBytes;
+        return batch!.Where(command => isCounted(command.Key)).Sum(command => MostBytesAdded(command, deleted)) <= removedBytes;
     }
 
-    /// <summary>Whether the batch either fails, or removes a record whose key <paramref name="counts"/> selects.</summary>
-    public static bool Removes(List<Command>? batch, Func<ReadOnlyMemory<byte>, bool> counts) =>
-        ChecksOfRemoved(batch).Exists(check => counts(check.Key));
+    /// <summary>Whether the batch either fails, or removes a record whose key <paramref name="isCounted"/> selects.</summary>
+    public static bool Removes(List<Command>? batch, Func<ReadOnlyMemory<byte>, bool> isCounted) =>
+        ChecksOfRemoved(batch).Exists(check => isCounted(check.Key));
 
     // The leading checks of records that the batch deletes or overwrites; empty unless it deletes at least one of them.
     private static List<Command> ChecksOfRemoved(List<Command>? batch)
@@ -73,7 +77,7 @@ internal sealed class RecordMoves(ReplicaContext context) : ReplicaPart(context)
 
     private long MostBytesAdded(Command command, HashSet<ReadOnlyMemory<byte>> deleted)
     {
-        if (!ParsedCommand.MayGrow(in command, Stays))
+        if (!ParsedCommand.MayGrow(in command, ExistsAndIsNotDeleted))
         {
             return 0;
         }
@@ -81,15 +85,22 @@ internal sealed class RecordMoves(ReplicaContext context) : ReplicaPart(context)
         return command.Key.Length + (command.Kind == CommandKind.Increment ? LongestCounterBytes : command.Value.Length);
 
         // An increment after a delete creates the record again.
-        bool Stays(ReadOnlyMemory<byte> key) =>
+        bool ExistsAndIsNotDeleted(ReadOnlyMemory<byte> key) =>
             !deleted.Contains(key) && Machine.Store.Fetch(key.Span) && Machine.Store.TryGet(key.Span, out _);
     }
 
     // For a check that fails now. Only a later log entry or a prepared transaction could still give the record the expected version.
-    private bool CanNeverHold(Command check)
+    private bool CanNeverSucceed(Command check)
     {
-        var isFromThePast = check.Expected.Counter <= LastApplied.Value
-            || check.Expected.SlotEpoch < Machine.InSlotOf(check.Key.Span, Version.None).SlotEpoch;
-        return isFromThePast && Machine.Transactions.HolderOf(check.Key)?.Version.Counter != check.Expected.Counter;
+        // A version's counter is the index of the log entry that wrote it, and its slot epoch rises whenever the slot moves.
+        var presentSlotEpoch = Machine.InSlotOf(check.Key.Span, Version.None).SlotEpoch;
+        var isFromThePast = check.Expected.Counter <= LastApplied.Value || check.Expected.SlotEpoch < presentSlotEpoch;
+        if (!isFromThePast)
+        {
+            return false;
+        }
+
+        var preparedVersion = Machine.Transactions.HolderOf(check.Key)?.Version;
+        return preparedVersion?.Counter != check.Expected.Counter;
     }
 }

@@ -97,9 +97,9 @@ internal static class RequestRules
             return refusal;
         }
 
-        if (step.Overwritten.Count > 0 && RefusalOfOverwritten(step, options) is { } unfit)
+        if (step.Overwritten.Count > 0 && RefusalOfOverwritten(step, options) is { } overwrittenRefusal)
         {
-            return unfit;
+            return overwrittenRefusal;
         }
 
         if (command.Redis is { } batch)
@@ -158,7 +158,8 @@ internal static class RequestRules
 
     private static bool IsMalformedRedis(in Command batch, DecodedBatch decoded)
     {
-        var (form, prefix, _, _) = decoded.Head;
+        var form = decoded.Head.Form;
+        var prefix = decoded.Head.Prefix;
         var commands = decoded.Commands;
 
         // Only the batch format of earlier releases may have an idempotency key.
@@ -168,30 +169,32 @@ internal static class RequestRules
         }
 
         // Commands that work on a whole database are expensive, so their number is limited.
-        if (!prefix.IsEmpty && commands.Count(static one => one.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
+        if (!prefix.IsEmpty && commands.Count(static call => call.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
         {
             return true;
         }
 
-        // Only the leader adds a guard and traces, when it has run the batch's scripts.
-        if (decoded.Head.Guard is not null || commands.Any(static one => one.Command.Name == DataCommands.TraceName))
+        // When the leader has run a batch's scripts, it adds their effects (traces) and a check of the slot's state (the guard). A client
+        // must not send either.
+        if (decoded.Head.Guard is not null || commands.Any(static call => call.Command.Name == DataCommands.TraceName))
         {
             return true;
         }
 
-        if (decoded.IsLarge && commands.Any(static one => one is { Command.IsScript: false, Arguments.Length: > MaxArguments }))
+        // Only a script can pause midway, so any other command has a limited number of arguments even in a large batch.
+        if (decoded.IsLarge && commands.Any(static call => call is { Command.IsScript: false, Arguments.Length: > MaxArguments }))
         {
             return true;
         }
 
         // A read bypasses the log, so it must have no command that needs the log.
-        return batch.IsRead && (form != BatchForm.SubBatch || commands.Any(static one => one.Command.IsLogged));
+        return batch.IsRead && (form != BatchForm.SubBatch || commands.Any(static call => call.Command.IsLogged));
     }
 
     private static ResultCode? RefusalOfRedis(in Command batch, DecodedBatch decoded, ReplicaOptions options)
     {
-        var (form, prefix, _, _) = decoded.Head;
-        if (decoded.IsLarge && form == BatchForm.Earlier)
+        var prefix = decoded.Head.Prefix;
+        if (decoded.IsLarge && decoded.Head.Form == BatchForm.Earlier)
         {
             return ResultCode.TooLarge;
         }
@@ -222,12 +225,16 @@ internal static class RequestRules
                     return ResultCode.BadRequest;
                 }
 
-                if (arguments[at].Length > (isKey ? longestKey - prefix.Length : options.MaxValueBytes))
+                var maxBytes = isKey ? longestKey - prefix.Length : options.MaxValueBytes;
+                if (arguments[at].Length > maxBytes)
                 {
                     return ResultCode.TooLarge;
                 }
 
-                isOfOneSlot &= !isKey || !prefix.IsEmpty || Slot.Of(arguments[at].Span) == slot;
+                if (isKey && prefix.IsEmpty)
+                {
+                    isOfOneSlot &= Slot.Of(arguments[at].Span) == slot;
+                }
             }
         }
 

@@ -14,16 +14,23 @@ internal sealed class AtomicExecutor(EntryContext entry, PlainExecutor plain)
 {
     public CommandResult Execute(List<Command> commands, in CommandTerms terms, Destination destination)
     {
-        // The anchor of a transaction joins the results of the other shards with its own. Each result then names its version.
-        var ofOtherShards = destination.Step?.Results ?? [];
+        var resultsOfOtherShards = destination.Step?.Results ?? [];
         var spansSlots = destination.Step is not null;
+
+        // An encoded result leaves out its version if that was already named. In one slot all results have the version of the batch. Across
+        // slots the versions differ, so none counts as named at the start.
         var namedVersion = spansSlots ? Version.None : terms.Version;
         var results = new EncodedWriter(commands.Count);
-        var nextOwn = 0;
-        for (var index = 0; index < Math.Max(ofOtherShards.Count, commands.Count); index++)
+        var nextOwnCommand = 0;
+        for (var index = 0; index < Math.Max(resultsOfOtherShards.Count, commands.Count); index++)
         {
             // Take the result from another shard if there is one at this index, and otherwise run the next of this shard's own commands.
-            var result = ofOtherShards.ElementAtOrDefault(index) ?? ExecuteOne(commands[nextOwn++], in terms, spansSlots);
+            if (resultsOfOtherShards.ElementAtOrDefault(index) is not { } result)
+            {
+                result = ExecuteOne(commands[nextOwnCommand], in terms, spansSlots);
+                nextOwnCommand++;
+            }
+
             if (result.Code is not (ResultCode.Ok or ResultCode.NotFound))
             {
                 entry.Changes.Clear();
@@ -37,9 +44,9 @@ internal sealed class AtomicExecutor(EntryContext entry, PlainExecutor plain)
         return new CommandResult(ResultCode.Ok, terms.Version, results.ToArray());
     }
 
-    private CommandResult ExecuteOne(in Command command, in CommandTerms ofBatch, bool spansSlots)
+    private CommandResult ExecuteOne(in Command command, in CommandTerms termsOfBatch, bool spansSlots)
     {
-        var version = spansSlots ? entry.Machine.InSlotOf(command.Key.Span, ofBatch.Version) : ofBatch.Version;
-        return plain.Execute(in command, new CommandTerms(version, ofBatch.NowMs), entry.Changes);
+        var version = spansSlots ? entry.Machine.InSlotOf(command.Key.Span, termsOfBatch.Version) : termsOfBatch.Version;
+        return plain.Execute(in command, new CommandTerms(version, termsOfBatch.NowMs), entry.Changes);
     }
 }

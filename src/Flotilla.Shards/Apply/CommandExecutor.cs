@@ -65,7 +65,8 @@ internal sealed class CommandExecutor
             Array.ForEach(parsed.Slots(), _machine.Guards.Holds.End);
         }
 
-        // A version from another entry may be older than a recovery, which has changed the versions of records since.
+        // A stored result has the version from an earlier entry. If the shard was recovered from a lost majority since, its records have
+        // new versions, and the result must report the new one.
         if (wantsResult && result is { } stored && stored.Version.Counter != _entry.Index.Value)
         {
             return _machine.Renamed(in stored, parsed.Command);
@@ -93,6 +94,7 @@ internal sealed class CommandExecutor
         }
 
         // A batch with Lua scripts has a guard, which checks that the slot is still as the scripts saw it at the leader.
+        // Guards and locks are checked only when a batch begins, and not when it continues after a pause.
         if (parsed.Redis?.Head.Guard is { } guard && PausedBatch is null
             && _machine.Guards.RefusalOf(slot, guard, TimeOfGuarded(in parsed)) is { } cause)
         {
@@ -125,7 +127,7 @@ internal sealed class CommandExecutor
             return known;
         }
 
-        // A session stores these replies whole, so they must fit there.
+        // A session stores the complete replies of a transaction step, and of a Redis batch in the present format. So they must fit there.
         var storesRedisReplies = parsed is { Step: null, Redis.Head.Form: > BatchForm.Earlier };
         if (storesRedisReplies || parsed.Step is not null)
         {
@@ -137,7 +139,7 @@ internal sealed class CommandExecutor
             return null;
         }
 
-        var stored = storesRedisReplies ? _redis.UpToLastChange(in result) : Kept(parsed.Kind, in result);
+        var stored = storesRedisReplies ? _redis.UpToLastChange(in result) : ValueToStore(parsed.Kind, in result);
         _machine.Sessions.Record(session, name, slot, result with { Value = stored });
         return result;
     }
@@ -165,7 +167,8 @@ internal sealed class CommandExecutor
         // A conflict is not stored, because the next attempt has the same idempotency key.
         if (result.Reason is not Reason.Conflict)
         {
-            _machine.IdempotencyKeys.Record(name, identity, slot, result with { Value = Kept(parsed.Kind, in result) }, terms.NowMs, time);
+            var stored = result with { Value = ValueToStore(parsed.Kind, in result) };
+            _machine.IdempotencyKeys.Record(name, identity, slot, stored, terms.NowMs, time);
         }
 
         return result;
@@ -183,15 +186,18 @@ internal sealed class CommandExecutor
             return _transactions.Execute(in parsed, step, terms);
         }
 
-        var timed = parsed.Redis?.Head.Guard is null ? terms : terms with { NowMs = TimeOfGuarded(in parsed) };
-        var records = new Destination.Records(_entry, new WriteOrigin(timed.NowMs, IsRedis: parsed.Redis is not null), spansSlots: false);
-        return parsed.Atomic is { } commands ? _atomic.Execute(commands, in timed, records) : _redis.Execute(in parsed, in timed, records);
+        var batchTerms = parsed.Redis?.Head.Guard is null ? terms : terms with { NowMs = TimeOfGuarded(in parsed) };
+        var origin = new WriteOrigin(batchTerms.NowMs, IsRedis: parsed.Redis is not null);
+        var records = new Destination.Records(_entry, origin, spansSlots: false);
+        return parsed.Atomic is { } commands
+            ? _atomic.Execute(commands, in batchTerms, records)
+            : _redis.Execute(in parsed, in batchTerms, records);
     }
 
     // A batch with a guard runs at the time of its slot, but not before the time that its scripts have seen.
     private long TimeOfGuarded(in ParsedCommand parsed) =>
         Math.Max(_machine.Guards.Holds.TimeOf(parsed.Slot), ScriptTrace.TimeOf(parsed.Redis!) ?? 0);
 
-    private static ReadOnlyMemory<byte> Kept(CommandKind kind, in CommandResult result) =>
+    private static ReadOnlyMemory<byte> ValueToStore(CommandKind kind, in CommandResult result) =>
         kind == CommandKind.RedisBatch ? RedisBatch.Kept(in result) : result.Value;
 }

@@ -65,7 +65,7 @@ internal sealed class EntryBudget(ChecksummedStore store)
             return BudgetVerdict.Runs;
         }
 
-        // An atomic batch writes only what it carries.
+        // An atomic batch needs no budget, because it writes only the bytes that it carries in the entry.
         if (IsSpent && command.Kind != CommandKind.Atomic)
         {
             return BudgetVerdict.Postponed;
@@ -88,7 +88,8 @@ internal sealed class EntryBudget(ChecksummedStore store)
 
     private BudgetVerdict Measure(in ParsedCommand command)
     {
-        // The store may not count the changes of this entry yet.
+        // If all records of the shard fit into the limit together, those of one command do too, and need not be measured. The store may not
+        // count the changes of this entry yet, so they are added.
         var mostShardBytes = store.Bytes + _spentBytes;
         if (mostShardBytes <= Limits.NamedBytes)
         {

@@ -149,20 +149,26 @@ public sealed class EntryRun
             _preamble = null;
         }
 
-        _context.WorkDone += Math.Max(0, recordsBefore - Machine.Store.Count) * Work.OfRemoval;
+        var removedRecords = Math.Max(0, recordsBefore - Machine.Store.Count);
+        _context.WorkDone += removedRecords * Work.OfRemoval;
         var pause = _preamble?.Current ?? Pause.None;
-        _context.WorkDone += pause == Pause.ForOthers ? Work.OfRecoveryPass : 0;
+        if (pause == Pause.ForOthers)
+        {
+            _context.WorkDone += Work.OfRecoveryPass;
+        }
+
         return pause;
     }
 
     private Pause RunCommands()
     {
         // In the modes quorum and async (a register epoch), commands in the log touch no records. So they need neither budget nor disk.
-        var isFrozen = Machine.Epochs.State.IsRunning;
+        var isEpochRunning = Machine.Epochs.State.IsRunning;
         while (_context.Position < _commands.Count)
         {
             ref readonly var command = ref CollectionsMarshal.AsSpan(_commands)[_context.Position];
-            switch (isFrozen ? BudgetVerdict.Runs : _context.Budget.Admit(in command))
+            var verdict = isEpochRunning ? BudgetVerdict.Runs : _context.Budget.Admit(in command);
+            switch (verdict)
             {
                 case BudgetVerdict.WaitsForDisk:
                     _fetcher.PrefetchLaterCommands();
@@ -172,7 +178,7 @@ public sealed class EntryRun
                     continue;
             }
 
-            if (!isFrozen && !_fetcher.TryFetch(in command, _executor.PausedBatch))
+            if (!isEpochRunning && !_fetcher.TryFetch(in command, _executor.PausedBatch))
             {
                 return Pause.ForRecords;
             }
@@ -183,7 +189,9 @@ public sealed class EntryRun
                 return PauseWithinCommand();
             }
 
-            _context.WorkDone += Work.OfCommand + Work.OfRecords(Machine.Store.DigestedBytes - digestedBefore, arguments: 1);
+            // A running slot move reads the values that the command has replaced or removed. That counts as the command's work too.
+            var digestedBytes = Machine.Store.DigestedBytes - digestedBefore;
+            _context.WorkDone += Work.OfCommand + Work.OfRecords(digestedBytes, arguments: 1);
             EndCommand(in result);
             if (_context.MustPause && _context.Position < _commands.Count)
             {

@@ -15,27 +15,28 @@ internal sealed class Expiration(StateMachine machine)
     /// <summary>Advances the log time to the stamp of an entry with the given number of commands, and removes expired records.</summary>
     public IEnumerable<Pause> AdvanceTo(long stampMs, int commands)
     {
-        // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did
-        // not know the last stamp.
+        // The log time never goes back, not even for the lower stamp of a new leader that did not know the last one.
         machine.LogTimeMs = machine.Lifetimes.Advance(machine.LogTimeMs, stampMs);
         machine.Lifetimes.RemoveExpired(machine.LogTimeMs, commands);
+
+        // A hold stops expiry in one slot while a script runs. It ends at its deadline at the latest.
         machine.Guards.Holds.EndUpTo(machine.LogTimeMs);
         return IsDue ? RemoveRecords() : [];
     }
 
     private IEnumerable<Pause> RemoveRecords()
     {
-        var left = StateMachine.MaxExpiredPerEntry;
-        while (left > 0 && IsDue)
+        var removalsLeft = StateMachine.MaxExpiredPerEntry;
+        while (removalsLeft > 0 && IsDue)
         {
-            var keys = machine.Expiry.Take(machine.LogTimeMs, left);
+            var keys = machine.Expiry.Take(machine.LogTimeMs, removalsLeft);
             if (keys.Count == 0 && IsDue)
             {
                 yield return Pause.ForRecords; // The index itself is on disk.
                 continue;
             }
 
-            left -= keys.Count;
+            removalsLeft -= keys.Count;
 
             // The last key may be that of a garbage record, which lists the pages of a deleted collection. Its expiry removes those pages.
             var endsWithGarbage = keys is [.., var last] && HiddenKeys.Is(HiddenKind.Garbage, last);
@@ -47,12 +48,12 @@ internal sealed class Expiration(StateMachine machine)
             if (endsWithGarbage)
             {
                 var garbage = new GarbageRemoval();
-                foreach (var pause in garbage.Collect(keys[^1], left, machine.Store, machine.Expiry, machine.LogTimeMs))
+                foreach (var pause in garbage.Collect(keys[^1], removalsLeft, machine.Store, machine.Expiry, machine.LogTimeMs))
                 {
                     yield return pause;
                 }
 
-                left -= garbage.Removed;
+                removalsLeft -= garbage.Removed;
             }
         }
     }

@@ -31,7 +31,8 @@ internal sealed class NamedRecords
         for (; _next < _keys.Count && Bytes <= maxBytes; _next++)
         {
             var key = _keys[_next].Span;
-            if (_next > 0 && key.SequenceEqual(_keys[_next - 1].Span))
+            var isRepeated = _next > 0 && key.SequenceEqual(_keys[_next - 1].Span);
+            if (isRepeated)
             {
                 continue;
             }

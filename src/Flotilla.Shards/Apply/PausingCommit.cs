@@ -26,7 +26,8 @@ internal sealed class PausingCommit(EntryContext entry, Destination.Records dest
     {
         var store = entry.Machine.Store;
         IsFetching = false;
-        for (var end = Math.Min(_changes.Count, _next + ChangesAtOnce); _next < end; _next++)
+        var end = Math.Min(_changes.Count, _next + ChangesAtOnce);
+        for (; _next < end; _next++)
         {
             var change = _changes[_next];
             if (!change.IsNew && !store.Fetch(change.Key.Span))
@@ -39,7 +40,10 @@ internal sealed class PausingCommit(EntryContext entry, Destination.Records dest
             destination.Write(change, version);
 
             // Only a commit that takes several calls counts its changes as work.
-            entry.WorkDone += _changes.Count > ChangesAtOnce ? Work.OfRemoval : 0;
+            if (_changes.Count > ChangesAtOnce)
+            {
+                entry.WorkDone += Work.OfRemoval;
+            }
         }
 
         var isDone = _next == _changes.Count;
@@ -54,6 +58,7 @@ internal sealed class PausingCommit(EntryContext entry, Destination.Records dest
         return isDone;
     }
 
-    private IEnumerable<ReadOnlyMemory<byte>> StoredKeys(int most) =>
-        _changes.Skip(_next).Take(most).Where(static change => !change.IsNew).Select(static change => change.Key);
+    // The keys among the next changes that may have a stored record. Such a record must be in memory to be replaced.
+    private IEnumerable<ReadOnlyMemory<byte>> StoredKeys(int maxChanges) =>
+        _changes.Skip(_next).Take(maxChanges).Where(static change => !change.IsNew).Select(static change => change.Key);
 }

@@ -25,10 +25,10 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
             return Put(in record, machine.Writer.ExpiryOf(command.Key), target);
         }
 
-        return ExecuteOther(in command, in terms, target);
+        return ExecuteWithLookup(in command, in terms, target);
     }
 
-    private CommandResult ExecuteOther(in Command command, in CommandTerms terms, IWriteTarget target)
+    private CommandResult ExecuteWithLookup(in Command command, in CommandTerms terms, IWriteTarget target)
     {
         if (command.Kind == CommandKind.LearnKeys)
         {
@@ -43,18 +43,18 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
 
         // An expired record has no version, since readers do not see it either.
         var exists = target.TryFind(command.Key, terms.NowMs, out var old);
-        var present = exists ? old.Version : Version.None;
-        return Holds(in command, exists, present)
+        var presentVersion = exists ? old.Version : Version.None;
+        return IsConditionMet(in command, exists, presentVersion)
             ? Change(in command, exists, in old, in terms, target)
-            : new CommandResult(ResultCode.VersionMismatch, present, default);
+            : new CommandResult(ResultCode.VersionMismatch, presentVersion, default);
     }
 
     // Whether the condition of the command is met. A command without a condition always passes.
-    private static bool Holds(in Command command, bool exists, Version present) => command.Kind switch
+    private static bool IsConditionMet(in Command command, bool exists, Version presentVersion) => command.Kind switch
     {
         CommandKind.PutIfAbsent => !exists,
-        CommandKind.CompareAndSwap or CommandKind.CompareAndDelete => exists && present == command.Expected,
-        CommandKind.Check => present == command.Expected,
+        CommandKind.CompareAndSwap or CommandKind.CompareAndDelete => exists && presentVersion == command.Expected,
+        CommandKind.Check => presentVersion == command.Expected,
         _ => true,
     };
 
@@ -62,26 +62,27 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
     {
         var keepsExpiry = exists && old.ExpiresAtMs != 0 && (command.KeepsExpiry || command.Kind == CommandKind.Increment);
         var expiryMs = keepsExpiry ? old.ExpiresAtMs : ExpiryOf(command.TtlMs, terms.NowMs);
-        var next = new Record(command.Key, command.Value, terms.Version, expiryMs);
+        var newRecord = new Record(command.Key, command.Value, terms.Version, expiryMs);
         switch (command.Kind)
         {
             case CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap:
-                return Put(in next, old.ExpiresAtMs, target);
+                return Put(in newRecord, old.ExpiresAtMs, target);
             case CommandKind.Delete or CommandKind.Expire when !exists:
                 return CommandResult.Of(ResultCode.NotFound);
             case CommandKind.Delete or CommandKind.CompareAndDelete:
                 target.Remove(command.Key, in old);
                 return CommandResult.Of(ResultCode.Ok);
             case CommandKind.Expire:
-                return Put(next with { Value = old.KeepValue() }, old.ExpiresAtMs, target);
+                return Put(newRecord with { Value = old.KeepValue() }, old.ExpiresAtMs, target);
             case CommandKind.Increment:
                 if (SumOf(exists ? old.Value.Span : "0"u8, command.Delta) is not { } sum)
                 {
                     return CommandResult.Of(ResultCode.BadRequest);
                 }
 
-                var text = TextOf(sum, lasts: terms.WantsResult);
-                return Put(next with { Value = text }, old.ExpiresAtMs, target) with { Value = terms.WantsResult ? text : default };
+                var text = TextOf(sum, mustLast: terms.WantsResult);
+                var result = Put(newRecord with { Value = text }, old.ExpiresAtMs, target);
+                return result with { Value = terms.WantsResult ? text : default };
             case CommandKind.Check:
                 return CommandResult.Of(ResultCode.Ok);
             default:
@@ -104,17 +105,18 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
         }
 
         var sum = unchecked(number + delta);
-        return ((number ^ sum) & (delta ^ sum)) < 0 ? null : sum;
+        var hasOverflowed = ((number ^ sum) & (delta ^ sum)) < 0;
+        return hasOverflowed ? null : sum;
     }
 
     // Formats a number. Unless the text must last, it points into a reused buffer, and is valid only until the next increment.
-    private ReadOnlyMemory<byte> TextOf(long number, bool lasts)
+    private ReadOnlyMemory<byte> TextOf(long number, bool mustLast)
     {
         Utf8Formatter.TryFormat(number, _number, out var length);
-        return lasts ? _number.AsSpan(0, length).ToArray() : _number.AsMemory(0, length);
+        return mustLast ? _number.AsSpan(0, length).ToArray() : _number.AsMemory(0, length);
     }
 
-    // Counts from the log time. That is the entry's stamp, or higher if a leader with a slower clock wrote a lower
-    // stamp, so a time to live is never shortened. An expiry beyond the largest time never comes.
+    // Converts a time to live into an expiry time; 0 means none for both. It counts from the log time, which is the entry's stamp or later.
+    // So a leader with a slow clock never shortens a time to live. The sum is capped, so that it can't overflow.
     private static long ExpiryOf(long ttlMs, long nowMs) => ttlMs == 0 ? 0 : nowMs + Math.Min(ttlMs, long.MaxValue - nowMs);
 }

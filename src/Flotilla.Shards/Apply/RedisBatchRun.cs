@@ -62,8 +62,12 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     // Whether all records of the batch must be in memory for the next command, and not only its own. That is so if the command may list the
     // database, or if the changes are committed in one go after it. It is never so in the middle of a script.
-    private bool NeedsAllRecords => _replay is not { HasEnded: false }
-        && (records.StoredKeys is not null || (!batch.FetchesAsItRuns && (IsSubBatch || _next == batch.Commands.Count - 1)));
+    private bool NeedsAllRecords => !IsInScript && (records.StoredKeys is not null || CommitsAtOnceAfterNextCommand);
+
+    private bool IsInScript => _replay is { HasEnded: false };
+
+    // A batch that fetches as it runs has a PausingCommit instead, which needs only a few records at a time.
+    private bool CommitsAtOnceAfterNextCommand => !batch.FetchesAsItRuns && (IsSubBatch || _next == batch.Commands.Count - 1);
 
     /// <summary>The batch has paused, and the cache may have evicted its records meanwhile.</summary>
     public void NoteEviction() => _mayLackRecords = true;
@@ -83,7 +87,11 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
 
         // If the next command is a trace, its calls are replayed first, one for each call of this method. Execute then adds its reply.
-        _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace, batch.Head.Guard is not null) : null;
+        if (_replay is null && ScriptTrace.Of(batch.Commands[_next]) is { } trace)
+        {
+            _replay = new ScriptReplay(trace, isGuarded: batch.Head.Guard is not null);
+        }
+
         if (_replay is { HasEnded: false })
         {
             IsFetching = !_replay.TryRunNext(records);
@@ -122,7 +130,8 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
             return ExceededLimit.WorksTooMuch(records.Limits);
         }
 
-        return _next >= RedisBatch.MaxCommands && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? ExceededLimit.CopiesTooMuch : null;
+        var isLongBatch = _next >= RedisBatch.MaxCommands;
+        return isLongBatch && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? ExceededLimit.CopiesTooMuch : null;
     }
 
     // A script is accepted only as a trace whose calls had the same effect here as at the leader.
@@ -135,7 +144,9 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
         if (_replay is { Trace.IsStopped: true } && !IsSubBatch)
         {
-            return ExceededLimit.Refusal(Encoding.ASCII.GetString(_replay.Trace.Reply.Span["-ERR ".Length..]).TrimEnd());
+            // The leader has stopped the script at a limit. The script's error reply names that limit.
+            var limit = Encoding.ASCII.GetString(_replay.Trace.Reply.Span["-ERR ".Length..]).TrimEnd();
+            return ExceededLimit.Refusal(limit);
         }
 
         return null;
@@ -179,7 +190,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private CommandResult? RefusalAfterCommand()
     {
-        // The other commands may rely on this one, which Redis would have run.
+        // Redis has no such limit, so the other commands of a transaction may rely on this one. The whole transaction is therefore refused.
         if (!IsSubBatch && records.Level >= FormatLevel.EntryLimits && _exceeded is not null)
         {
             return ExceededLimit.Refusal(_exceeded);
@@ -193,10 +204,12 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
 
         var reply = records.Reply;
-        if (RefusesAtLimit && (reply.IsTooLong || (HasChanges && reply.KeptBytes + reply.Length > sessionSpace)))
+        var overflowsSession = HasChanges && reply.KeptBytes + reply.Length > sessionSpace;
+        if (RefusesAtLimit && (reply.IsTooLong || overflowsSession))
         {
             // A retry may help if the client has allowed less than the maximum, or if earlier replies of a pipeline have used the space.
-            var canNeverFit = reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!IsSubBatch || _next == 0);
+            var retryMayHaveMoreSpace = batch.Head.ReplyBytes < records.Limits.ReplyBytes || (IsSubBatch && _next > 0);
+            var canNeverFit = reply.IsTooLong && !retryMayHaveMoreSpace;
             return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndWithoutNextCommand(NotRunCause.NoSpaceForReply);
         }
 
@@ -214,7 +227,8 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
 
         _next++;
-        _hasEnded = HasRunWhole || (IsSubBatch && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent));
+        var endsEarly = IsSubBatch && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent);
+        _hasEnded = HasRunWhole || endsEarly;
         records.BeginCommand(_next);
         return _hasEnded || IsSubBatch ? Commit() : null;
     }

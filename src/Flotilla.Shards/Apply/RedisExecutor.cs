@@ -65,12 +65,14 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
 
             // For a key that was missing at its WATCH, `expected` is no version, but the moment of the WATCH. The key must still be
             // missing.
-            if (present != (MissingKeys.IsMoment(batch.Head, expected) ? Version.None : expected))
+            var required = MissingKeys.IsMoment(batch.Head, expected) ? Version.None : expected;
+            if (present != required)
             {
                 return new CommandResult(ResultCode.VersionMismatch, present, default);
             }
         }
 
+        // The leader marks a batch as aborted if a watched key that was missing may have been written since the WATCH.
         if (batch.Head.Form == BatchForm.Aborted)
         {
             return CommandResult.Of(ResultCode.VersionMismatch);

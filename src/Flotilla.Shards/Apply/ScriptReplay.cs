@@ -55,7 +55,8 @@ internal sealed class ScriptReplay
         HasEnded = !_calls.MoveNext();
 
         // A guarded trace has a digest only if scripts are audited, as in the simulator.
-        if (HasEnded && _isGuarded && Trace.Digest != 0 && !_hasMetLimit && !HasSameReplies)
+        var isAudited = _isGuarded && Trace.Digest != 0;
+        if (HasEnded && isAudited && !_hasMetLimit && !HasSameReplies)
         {
             throw new InvalidOperationException("A guard has admitted a script whose commands get other replies than at its leader.");
         }

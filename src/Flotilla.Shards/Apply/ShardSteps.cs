@@ -80,36 +80,41 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             machine.Guards.Holds.EndAll();
         }
 
-        // All remaining steps may change the shard's slots, mode or quotas. LastStepTook says whether the step has had an effect.
-        var logTimeMs = machine.LogTimeMs;
-        var mode = machine.Ownership.Mode;
-        machine.LastStepTook = entry.Step is ShardLogEntry.Renew renew
-            ? machine.Renew(renew.Above, renew.Id, index)
-            : machine.MoveRules.Apply(entry.Step, index, ref logTimeMs);
-        machine.LogTimeMs = logTimeMs;
-        machine.Store.Quotas.Follow(machine.Ownership.Quotas, machine.Ownership.Slots.Slots);
-        if (machine.LastStepTook && entry.Step is ShardLogEntry.Accept accept)
-        {
-            machine.AdoptRenewal(accept.Renewal);
-            AdoptWallTimeOfSource(accept.ReachedWallMs);
-        }
-
-        if (machine.Ownership.Mode != mode && StateMachine.KindOf(mode) is null)
-        {
-            // The list of voters whose writes may be lost is from an earlier switch. After a switch from quorum or async the list stays,
-            // because that switch has just made it.
-            machine.Epochs.ForgetLost();
-        }
-
-        if (machine.LastStepTook && machine.Events is { } events)
-        {
-            NoteMove(events, entry.Step);
-        }
+        ApplyToOwnership(entry.Step, index);
 
         // The step's remaining work on records, which may pause for the disk.
         foreach (var pause in machine.MoveRules.TakeRest())
         {
             yield return pause;
+        }
+    }
+
+    // Applies a step that may change the shard's slots, mode or quotas. Sets LastStepTook to whether the step has had an effect.
+    private void ApplyToOwnership(ShardLogEntry step, LogIndex index)
+    {
+        var logTimeMs = machine.LogTimeMs;
+        var modeBefore = machine.Ownership.Mode;
+        machine.LastStepTook = step is ShardLogEntry.Renew renew
+            ? machine.Renew(renew.Above, renew.Id, index)
+            : machine.MoveRules.Apply(step, index, ref logTimeMs);
+        machine.LogTimeMs = logTimeMs;
+        machine.Store.Quotas.Follow(machine.Ownership.Quotas, machine.Ownership.Slots.Slots);
+        if (machine.LastStepTook && step is ShardLogEntry.Accept accept)
+        {
+            machine.AdoptRenewal(accept.Renewal);
+            AdoptWallTimeOfSource(accept.ReachedWallMs);
+        }
+
+        // A forced switch from quorum or async lists the voters whose writes may be lost. A switch from any other mode clears that list.
+        var wasLeaderless = StateMachine.KindOf(modeBefore) is not null;
+        if (machine.Ownership.Mode != modeBefore && !wasLeaderless)
+        {
+            machine.Epochs.ForgetLost();
+        }
+
+        if (machine.LastStepTook && machine.Events is { } events)
+        {
+            NoteMove(events, step);
         }
     }
 

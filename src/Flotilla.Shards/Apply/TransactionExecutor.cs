@@ -28,7 +28,8 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     {
         if (command.Step is not null)
         {
-            return false; // The step's name may have a stored result. Otherwise the step gets a conflict.
+            // A step is not refused here, because it may be a retry with a stored result. If it is not, Execute gives it a conflict.
+            return false;
         }
 
         return command.Redis is { ReadsByPattern: true }
@@ -44,12 +45,9 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             return CommandResult.Of(new Reason.Conflict(Table.Floor));
         }
 
-        // A step may combine several writes to the same keys, of which only the last is stored. Each overwritten write gets a version of
-        // its own. The first of the command's keys only routes the step, and so is not counted.
-        var overwritten = step.Overwritten.Count > 0 ? step.Overwritten.Count / (parsed.Keys().Count() - 1) : 0;
-        for (var i = 0; i < overwritten && _destinationOfPausedStep is null; i++)
+        if (_destinationOfPausedStep is null && step.Overwritten.Count > 0)
         {
-            terms = terms with { Version = entry.TakeVersionAfter(terms.Version) };
+            terms = terms with { Version = VersionAfterOverwritten(in parsed, step, terms.Version) };
         }
 
         var destination = _destinationOfPausedStep ?? DestinationOf(in parsed, step, terms);
@@ -85,8 +83,9 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     {
         switch (settlement)
         {
-            case Settlement.Finish finish when !finish.Attempts.All(one => TryFinish(one.Id, one.Committed)):
-                return null;
+            case Settlement.Finish finish:
+                var hasFinishedAll = finish.Attempts.All(attempt => TryFinish(attempt.Id, attempt.Committed));
+                return hasFinishedAll ? CommandResult.Of(ResultCode.Ok) : null;
             case Settlement.Abort abort:
                 return new CommandResult(ResultCode.Ok, default, Table.Abort(abort, entry.Index).ToCommand().Value);
             case Settlement.Forget forget:
@@ -100,6 +99,19 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     // The gateway has allowed less than the maximum size for replies, so another attempt with the same limit would not help.
     private static bool NeedsMoreSpace(DecodedBatch share, Reason.NotRun notRun) =>
         notRun.Cause == NotRunCause.NoSpaceForReply && share.Head.ReplyBytes < RedisBatch.MaxReplyBytes;
+
+    // A step may combine several writes to the same keys, of which only the last is stored. Each overwritten write uses up a version.
+    private Data.Version VersionAfterOverwritten(in ParsedCommand parsed, TransactionStep step, Data.Version version)
+    {
+        var keysPerWrite = parsed.Keys().Count() - 1; // The first of the command's keys only routes the step.
+        var overwrittenWrites = step.Overwritten.Count / keysPerWrite;
+        for (var i = 0; i < overwrittenWrites; i++)
+        {
+            version = entry.TakeVersionAfter(version);
+        }
+
+        return version;
+    }
 
     private bool MayBegin(in ParsedCommand parsed, TransactionStep step) =>
         Table.Admits(step, entry.Budget.Limits)
@@ -117,12 +129,13 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             };
         }
 
-        // Only now, before any pause, are all records of the step in memory.
+        // The expiry times are read now, because after a pause the step's records may no longer be in memory.
         var keys = parsed.Keys();
+        var futureExpiriesMs = keys.Select(machine.Writer.ExpiryOf).Where(expiryMs => expiryMs > terms.NowMs);
         var part = new Part(step.Attempt, entry.Index, terms.NowMs)
         {
             Version = terms.Version,
-            DueMs = keys.Select(machine.Writer.ExpiryOf).Where(dueMs => dueMs > terms.NowMs).DefaultIfEmpty(long.MaxValue).Min(),
+            DueMs = futureExpiriesMs.DefaultIfEmpty(long.MaxValue).Min(),
             IsPin = step.Kind == StepKind.Pin,
             IsOfRedis = isRedis,
             Keys = [.. keys.Skip(1).Select(static key => key.ToArray())],
@@ -135,6 +148,8 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     private CommandResult Decide(TransactionStep step, in CommandResult result)
     {
         var commits = result.Code == ResultCode.Ok && result.ReasonOfBatch is not Reason.NotRun;
+
+        // The outcome is stored only if other shards have parts, and so may ask for it.
         if (step.Parts.Count > 0)
         {
             Table.Add(new Decision(step.Attempt, entry.Index, commits ? step.Parts : []));
@@ -152,7 +167,8 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
         }
 
         // The Finish names the log entry whose part has committed. Any other part is discarded.
-        var changes = part.Index == committed ? part.Changes : [];
+        var isCommitted = part.Index == committed;
+        var changes = isCommitted ? part.Changes : [];
         if (!machine.Store.Fetch(changes.Where(static change => !change.IsNew).Select(static change => change.Key)))
         {
             return false;
@@ -163,15 +179,16 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
         records.ShowOverwritten(part.Keys, changes.Length > 0 ? part.Overwritten : [], part.Version, part.SubStep);
         foreach (var change in changes)
         {
-            // Only after a recovery does a shard give up slots with parts.
-            if (machine.Ownership.EpochOf(Slot.Of(change.Key.Span)) != 0)
+            // A shard normally keeps a slot while it has parts there. Only after a recovery from a lost majority may the slot be gone.
+            var ownsSlot = machine.Ownership.EpochOf(Slot.Of(change.Key.Span)) != 0;
+            if (ownsSlot)
             {
                 records.Write(change, part.Version);
                 entry.WorkDone += Work.OfCommand + Work.OfRecords(change.Bytes, arguments: 1);
             }
         }
 
-        machine.KeyEvents?.Committed.AddRange(part.Index == committed ? part.Events : []);
+        machine.KeyEvents?.Committed.AddRange(isCommitted ? part.Events : []);
         Table.Remove(part);
         machine.Expiry.Unlocked();
         return true;

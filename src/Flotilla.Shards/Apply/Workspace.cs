@@ -34,8 +34,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         call.FailAtLimit("ERR in a script this command needs a database of at most 10000 keys and 8 MiB"));
 
     private List<ReadOnlyMemory<byte>>? _needed;
-    private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the state before the current command, for undo
-    private long _grownBefore; // GrownBytes before the current command, for undo
+    private (int Changes, long WrittenBytes, long GrownBytes, uint IdCount, ulong Picks) _before; // What Undo restores.
     private uint _idCount;
 
     // The seed of random numbers: the command's index in the batch (upper 32 bits), and how many numbers it has drawn (lower 32 bits).
@@ -137,16 +136,24 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
-        (_before, Found, LastWork, _touchedBytes) = ((changes.Mark, WrittenBytes, _idCount, _picks), 0, 0, 0);
+        _before = (changes.Mark, WrittenBytes, GrownBytes, _idCount, _picks);
+        Found = 0;
+        LastWork = 0;
+        _touchedBytes = 0;
         _needed?.Clear();
-        _grownBefore = GrownBytes;
         var outcome = Call.Run(command, arguments, maxReplyBytes);
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
-        Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
-        Named = outcome == RunOutcome.NotFetched ? [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))] : [];
+        if (outcome == RunOutcome.NotFetched)
+        {
+            Named = [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))];
+            return outcome;
+        }
 
-        // Only a write that has succeeded causes notifications. An error reply begins with '-'.
-        if (KeyEvents is { } wanted && outcome == RunOutcome.Done && command.IsWrite && Reply.Last.Span is not [(byte)'-', ..])
+        Steps += Call.Steps + (Call.ReadBytes / BytesPerStep);
+        Named = [];
+
+        // Only a write that has succeeded causes notifications.
+        if (KeyEvents is { } wanted && outcome == RunOutcome.Done && command.IsWrite && !IsError(Reply.Last.Span))
         {
             AddEvents(wanted);
         }
@@ -192,8 +199,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public void Undo()
     {
         changes.Undo(_before.Changes);
-        (_, WrittenBytes, _idCount, _picks) = _before;
-        GrownBytes = _grownBefore;
+        WrittenBytes = _before.WrittenBytes;
+        GrownBytes = _before.GrownBytes;
+        _idCount = _before.IdCount;
+        _picks = _before.Picks;
     }
 
     /// <summary>Takes back the last command, and replaces its reply by the error of a limit.</summary>
@@ -217,12 +226,13 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
-        var isFound = changes.TryFind(key = FetchOrInterrupt(key), LogTimeMs, out record);
+        var fullKey = FetchOrInterrupt(key);
+        var isFound = changes.TryFind(fullKey, LogTimeMs, out record);
         if (isFound)
         {
             if (store.Reads is { IsKept: true } reads)
             {
-                reads.Note(key.Span); // Followers need not report these reads to the leader.
+                reads.Note(fullKey.Span); // Followers need not report these reads to the leader.
             }
 
             Found++;
@@ -239,8 +249,14 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
     {
-        // For a page that is still on disk, this returns false. A page that is known not to exist means that the collection is damaged.
-        page = !Fetch(key) ? default : changes.TryFind(key, NowMs, out var record) ? record.Value : throw DataErrors.LostPage();
+        if (!Fetch(key))
+        {
+            page = default;
+            return false;
+        }
+
+        // A page that is known not to exist means that the collection is damaged.
+        page = changes.TryFind(key, NowMs, out var record) ? record.Value : throw DataErrors.LostPage();
         _touchedBytes += page.Length;
         return !page.IsEmpty;
     }
@@ -255,23 +271,29 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
-        DropPages(key = FetchOrInterrupt(key), value.Span);
-        Set(key, new Record(key, value, Version, expiresAtMs));
+        var fullKey = FetchOrInterrupt(key);
+        DropPages(fullKey, value.Span);
+        Set(fullKey, new Record(fullKey, value, Version, expiresAtMs));
     }
 
     public void Remove(ReadOnlyMemory<byte> key)
     {
-        DropPages(key = FetchOrInterrupt(key), []);
-        Set(key, null);
+        var fullKey = FetchOrInterrupt(key);
+        DropPages(fullKey, []);
+        Set(fullKey, null);
     }
 
-    public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs) =>
-        Set(key = KeyOf(key), value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs));
+    public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
+    {
+        var fullKey = KeyOf(key);
+        Set(fullKey, value.IsEmpty ? null : new Record(fullKey, value, Version, expiresAtMs));
+    }
 
     public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
         Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew: oldBytes == 0, oldBytes);
 
-    // A slot never repeats a version. So ids collide only if two versions have the same hash within one millisecond.
+    // Makes the id of a new collection. A slot never repeats a version.
+    // So ids collide only if two versions have the same hash within one millisecond.
     public byte[] NewId(ReadOnlyMemory<byte> key)
     {
         var hash = new StableHash(0);
@@ -286,7 +308,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
     }
 
-    private static long SizeOf(Record? record) => record is { } there ? QuotaCounts.SizeOf(there.Key.Span, there.Value.Span).Bytes : 0;
+    private static bool IsError(ReadOnlySpan<byte> reply) => reply is [(byte)'-', ..];
+
+    private static long SizeOf(Record? record) =>
+        record is { } existing ? QuotaCounts.SizeOf(existing.Key.Span, existing.Value.Span).Bytes : 0;
 
     private void AddEvents(KeyEvents wanted)
     {
@@ -299,7 +324,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
             var key = KeyOf(name);
             var record = default(Record);
             var exists = (changes.Has(key) || store.Knows(key.Span)) && changes.TryFind(key, LogTimeMs, out record);
-            return new KeyChange(changed.GetValueOrDefault(key, exists), exists, changed.ContainsKey(key), record.ExpiresAtMs != 0);
+            var existedBefore = changed.GetValueOrDefault(key, exists);
+            return new KeyChange(existedBefore, exists, changed.ContainsKey(key), record.ExpiresAtMs != 0);
         }
 
         void Add(KeyEventKinds kind, string name, ReadOnlyMemory<byte> key)
@@ -314,7 +340,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
     {
         var bytes = record?.Value.Length ?? 0;
-        (WrittenBytes, _touchedBytes) = (WrittenBytes + bytes, _touchedBytes + bytes);
+        WrittenBytes += bytes;
+        _touchedBytes += bytes;
         if (CountsGrowth is not null && !HiddenRange.Contains(key.Span) && CountsGrowth(key))
         {
             GrownBytes += SizeOf(record) - SizeOf(changes.TryFind(key, LogTimeMs, out var old) ? old : null);
@@ -325,10 +352,15 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     // If a large collection is overwritten or removed, writes the garbage record that frees its pages later. The pages stay if the same
     // value is written again, which happens when only the expiry changes. The state machine itself drops the pages of an expired record.
-    private void DropPages(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> next)
+    private void DropPages(ReadOnlyMemory<byte> key, ReadOnlySpan<byte> newValue)
     {
-        if ((changes.Count > 0 || store.HasHidden) && changes.TryFind(key, LogTimeMs, out var old)
-            && Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(next))
+        var mayHavePages = changes.Count > 0 || store.HasHidden;
+        if (!mayHavePages || !changes.TryFind(key, LogTimeMs, out var old))
+        {
+            return;
+        }
+
+        if (Garbage.Of(old.Value) is { } garbage && !old.Value.Span.SequenceEqual(newValue))
         {
             PutHidden(garbage.Key, garbage.Value, NowMs + 1, oldBytes: 0);
         }
@@ -337,14 +369,15 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     // Returns the key with its database's prefix. If the record is not in memory, requests it and interrupts the command.
     private ReadOnlyMemory<byte> FetchOrInterrupt(ReadOnlyMemory<byte> key)
     {
-        if (Fetch(key = KeyOf(key)))
+        var fullKey = KeyOf(key);
+        if (Fetch(fullKey))
         {
-            return key;
+            return fullKey;
         }
 
         if (++_misses > MissesUntilReadAhead)
         {
-            store.Cache!.ReadAhead(Prefix.Span, key.Span, ReadAheadBytes);
+            store.Cache!.ReadAhead(Prefix.Span, fullKey.Span, ReadAheadBytes);
         }
 
         throw new CommandInterruptedException(error: null);
@@ -357,7 +390,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
             return true;
         }
 
-        (_needed ??= []).Add(key);
+        _needed ??= [];
+        _needed.Add(key);
         return store.Fetch(key.Span);
     }
 

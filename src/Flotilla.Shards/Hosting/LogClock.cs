@@ -13,7 +13,7 @@ internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool Know
 /// <summary>
 /// A replica's estimate of the present <em>log time</em>, the time by which a shard's records expire. The leader writes its estimate into
 /// each log entry, as the entry's <em>stamp</em>, and reads compare expiry times with the estimate. The state changes only by the stamps in
-/// the log, so this clock alone decides nothing. Otherwise replicas with skewed clocks would diverge (hazard 8).
+/// the log, so this clock alone decides nothing. Otherwise replicas with skewed clocks would expire different records.
 /// <para>The shard's <em>offset</em> is its log time minus its wall time. An <em>origin</em> describes a clock by what it showed when this
 /// process's monotonic clock was zero, so it stays constant while both clocks advance evenly.</para>
 /// </summary>
@@ -97,7 +97,9 @@ internal sealed class LogClock(Instant now)
     /// </summary>
     public void Confirm(long stampMs, ClockReading clock)
     {
-        if (!_isConfirmed && _originMs is not null && Followed(clock) - stampMs > clock.Now.MsSince(_startedAt) + ShardTime.StepMs)
+        var maxAheadMs = clock.Now.MsSince(_startedAt) + ShardTime.StepMs;
+        var isTooFarAhead = _originMs is not null && Followed(clock) - stampMs > maxAheadMs;
+        if (!_isConfirmed && isTooFarAhead)
         {
             _originMs = stampMs - clock.MonotonicMs;
             _isSet = true;
@@ -129,9 +131,13 @@ internal sealed class LogClock(Instant now)
 
         // If the leader does not correct a difference in time, this follower's estimate is wrong, and must be set again (invariant 4).
         var differs = isAgreed && Math.Abs(votedOriginMs - originMs) > ShardTime.StepMs;
-        _differsSince = differs && replica is { Leads: false, KnowsOffset: true } ? Instant.Min(_differsSince, clock.Now) : Instant.Never;
-        var isUncorrected = _differsSince != Instant.Never && clock.Now.MsSince(_differsSince) > CorrectionTimeoutMs;
-        _isSet &= !isUncorrected && !replica.RunsEpoch;
+        var awaitsCorrection = differs && replica is { Leads: false, KnowsOffset: true };
+        _differsSince = awaitsCorrection ? Instant.Min(_differsSince, clock.Now) : Instant.Never;
+        var isUncorrected = awaitsCorrection && clock.Now.MsSince(_differsSince) > CorrectionTimeoutMs;
+        if (isUncorrected || replica.RunsEpoch)
+        {
+            _isSet = false;
+        }
 
         // Once the estimate is set, it ignores a jump of the agreed time. The leader corrects the offset instead.
         var isClockJump = _isSet && differs;
@@ -141,18 +147,22 @@ internal sealed class LogClock(Instant now)
         }
         else if (!_isSet && vote.Agreement != ClockAgreement.Unknown)
         {
+            // No majority agrees, so the vote is the earliest known clock. At least that much time has passed (invariant 4).
             originMs = Math.Max(originMs, votedOriginMs);
         }
 
         _hasHeardMajority |= vote.Agreement != ClockAgreement.Unknown;
 
-        // A missing voter may still prove more downtime. But once lifetimes have begun at new stamps, a jump would shorten them.
-        var isFinal = vote.Agreement == ClockAgreement.Undecided ? _isConfirmed : vote.Agreement != ClockAgreement.Unknown;
-        _isSet |= replica is { KnowsOffset: true, RunsEpoch: false } && isFinal;
+        if (replica is { KnowsOffset: true, RunsEpoch: false } && IsFinal(vote))
+        {
+            _isSet = true;
+        }
 
         // The agreed time catches up with a log that is only slightly ahead. Otherwise time continues from the log, at full speed.
         var loggedOriginMs = Extrapolated(clock.Now) - clock.MonotonicMs;
-        _originMs = loggedOriginMs - originMs > (isAgreed ? ShardTime.StepMs : 0) ? loggedOriginMs : originMs;
+        var toleratedLeadMs = isAgreed ? ShardTime.StepMs : 0;
+        var isLogAhead = loggedOriginMs - originMs > toleratedLeadMs;
+        _originMs = isLogAhead ? loggedOriginMs : originMs;
         IsUncertain = replica is { Leads: true, KnowsOffset: false } && originMs - loggedOriginMs > ShardTime.StepMs;
     }
 
@@ -176,6 +186,15 @@ internal sealed class LogClock(Instant now)
         var offsetMs = _offsetMs + skewMs;
         return Math.Abs(offsetMs) <= PeerClocks.ToleranceMs ? 0 : offsetMs;
     }
+
+    // Whether the estimate need not wait for a better vote. While the vote is undecided, a missing voter may still prove more downtime. But
+    // once lifetimes have begun at new stamps, a jump would shorten them.
+    private bool IsFinal(ClockVote vote) => vote.Agreement switch
+    {
+        ClockAgreement.Unknown => false,
+        ClockAgreement.Undecided => _isConfirmed,
+        _ => true,
+    };
 
     // The time of the clock that the estimate follows: the agreed time plus the offset, or at older format levels the wall clock.
     private long Followed(ClockReading clock) => _originMs is { } originMs ? originMs + clock.MonotonicMs : clock.WallMs;

@@ -54,10 +54,14 @@ public sealed class PeerClocks(IReadOnlyDictionary<NodeId, long> originsMs)
         var known = new List<long>(voters.Count);
         foreach (var voter in voters)
         {
-            var originMs = ownOriginMs;
-            if (voter == self || originsMs.TryGetValue(voter, out originMs))
+            if (voter == self)
             {
-                known.Add(Math.Abs(originMs - ownOriginMs) <= NoiseMs ? ownOriginMs : originMs);
+                known.Add(ownOriginMs);
+            }
+            else if (originsMs.TryGetValue(voter, out var originMs))
+            {
+                var isWithinNoise = Math.Abs(originMs - ownOriginMs) <= NoiseMs;
+                known.Add(isWithinNoise ? ownOriginMs : originMs);
             }
         }
 
@@ -71,7 +75,8 @@ public sealed class PeerClocks(IReadOnlyDictionary<NodeId, long> originsMs)
         known.Sort();
         for (var first = 0; first + majority <= known.Count; first++)
         {
-            if (known[first + majority - 1] - known[first] <= ToleranceMs)
+            var last = first + majority - 1;
+            if (known[last] - known[first] <= ToleranceMs)
             {
                 var median = known[(known.Count - 1) / 2];
                 return new(ClockAgreement.Agreed, median);

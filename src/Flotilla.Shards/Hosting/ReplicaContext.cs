@@ -86,6 +86,8 @@ internal sealed class ReplicaContext(ReplicaOptions options, NodeId self, GroupI
     public StateImage TakeImage(bool forBackup = false)
     {
         var image = Machine.TakeImage(ConfigurationCodec.Encode(raft.ConfigurationAt(Machine.LastApplied)), forBackup);
+
+        // A backup stores expiry times as wall times, so it takes the shard's offset out of them.
         image.ShiftMs = forBackup ? -Machine.Ownership.Time.OffsetMs : 0;
         return image;
     }

@@ -44,7 +44,7 @@ public sealed record ReplicaOptions
     /// <summary>The replica stops within an entry whose changes and records take more memory than this. By default it never does.</summary>
     public long MaxEntryMemoryBytes { get; init; } = long.MaxValue;
 
-    /// <summary>Copies the options, with at most so many bytes of idempotency keys, and half as many of results in sessions.</summary>
+    /// <summary>A copy that limits idempotency keys to <paramref name="bytes"/>, and the results in sessions to half of that.</summary>
     public ReplicaOptions WithIdempotencyBytes(long bytes)
     {
         const int BytesPerResult = 64;
@@ -81,8 +81,8 @@ public sealed record ReplicaOptions
     public const int LongestKeyBytes = CommandRules.LongestKeyBytes;
 
     /// <summary>
-    /// The upper limit of <see cref="MaxValueBytes"/>. A frame between nodes has 16 MiB and may contain a value and a
-    /// page of others. Heartbeats wait behind it.
+    /// The upper limit of <see cref="MaxValueBytes"/>. A frame between nodes has at most 16 MiB, and must hold one such value
+    /// together with a page of other values. Larger frames would delay the heartbeats behind them.
     /// </summary>
     public const int LongestValueBytes = DataRun.LongestValueBytes;
 

@@ -36,7 +36,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     /// <summary>The approximate memory that the waiter uses.</summary>
     public required int Bytes { get; init; }
 
-    /// <summary>Whether the waiter has sent its <c>Enter</c> request and has no response yet.</summary>
+    /// <summary>Whether the waiter's first request (<c>Enter</c>) has no response yet.</summary>
     public bool IsNew { get; set; }
 
     /// <summary>The queue for each of the waiter's keys.</summary>
@@ -55,28 +55,33 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     public (RequestId Id, Command Command, Instant Deadline)? Pop { get; set; }
 
     /// <summary>The consumer group of an <c>XREADGROUP</c>; null for other commands.</summary>
-    public ReadOnlyMemory<byte>? Group => command.GroupAt == 0 ? default(ReadOnlyMemory<byte>?) : Arguments[command.GroupAt];
+    public ReadOnlyMemory<byte>? Group => HasGroup ? Arguments[command.GroupAt] : default(ReadOnlyMemory<byte>?);
+
+    // GroupAt is the index of the argument that names the consumer group, and 0 for a command without a group.
+    private bool HasGroup => command.GroupAt != 0;
+
+    // Demand is the number of elements that the command takes. XREAD only reads, so its demand is 0.
+    private bool TakesElements => command.Demand > 0;
 
     private ReadOnlyMemory<byte>[] Arguments => batch.Commands[0].Arguments;
 
-    public ReadOnlyMemory<byte> KeyOf(int number) => RedisDatabase.KeyOf(batch.Head.Prefix, Arguments[command.Keys[number]]);
+    public ReadOnlyMemory<byte> KeyOf(int keyIndex) => RedisDatabase.KeyOf(batch.Head.Prefix, Arguments[command.Keys[keyIndex]]);
 
     /// <summary>The queues that the waiter would take elements from now; null if it must keep waiting.</summary>
     public List<WaiterQueue>? FindTurn()
     {
         // XREADGROUP reads all its streams at once. A new waiter gets a turn even if they have no new entries.
-        if (command.GroupAt > 0)
+        if (HasGroup)
         {
             return IsNew || Queues.Exists(static queue => queue.Free > 0) ? Queues : null;
         }
 
-        foreach (var (number, queue) in Queues.Index())
+        foreach (var (keyIndex, queue) in Queues.Index())
         {
-            // As in Redis, a key of another type is an error at first, and ignored later.
+            // As in Redis, a key of another type is an error when the command arrives, and is ignored while the client is blocked. The
+            // waiter gets a turn, so that its pop returns the error.
             var getsTypeError = IsNew && queue.HasOtherType;
-
-            // A pop can take any free element. An XREAD takes none (its demand is 0), and needs an entry that it has not read yet.
-            if (getsTypeError || (queue.Free > 0 && (command.Demand > 0 || queue.TopId > LastReadOf(number))))
+            if (getsTypeError || HasElementFor(queue, keyIndex))
             {
                 return [queue];
             }
@@ -91,23 +96,35 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     /// </summary>
     public byte[] FixIds()
     {
-        if (command.Demand > 0)
+        if (TakesElements)
         {
             return [];
         }
 
-        foreach (var (number, queue) in Queues.Index())
+        foreach (var (keyIndex, queue) in Queues.Index())
         {
-            IdOf(number) = (StreamId.Parse(IdOf(number).Span) ?? queue.LastId).ToText();
+            var absoluteId = StreamId.Parse(IdOf(keyIndex).Span) ?? queue.LastId;
+            IdOf(keyIndex) = absoluteId.ToText();
         }
 
         return RedisBatchCodec.Encode(batch.Head, [Arguments], []);
     }
 
+    // A pop can take any free element. An XREAD needs an entry that it has not read yet.
+    private bool HasElementFor(WaiterQueue queue, int keyIndex) => queue.Free > 0 && (TakesElements || queue.TopId > LastReadOf(keyIndex));
+
     // XREAD lists all keys, and then one stream id for each key.
-    private ref ReadOnlyMemory<byte> IdOf(int number) => ref Arguments[command.Keys.Last + 1 + number];
+    private ref ReadOnlyMemory<byte> IdOf(int keyIndex) => ref Arguments[command.Keys.Last + 1 + keyIndex];
 
     // The id after which an XREAD wants entries. With '+' any entry will do. With '$' none does, until FixIds has replaced it.
-    private StreamId LastReadOf(int number) =>
-        StreamId.Parse(IdOf(number).Span) ?? (IdOf(number).Span is [(byte)'+'] ? StreamId.Zero : StreamId.Max);
+    private StreamId LastReadOf(int keyIndex)
+    {
+        var text = IdOf(keyIndex).Span;
+        if (StreamId.Parse(text) is { } absoluteId)
+        {
+            return absoluteId;
+        }
+
+        return text is [(byte)'+'] ? StreamId.Zero : StreamId.Max;
+    }
 }

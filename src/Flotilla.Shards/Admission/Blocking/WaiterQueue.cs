@@ -31,22 +31,41 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
     /// <summary>The number of elements that are not promised to any waiter.</summary>
     public long Free => IsUpToDate ? _elementCount - Promised : 0;
 
+    /// <summary>Whether the key holds another type of value than the waiters expect.</summary>
     public bool HasOtherType { get; private set; }
 
-    /// <summary>See <see cref="StreamValue.TopId"/>.</summary>
+    /// <summary>For a stream: the id of its newest entry (<see cref="StreamValue.TopId"/>).</summary>
     public StreamId TopId { get; private set; }
 
-    /// <summary>See <see cref="StreamHead.LastId"/>.</summary>
+    /// <summary>For a stream: the last id that it has assigned, even if that entry is deleted (<see cref="StreamHead.LastId"/>).</summary>
     public StreamId LastId { get; private set; }
 
-    public bool IsFor(Waiter waiter) => waiter.Command.Type == type
-        && (group is { } name ? waiter.Group?.Span.SequenceEqual(name.Span) == true : waiter.Group is null);
+    /// <summary>Whether a waiter for this key belongs in this queue: it expects the same type, and has the same consumer group.</summary>
+    public bool IsFor(Waiter waiter)
+    {
+        if (waiter.Command.Type != type)
+        {
+            return false;
+        }
+
+        if (group is not { } groupName)
+        {
+            return waiter.Group is null;
+        }
+
+        return waiter.Group is { } groupOfWaiter && groupOfWaiter.Span.SequenceEqual(groupName.Span);
+    }
 
     /// <summary>The first waiters without a turn, as many as the free elements can serve.</summary>
     public IEnumerable<Waiter> Next()
     {
         var free = Free;
-        foreach (var waiter in free > 0 ? Waiters.Where(static waiter => waiter.Turn is null) : [])
+        if (free <= 0)
+        {
+            yield break;
+        }
+
+        foreach (var waiter in Waiters.Where(static waiter => waiter.Turn is null))
         {
             yield return waiter;
             free -= waiter.Command.Demand;
@@ -60,18 +79,9 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
     /// <summary>Reads the key. False if a record must come from the disk or is locked, or the slot is not served now.</summary>
     public bool TryRefresh(StateMachine machine, ref int budget)
     {
-        if (_read is null)
-        {
-            _read = new RedisRead { Head = new BatchHead(BatchForm.SubBatch, default), FirstBlockedAt = machine.LastApplied };
-
-            // The key is read by a private Redis command with the key as its only argument. So locks and the disk are handled as usual.
-            var command = new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Refresh);
-            var arguments = _read.Add(command, Slot.Of(key.Span), arguments: 2);
-            arguments[1] = key;
-        }
-
-        IsUpToDate = _read.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
-            && result.Code == ResultCode.Ok;
+        _read ??= CreateRead(machine);
+        var outcome = _read.Run(machine, machine.LogTimeMs, ref budget, out var result);
+        IsUpToDate = outcome.State == ReadState.Answered && result.Code == ResultCode.Ok;
         if (IsUpToDate)
         {
             _read = null;
@@ -80,9 +90,21 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
         return IsUpToDate;
     }
 
+    // The key is read by a private Redis command, so that locks and the disk are handled as for any other read.
+    private RedisRead CreateRead(StateMachine machine)
+    {
+        const int ArgumentCount = 2; // The command's name, and the key.
+        const int KeyAt = 1;
+        var read = new RedisRead { Head = new BatchHead(BatchForm.SubBatch, default), FirstBlockedAt = machine.LastApplied };
+        var command = new DataCommand("look", ArgumentCount, DataFlags.None, (KeyAt, KeyAt, 1), CountElements);
+        var arguments = read.Add(command, Slot.Of(key.Span), ArgumentCount);
+        arguments[KeyAt] = key;
+        return read;
+    }
+
     // The body of the private command. Counts the elements that waiters could take: all of the key, or for a consumer group the entries
     // that were not delivered to the group yet.
-    private void Refresh(DataRun call)
+    private void CountElements(DataRun call)
     {
         var elements = call.Open(key, type);
         var stream = type == RecordType.Stream && elements is not null ? new StreamValue(call, elements) : null;
@@ -94,9 +116,9 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
             var cellsPerElement = type == RecordType.SortedSet ? 2 : 1; // A sorted set stores each member twice.
             _elementCount = stream?.Length ?? ((elements?.Count ?? 0) / cellsPerElement);
         }
-        else if (stream?.FindGroup(name) is { LastId: var delivered })
+        else if (stream?.FindGroup(name) is { LastId: var lastDelivered })
         {
-            _elementCount = delivered >= TopId ? 0 : stream.Length - stream.CountBelow(delivered.Next);
+            _elementCount = lastDelivered >= TopId ? 0 : stream.Length - stream.CountBelow(lastDelivered.Next);
         }
         else
         {

@@ -22,35 +22,27 @@ internal sealed class WaiterQueues : IKeyListener
     /// <summary>Whether some queues are outdated, so that <see cref="Refresh"/> has work.</summary>
     public bool IsDue => _outdated.Count > 0;
 
+    /// <summary>Adds a waiter to the queue of each of its keys.</summary>
     public void Join(Waiter waiter)
     {
-        for (var number = 0; number < waiter.Command.Keys.Count; number++)
+        for (var keyIndex = 0; keyIndex < waiter.Command.Keys.Count; keyIndex++)
         {
-            var key = waiter.KeyOf(number).ToArray();
-
-            // Get or create the key's list. A key has several queues if its waiters expect different types or consumer groups.
-            var queues = CollectionsMarshal.GetValueRefOrAddDefault(_byKey, key, out _) ??= [];
-            if (queues.Find(one => one.IsFor(waiter)) is not { } queue)
-            {
-                queues.Add(queue = new WaiterQueue(key, waiter.Command.Type, waiter.Group));
-                _outdated.Enqueue(queue);
-                _lookupBuffer = _lookupBuffer.Length < key.Length ? new byte[key.Length] : _lookupBuffer;
-            }
-
+            var queue = GetOrAddQueue(waiter.KeyOf(keyIndex).ToArray(), waiter);
             queue.Waiters.Add(waiter);
             waiter.Queues.Add(queue);
         }
     }
 
+    /// <summary>Removes a waiter from all its queues, and drops the queues that become empty.</summary>
     public void Leave(Waiter waiter)
     {
         foreach (var queue in waiter.Queues)
         {
-            // Three steps, each only if the previous one has left something empty: remove the waiter from its queue, the queue from its
-            // key's list, and the key from the dictionary.
-            if (queue.Waiters.Remove(waiter) && queue.Waiters.Count == 0 && _byKey[queue.Key].Remove(queue) && _byKey[queue.Key].Count == 0)
+            // A waiter that names a key twice lists its queue twice, but is removed only the first time.
+            var wasRemoved = queue.Waiters.Remove(waiter);
+            if (wasRemoved && queue.Waiters.Count == 0)
             {
-                _byKey.Remove(queue.Key);
+                RemoveQueue(queue);
             }
         }
     }
@@ -58,8 +50,14 @@ internal sealed class WaiterQueues : IKeyListener
     /// <summary>Marks the queues of a key for a refresh. Called when its record is written or removed.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
-        // The dictionary needs the key as memory, so it is copied. A key that is too long for the buffer has no queue.
-        if (_byKey.Count > 0 && key.TryCopyTo(_lookupBuffer) && _byKey.TryGetValue(_lookupBuffer.AsMemory(0, key.Length), out var queues))
+        if (_byKey.Count == 0 || key.Length > _lookupBuffer.Length)
+        {
+            return; // No queue has such a key.
+        }
+
+        // The dictionary can't look up a span, so the key is copied.
+        key.CopyTo(_lookupBuffer);
+        if (_byKey.TryGetValue(_lookupBuffer.AsMemory(0, key.Length), out var queues))
         {
             queues.ForEach(MarkOutdated);
         }
@@ -86,15 +84,55 @@ internal sealed class WaiterQueues : IKeyListener
     public List<WaiterQueue> Refresh(StateMachine machine, int budget)
     {
         var refreshed = new List<WaiterQueue>();
-        for (; budget > 0 && _outdated.TryDequeue(out var queue); budget -= WorkOfRefresh)
+        while (budget > 0 && _outdated.TryDequeue(out var queue))
         {
             if (queue.Waiters.Count > 0)
             {
                 // A refresh fails if the record is on disk or locked, or its slot is not served. The queue then waits for Retry.
-                (queue.TryRefresh(machine, ref budget) ? refreshed : _failedRefreshes).Add(queue);
+                if (queue.TryRefresh(machine, ref budget))
+                {
+                    refreshed.Add(queue);
+                }
+                else
+                {
+                    _failedRefreshes.Add(queue);
+                }
             }
+
+            budget -= WorkOfRefresh;
         }
 
         return refreshed;
+    }
+
+    // A key has several queues if its waiters expect different types or consumer groups.
+    private WaiterQueue GetOrAddQueue(byte[] key, Waiter waiter)
+    {
+        ref var queuesOfKey = ref CollectionsMarshal.GetValueRefOrAddDefault(_byKey, key, out _);
+        queuesOfKey ??= [];
+        if (queuesOfKey.Find(candidate => candidate.IsFor(waiter)) is { } existing)
+        {
+            return existing;
+        }
+
+        var queue = new WaiterQueue(key, waiter.Command.Type, waiter.Group);
+        queuesOfKey.Add(queue);
+        _outdated.Enqueue(queue);
+        if (_lookupBuffer.Length < key.Length)
+        {
+            _lookupBuffer = new byte[key.Length];
+        }
+
+        return queue;
+    }
+
+    private void RemoveQueue(WaiterQueue queue)
+    {
+        var queuesOfKey = _byKey[queue.Key];
+        queuesOfKey.Remove(queue);
+        if (queuesOfKey.Count == 0)
+        {
+            _byKey.Remove(queue.Key);
+        }
     }
 }

@@ -12,10 +12,10 @@ namespace Flotilla.Shards.Admission.Blocking;
 internal sealed partial class Waiters
 {
     private readonly Dictionary<RequestId, Waiter> _popping = []; // The waiters whose pops are being executed, by request.
-    private List<Waiter> _turns = []; // the waiters that have a turn, in order, until their pops are released
+    private List<Waiter> _turns = []; // The waiters that have a turn, in order, until their pops are released.
     private bool _mayRelease; // A pop has arrived or a turn has ended since the last ReleasePops.
 
-    /// <summary>Takes the pop of a waiter, until <see cref="ReleasePops"/>. False if it has no turn here.</summary>
+    /// <summary>Holds a waiter's pop until <see cref="ReleasePops"/>. False if the waiter has no turn here, or already has a pop.</summary>
     public bool TryHoldPop(long ticket, RequestId id, in Command pop, Instant deadline)
     {
         if (_byTicket.GetValueOrDefault(ticket) is not { Turn: not null, Pop: null } waiter)
@@ -38,56 +38,59 @@ internal sealed partial class Waiters
         }
 
         var turns = _turns;
-        var heldUp = new HashSet<WaiterQueue>(); // The queues in which an earlier turn is still waiting.
+        var blockedQueues = new HashSet<WaiterQueue>(); // The queues in which an earlier turn is still waiting.
         var pops = new List<(RequestId, Command, Instant)>();
         _turns = [];
         _mayRelease = false;
         foreach (var waiter in turns)
         {
             // A waiter that was dismissed has no turn any more, so its pop need not wait for anyone.
-            if (waiter.Pop is { } pop && (waiter.Turn is null || !heldUp.Overlaps(waiter.Queues)))
+            var wasDismissed = waiter.Turn is null;
+            if (waiter.Pop is { } pop && (wasDismissed || !blockedQueues.Overlaps(waiter.Queues)))
             {
                 _popping[pop.Id] = waiter;
                 pops.Add(pop);
             }
-            else if (waiter.Turn is not null)
+            else if (!wasDismissed)
             {
                 _turns.Add(waiter);
-                heldUp.UnionWith(waiter.Queues);
+                blockedQueues.UnionWith(waiter.Queues);
             }
         }
 
         return pops;
     }
 
-    // A waiter that is next in two queues takes from only one. That leaves the other queue's element for a further pass.
     private void GiveTurns(List<WaiterQueue> changed)
     {
-        var hasGiven = true;
-        while (hasGiven)
+        // A waiter that is next in two queues takes from only one. The other queue's element is then still free for the waiter behind, so
+        // the queues are examined again until nobody gets a turn.
+        var hasGivenTurn = true;
+        while (hasGivenTurn)
         {
-            hasGiven = false;
+            hasGivenTurn = false;
             foreach (var waiter in changed.SelectMany(static queue => queue.Next()).Order(Waiter.ByPlace))
             {
-                hasGiven |= TryGiveTurn(waiter);
+                hasGivenTurn |= TryGiveTurn(waiter);
             }
         }
 
         // Then examine the waiters that have just sent a request, or whose pop has found nothing.
-        foreach (var waiter in _arrived.Order(Waiter.ByPlace))
+        foreach (var waiter in _toExamine.Order(Waiter.ByPlace))
         {
-            if (!TryGiveTurn(waiter) && waiter.IsNew)
+            var hasGotTurn = TryGiveTurn(waiter);
+            if (!hasGotTurn && waiter.IsNew)
             {
                 Newcomers.Add(waiter);
             }
         }
 
-        _arrived.Clear();
+        _toExamine.Clear();
     }
 
     private bool TryGiveTurn(Waiter waiter)
     {
-        if (waiter.Turn is not null || !IsHere(waiter) || waiter.FindTurn() is not { } queues)
+        if (waiter.Turn is not null || !IsRegistered(waiter) || waiter.FindTurn() is not { } queues)
         {
             return false;
         }
@@ -95,7 +98,8 @@ internal sealed partial class Waiters
         AnswerWithStep(waiter, WaitStep.Turn);
         if (waiter.Command.Demand == 0)
         {
-            Dismiss([waiter], TryAgain); // XREAD takes nothing from the others, and may run at any replica.
+            // An XREAD takes no elements, so nothing must be promised to it. It may run at any replica, and needs no place here any more.
+            Dismiss([waiter], TryAgain);
         }
         else
         {
@@ -112,13 +116,12 @@ internal sealed partial class Waiters
     {
         for (var i = 0; i < replies.Count && _popping.Count > 0; i++)
         {
-            if (!_popping.Remove(replies[i].Id, out var waiter) || !IsHere(waiter))
+            if (!_popping.Remove(replies[i].Id, out var waiter) || !IsRegistered(waiter))
             {
                 continue;
             }
 
-            var value = replies[i].Result is { Code: ResultCode.Ok } result ? result.Value : default;
-            if (RedisBatch.TryTakeReply(ref value, out var popped, out _) && !BlockingCommand.IsNothing(popped))
+            if (HasElement(replies[i].Result))
             {
                 Dismiss([waiter], TryAgain);
             }
@@ -127,9 +130,15 @@ internal sealed partial class Waiters
                 EndTurn(waiter);
                 waiter.Pop = null;
                 SetDeadline(waiter, _now.PlusMs(SilenceMs));
-                _arrived.Add(waiter);
+                _toExamine.Add(waiter);
             }
         }
+    }
+
+    private static bool HasElement(in CommandResult resultOfPop)
+    {
+        var replies = resultOfPop.Code == ResultCode.Ok ? resultOfPop.Value : default;
+        return RedisBatch.TryTakeReply(ref replies, out var popped, out _) && !BlockingCommand.IsNothing(popped);
     }
 
     private void EndTurn(Waiter waiter)

@@ -28,8 +28,8 @@ namespace Flotilla.Shards.Admission.Blocking;
 /// share one commit, and the first still gets the first element.</item>
 /// <item><b>Silent waiters are dropped.</b> A waiter without a request or a pop here is dropped after <see cref="SilenceMs"/>. If it had a
 /// turn, the other waiters of its process in its queues are dropped too. Any that are still alive ask again and keep their places.</item>
-/// <item><b>"No element" is linearizable.</b> A new waiter gets that response only after a read index, which also fixes its
-/// <c>$</c>.</item>
+/// <item><b>"No element" is linearizable.</b> A new waiter gets that response only after a read index. At that moment the
+/// relative id <c>$</c> of an <c>XREAD</c> is replaced by the stream's last id.</item>
 /// </list>
 /// </remarks>
 internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrier, Action<RequestId, CommandResult> reply)
@@ -43,19 +43,23 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
 
     private readonly Dictionary<long, Waiter> _byTicket = [];
     private readonly SortedSet<Waiter> _byDeadline = new(Waiter.ByDeadline);
-    private readonly List<Waiter> _arrived = [];
+    private readonly List<Waiter> _toExamine = []; // Waiters that have just sent a request, or whose pop has found nothing.
     private readonly WaiterQueues _queues = new();
     private long _lastPlace;
     private long _bytes;
     private Instant _now;
-    private (SlotEpochs? Owned, SlotSet? Frozen) _slots;
+    private (SlotEpochs? Owned, SlotSet? Frozen) _lastSeenSlots;
 
     /// <summary>New waiters that have found no element, until the applied state is known to be newer than they are.</summary>
     public BarrierQueue<Waiter> Newcomers { get; } = new(barrier);
 
     /// <summary>When a flush has work, if nothing else happens before.</summary>
-    public Instant NextDeadline =>
-        _queues.IsDue || Newcomers.MustRequest || _mayRelease ? _now : _byDeadline.Min?.Deadline ?? Instant.Never;
+    public Instant NextDeadline => HasWorkNow ? _now : _byDeadline.Min?.Deadline ?? Instant.Never;
+
+    private bool HasWorkNow => _queues.IsDue || Newcomers.MustRequest || _mayRelease;
+
+    // The answer that makes the client's node send its request again, to whichever replica leads by then.
+    private static CommandResult TryAgain => CommandResult.Of(ResultCode.NotLeader);
 
     /// <summary>Takes a <see cref="CommandKind.RedisWait"/>. Returns why it is refused; null if it gets another answer.</summary>
     public ResultCode? SendRequest(RequestId id, in Command request, Instant deadline, ClockReading clock)
@@ -79,16 +83,20 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         }
         else
         {
-            if (waiter is null && Admit(in request, in message, clock.WallMs, out waiter) is { } refusal)
+            if (waiter is null)
             {
-                return refusal;
+                var refusal = Admit(in request, in message, clock.WallMs, out waiter);
+                if (refusal is not null)
+                {
+                    return refusal;
+                }
             }
 
-            Answer(waiter!, TryAgain); // Its node has given up on an earlier request.
+            Answer(waiter!, TryAgain); // If an earlier request is still pending, the client's node has given up on it.
             waiter!.Request = id;
             waiter.IsNew = message.Step == WaitStep.Enter;
             SetDeadline(waiter, deadline);
-            _arrived.Add(waiter);
+            _toExamine.Add(waiter);
         }
 
         return null;
@@ -110,13 +118,14 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             Dismiss([.. _byTicket.Values], TryAgain);
         }
 
-        if (FollowMoves(machine) || hasFetched)
+        var haveSlotsChanged = DismissWaitersOfMovedSlots(machine);
+        if (haveSlotsChanged || hasFetched)
         {
             _queues.Retry();
         }
 
         Expire();
-        if (_queues.IsDue || _arrived.Count > 0)
+        if (_queues.IsDue || _toExamine.Count > 0)
         {
             GiveTurns(_queues.Refresh(machine, options.ReadBytesPerFlush));
         }
@@ -132,21 +141,22 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         // Waiters that are no longer new have already been answered.
         _ = Newcomers.Take(static waiter => !waiter.IsNew);
 
-        // If the read index has failed, all must ask again. Otherwise a waiter is answered once all its keys have been read.
-        foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Queues.TrueForAll(static queue => queue.IsUpToDate)))
+        if (Newcomers.HasFailed)
         {
-            if (Newcomers.HasFailed)
-            {
-                Dismiss([waiter], TryAgain);
-            }
-            else if (waiter.IsNew && !TryGiveTurn(waiter))
+            // Without a read index the applied state may be stale, so these waiters must ask again.
+            Dismiss([.. Newcomers.Take(static _ => true)], TryAgain);
+            return;
+        }
+
+        // A waiter is answered once all its keys have been read.
+        foreach (var waiter in Newcomers.Take(static waiter => waiter.Queues.TrueForAll(static queue => queue.IsUpToDate)))
+        {
+            if (waiter.IsNew && !TryGiveTurn(waiter))
             {
                 AnswerWithStep(waiter, WaitStep.Stay, waiter.FixIds());
             }
         }
     }
-
-    private static CommandResult TryAgain => CommandResult.Of(ResultCode.NotLeader);
 
     private static WaitMessage? MessageOf(in Command request)
     {
@@ -182,6 +192,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             return ResultCode.Overloaded;
         }
 
+        // A waiter that has been admitted before, perhaps by an earlier leader, brings its place along. For any other the message has 0.
         var place = message.Place > 0 ? message.Place : Math.Max(_lastPlace + 1, wallMs * PlacesPerMs);
         waiter = new Waiter(ticket: request.Delta, place, Slot.Of(request.Key.Span), batch, command) { Bytes = bytes };
         _byTicket[waiter.Ticket] = waiter;
@@ -191,20 +202,21 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         return null;
     }
 
-    // True if slots may have frozen, thawed or left.
-    private bool FollowMoves(StateMachine machine)
+    // Dismisses the waiters whose slots are no longer served here. False if neither the owned nor the frozen slots have changed.
+    private bool DismissWaitersOfMovedSlots(StateMachine machine)
     {
-        if (ReferenceEquals(_slots.Owned, machine.Ownership.Slots) && ReferenceEquals(_slots.Frozen, machine.Ownership.Frozen))
+        var ownership = machine.Ownership;
+        if (ReferenceEquals(_lastSeenSlots.Owned, ownership.Slots) && ReferenceEquals(_lastSeenSlots.Frozen, ownership.Frozen))
         {
             return false;
         }
 
-        _slots = (machine.Ownership.Slots, machine.Ownership.Frozen);
-        foreach (var ofSlot in _byTicket.Values.ToLookup(static waiter => waiter.Slot))
+        _lastSeenSlots = (ownership.Slots, ownership.Frozen);
+        foreach (var waitersOfSlot in _byTicket.Values.ToLookup(static waiter => waiter.Slot))
         {
-            if (machine.SlotRefusal(ofSlot.Key, stale: false) is { } away)
+            if (machine.SlotRefusal(waitersOfSlot.Key, stale: false) is { } slotRefusal)
             {
-                Dismiss([.. ofSlot], away);
+                Dismiss([.. waitersOfSlot], slotRefusal);
             }
         }
 
@@ -229,7 +241,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
 
     private static Waiter[] WaitersOfSameProcess(Waiter waiter) =>
         [.. waiter.Queues.Distinct().SelectMany(static queue => queue.Waiters)
-            .Where(one => one.Process == waiter.Process && one.Pop is null)];
+            .Where(other => other.Process == waiter.Process && other.Pop is null)];
 
     private void AnswerWithStep(Waiter waiter, WaitStep step, byte[]? batch = null)
     {
@@ -256,13 +268,13 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     }
 
     // False once the waiter was dismissed. Lists may still contain it then.
-    private bool IsHere(Waiter waiter) => _byTicket.GetValueOrDefault(waiter.Ticket) == waiter;
+    private bool IsRegistered(Waiter waiter) => _byTicket.GetValueOrDefault(waiter.Ticket) == waiter;
 
     private void Dismiss(ReadOnlySpan<Waiter> waiters, in CommandResult result)
     {
         foreach (var waiter in waiters)
         {
-            if (IsHere(waiter))
+            if (IsRegistered(waiter))
             {
                 Answer(waiter, in result);
                 EndTurn(waiter);

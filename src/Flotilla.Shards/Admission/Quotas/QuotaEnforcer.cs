@@ -42,8 +42,10 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
     public bool HasWaiting => _waiting.Count > 0;
 
     // Whether anything that the waiting writes depend on may have changed since they were last checked.
-    private bool MayHaveChanged =>
-        _isWoken || _stateAtLastCheck != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
+    private bool MayHaveChanged => _isWoken || _stateAtLastCheck != PresentState;
+
+    private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) PresentState =>
+        (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
 
     public Verdict Admit(in PendingWrite write)
     {
@@ -75,13 +77,14 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         // A replica that no longer leads forgets all writes that it has proposed.
         var settledUpTo = Leads ? LastApplied : new LogIndex(ulong.MaxValue);
         _isWoken |= _bytesInFlight.ForgetUpTo(settledUpTo);
-        if (!HasWaiting || !(MayHaveChanged || Now >= path.NextRefusalIn(this)))
+        var mustCheckAgain = HasWaiting && (MayHaveChanged || Now >= path.NextRefusalIn(this));
+        if (!mustCheckAgain)
         {
             return;
         }
 
         _isWoken = false;
-        _stateAtLastCheck = (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
+        _stateAtLastCheck = PresentState;
         _waitingKeys.Clear();
         for (var left = _waiting.Count; left > 0; left--)
         {
@@ -91,8 +94,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
             {
                 path.Pass(this, write);
             }
-            else if (judgement == Judgement.IsRefused
-                || (write.Deadline <= Now && quota != QuotaTable.None && rules.FreeSpaceOf(quota) <= 0))
+            else if (judgement == Judgement.IsRefused || HasTimedOutAtFullQuota(write, quota))
             {
                 path.Refuse(write, rules.Refuse(quota));
             }
@@ -123,6 +125,10 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         }
     }
 
+    // Such a write is refused for its quota, which tells the client more than a timeout would.
+    private bool HasTimedOutAtFullQuota(HeldWrite write, int quota) =>
+        write.Deadline <= Now && quota != QuotaTable.None && rules.FreeSpaceOf(quota) <= 0;
+
     private void Enqueue(HeldWrite write)
     {
         _waiting.Enqueue(write);
@@ -132,7 +138,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         }
     }
 
-    // Decides on a write, and names the quota that is in its way, if any. If the write passes, its bytes count as under way.
+    // Decides on a write, and names the quota that is in its way, if any. If the write passes, its bytes count as in flight.
     private Judgement Judge(ParsedCommand write, out int fullQuota)
     {
         fullQuota = QuotaTable.None;
@@ -144,13 +150,16 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         var lacksRecord = false;
         var quotas = rules.GrownBy(write, SizeOf).Distinct().ToList();
 
-        // Quotas that can't evict are checked first, so that a write does not wait for an eviction only to be refused afterwards.
+        // Quotas that can't evict sort first, so that a write does not wait for an eviction only to be refused afterwards.
         foreach (var quota in quotas.OrderBy(rules.FreesSpace))
         {
-            // A batch that completes a job may enqueue further jobs. Like a script that begins by removing, it may exceed the quota.
             bool IsInQuota(ReadOnlyMemory<byte> key) => rules.Table.IndexOf(key.Span) == quota;
+
+            // A batch that removes a record from the quota may exceed the quota a little. In a job queue, such a batch completes one job
+            // and enqueues further jobs, and the queue could not drain without it.
             var space = RecordMoves.Removes(write.Atomic, IsInQuota) ? rules.SpaceUntilOverfull(quota) : rules.FreeSpaceOf(quota);
-            if (space > _bytesInFlight.Of(rules.Counts.All[quota]) || IsRetry(write.Command) || _moves.IsMove(write.Atomic, IsInQuota))
+            var hasSpace = space > _bytesInFlight.Of(rules.Counts.All[quota]);
+            if (hasSpace || IsRetry(write.Command) || _moves.IsMove(write.Atomic, IsInQuota))
             {
                 continue;
             }

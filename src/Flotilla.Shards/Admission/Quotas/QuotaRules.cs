@@ -53,9 +53,16 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= CeilingOf(quota) * OverfullPercent;
 
     /// <summary>The bytes that are left until a quota is overfull. A cache gets no more than its free space, because it evicts.</summary>
-    public long SpaceUntilOverfull(int quota) => Table.All[quota].Evicts || Counts.UseOf(quota) is not { } use
-        ? FreeSpaceOf(quota)
-        : (CeilingOf(quota) * OverfullPercent / 100) - use.Bytes;
+    public long SpaceUntilOverfull(int quota)
+    {
+        if (Table.All[quota].Evicts || Counts.UseOf(quota) is not { } use)
+        {
+            return FreeSpaceOf(quota);
+        }
+
+        var overfullBytes = CeilingOf(quota) * OverfullPercent / 100;
+        return overfullBytes - use.Bytes;
+    }
 
     /// <summary>Whether a full quota will regain free space by eviction.</summary>
     public bool FreesSpace(int quota) => FreesSpace(Table.All[quota]);
@@ -65,24 +72,32 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     /// <param name="sizeOf">The size of the value that a key has; null if it may have none.</param>
     public IEnumerable<int> GrownBy(ParsedCommand write, Func<ReadOnlyMemory<byte>, int?> sizeOf)
     {
-        var keys = write.Redis is { Head.Prefix: var database } batch
-            ? batch.Commands.SelectMany(one => one.Command.IsScript
-                ? CachedKeysOf(one.Command, one.Arguments, database)
-                : GrownKeys(Table, one.Command, one.Arguments, database, Exists))
-            : (write.Atomic ?? [write.Command]).Where(Grows).Select(static one => one.Key);
+        var keys = write.Redis is { } batch
+            ? batch.Commands.SelectMany(call => KeysOfCall(call.Command, call.Arguments, batch.Head.Prefix))
+            : (write.Atomic ?? [write.Command]).Where(Grows).Select(static command => command.Key);
         return keys.Select(key => Table.IndexOf(key.Span)).Where(static quota => quota != QuotaTable.None);
 
         bool Exists(ReadOnlyMemory<byte> key) => sizeOf(key) is not null;
 
-        // A compare-and-swap that does not lengthen the value adds nothing. The .NET locks renew their leases that way, which must work in
-        // a full quota.
-        bool Grows(Command one) => one.Kind != CommandKind.LearnKeys && ParsedCommand.MayGrow(in one, Exists)
-            && !(one.Kind == CommandKind.CompareAndSwap && Table.Find(one.Key.Span) is not null && one.Value.Length <= sizeOf(one.Key));
+        IEnumerable<ReadOnlyMemory<byte>> KeysOfCall(DataCommand command, ReadOnlyMemory<byte>[] arguments, ReadOnlyMemory<byte> database)
+            => command.IsScript ? CachedKeysOf(command, arguments, database) : GrownKeys(Table, command, arguments, database, Exists);
+
+        bool Grows(Command command) =>
+            command.Kind != CommandKind.LearnKeys && ParsedCommand.MayGrow(in command, Exists) && !SwapsWithoutGrowing(command);
+
+        // The .NET locks renew their leases by a compare-and-swap that does not lengthen the value. That must work in a full quota.
+        bool SwapsWithoutGrowing(Command command) => command.Kind == CommandKind.CompareAndSwap
+            && Table.Find(command.Key.Span) is not null
+            && command.Value.Length <= sizeOf(command.Key);
     }
 
     /// <summary>An approximate upper bound for the bytes that a write adds.</summary>
-    public long BytesOf(ParsedCommand write) => write.Command.Key.Length + write.Command.Value.Length
-        + ((long)Options.MaxValueBytes * (write.Redis?.Commands.Count(static one => Growth.MayExceedArguments(one.Command)) ?? 0));
+    public long BytesOf(ParsedCommand write)
+    {
+        // Some Redis commands can write more than their arguments contain. Each of them counts with the longest value.
+        var expandingCommands = write.Redis?.Commands.Count(static call => Growth.MayExceedArguments(call.Command)) ?? 0;
+        return write.Command.Key.Length + write.Command.Value.Length + ((long)Options.MaxValueBytes * expandingCommands);
+    }
 
     /// <summary>The keys of the records to which a Redis command may add, unless it takes as much from the same quota.</summary>
     /// <param name="table">The quotas.</param>
@@ -97,7 +112,9 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
         foreach (var (name, source) in Growth.TargetsOf(command, arguments, counter => exists(RedisDatabase.KeyOf(database, counter))))
         {
             var key = RedisDatabase.KeyOf(database, name);
-            if (source is not { } from || table.IndexOf(RedisDatabase.KeyOf(database, from).Span) != table.IndexOf(key.Span))
+            var movesWithinQuota = source is { } sourceName
+                && table.IndexOf(RedisDatabase.KeyOf(database, sourceName).Span) == table.IndexOf(key.Span);
+            if (!movesWithinQuota)
             {
                 yield return key;
             }
@@ -109,12 +126,12 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     {
         Counts.All[quota].Refused++;
         var (prefix, maxBytes, evicts) = Table.All[quota];
-        var limit = LimitOf(quota) == maxBytes ? "" : $", of which this shard has {ByteSize.Text(LimitOf(quota))}";
+        var shardShare = LimitOf(quota) == maxBytes ? "" : $", of which this shard has {ByteSize.Text(LimitOf(quota))}";
         var remedy = evicts
             ? $"It evicts, but {(IsDiskShort ? "the disk is nearly full" : "has not made room in time")}. Nothing was written. "
                 + "flotilla status says more"
             : "Nothing was written. Delete records, or raise it with flotilla quota set";
-        var text = $"the quota for {Quota.NameOf(prefix)} is full ({ByteSize.Text(maxBytes)}{limit}). {remedy}";
+        var text = $"the quota for {Quota.NameOf(prefix)} is full ({ByteSize.Text(maxBytes)}{shardShare}). {remedy}";
         return CommandResult.Of(new Reason.OverQuota(text));
     }
 

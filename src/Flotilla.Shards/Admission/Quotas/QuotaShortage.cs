@@ -24,7 +24,7 @@ internal sealed class QuotaShortage(QuotaRules rules, QuotaTable table, HashSet<
         var full = QuotasWhere(IsFull);
         return full.Count == 0 ? null : new QuotaShortage(rules, table, full, QuotasWhere(rules.IsOverfull));
 
-        // While eviction works, a cache may exceed its limit for a while.
+        // A cache is a quota that evicts. While eviction works, it may exceed its limit for a while.
         bool IsFull(int quota) => rules.FreesSpace(quota) ? rules.IsOverfull(quota) : rules.FreeSpaceOf(quota) <= 0;
 
         HashSet<Quota> QuotasWhere(Func<int, bool> condition) =>
@@ -45,7 +45,7 @@ internal sealed class QuotaShortage(QuotaRules rules, QuotaTable table, HashSet<
         return null;
     }
 
-    // The table may have changed since the round began.
+    // If the quotas have changed since the round began, the key's quota may be gone. The client is then told to retry instead.
     public CommandResult Refuse(ReadOnlyMemory<byte> key) =>
         rules.Table == table ? rules.Refuse(table.IndexOf(key.Span)) : CommandResult.Of(BusyCause.Queue);
 }

@@ -9,10 +9,10 @@ internal sealed class BarrierQueue<T>(ReadBarrier barrier)
 {
     private readonly ReadBarrier.Ticket _ticket = new();
     private readonly List<T> _requested = [];
-    private readonly List<T> _next = [];
+    private readonly List<T> _awaitingRequest = [];
 
-    /// <summary><see cref="Request"/> has work.</summary>
-    public bool MustRequest => _requested.Count == 0 && _next.Count > 0;
+    /// <summary>Whether requests have arrived, and no earlier ones still wait, so that <see cref="Request"/> has work.</summary>
+    public bool MustRequest => _requested.Count == 0 && _awaitingRequest.Count > 0;
 
     /// <summary>The read index of the oldest requests is applied, or has failed.</summary>
     public bool HasAnswer => _requested.Count > 0 && (HasFailed || barrier.IsPassed(_ticket));
@@ -20,20 +20,20 @@ internal sealed class BarrierQueue<T>(ReadBarrier barrier)
     /// <inheritdoc cref="ReadBarrier.Ticket.HasFailed"/>
     public bool HasFailed => _ticket.HasFailed;
 
-    public void Add(T request) => _next.Add(request);
+    public void Add(T request) => _awaitingRequest.Add(request);
 
     /// <summary>Asks for a read index for the requests that have arrived, once all earlier ones are gone.</summary>
     public void Request()
     {
         if (MustRequest)
         {
-            _requested.AddRange(_next);
-            _next.Clear();
+            _requested.AddRange(_awaitingRequest);
+            _awaitingRequest.Clear();
             barrier.Request(_ticket);
         }
     }
 
-    /// <summary>Removes and returns the matching requests among those that <see cref="HasAnswer"/> refers to.</summary>
+    /// <summary>Removes and returns the matching requests among those for which the present read index was requested.</summary>
     public List<T> Take(Predicate<T> isTaken)
     {
         var taken = _requested.FindAll(isTaken);
@@ -44,6 +44,6 @@ internal sealed class BarrierQueue<T>(ReadBarrier barrier)
     public void Forget(Predicate<T> isGone)
     {
         _requested.RemoveAll(isGone);
-        _next.RemoveAll(isGone);
+        _awaitingRequest.RemoveAll(isGone);
     }
 }

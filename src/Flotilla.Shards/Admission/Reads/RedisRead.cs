@@ -22,7 +22,7 @@ namespace Flotilla.Shards.Admission.Reads;
 public sealed class RedisRead : IDataRecords
 {
     private const int ArgumentBytes = 16;
-    private const int CommandWork = 64;
+    private const int WorkPerArgument = 64;
 
     private static readonly byte[] TooLargeMessage = "its reply, or its records on the disk, would have more than 8 MiB"u8.ToArray();
 
@@ -37,9 +37,13 @@ public sealed class RedisRead : IDataRecords
     private bool _hasMetLock;
     private int _prefetchedCommands; // The records of the commands before this index were already requested.
 
-    // The records that the present command has found. DueMs is the latest expiry among those that have expired by the clock, but not yet by
-    // the log time (the latest timestamp in the log); 0 if there is none.
-    private (int Found, long Bytes, long DueMs) _seen;
+    // The number and size of the records that the present command has found.
+    private int _foundRecords;
+    private long _foundBytes;
+
+    // The latest expiry among the found records that have expired by the clock, but not yet by the log time (the latest timestamp in the
+    // log); 0 if there is none. The read must wait until the log time makes that expiry final.
+    private long _pendingExpiryMs;
 
     /// <summary>Creates a read without commands.</summary>
     public RedisRead() => _call = new DataRun(this);
@@ -126,7 +130,7 @@ public sealed class RedisRead : IDataRecords
         CommandResult? refusal = null;
         for (; Answered < Count; Answered++)
         {
-            var (command, slot, first, count) = _commands[Answered];
+            var slot = _commands[Answered].Slot;
             refusal = machine.SlotRefusal(slot, stale: false);
             if (refusal is not null)
             {
@@ -140,30 +144,17 @@ public sealed class RedisRead : IDataRecords
 
             // Waiting for another long read, or for a batch that is half written in this slot, is treated like waiting for the disk.
             var mustWait = (IsLong && LacksTurn) || machine.HalfWritten == slot;
-            var records = mustWait ? RangeFetch.WaitsForDisk : FetchNextCommand(machine.Store);
-            if (records == RangeFetch.WaitsForDisk)
+            var fetch = mustWait ? RangeFetch.WaitsForDisk : FetchNextCommand(machine.Store);
+            if (fetch == RangeFetch.WaitsForDisk)
             {
                 return new(ReadState.AwaitsDisk);
             }
 
-            var fits = records == RangeFetch.Ready;
-            _seen = default;
-            _neededKeys = null;
-            _call.Reply.IsResp2 = Head.IsResp2;
-            var space = Head.ReplyBytes - _call.Reply.KeptBytes;
-            var outcome = fits ? _call.Run(command, new(_arguments, first, count), space) : RunOutcome.TooLong;
-            budget -= (int)Math.Min(budget, _seen.Bytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * CommandWork));
+            var recordsFit = fetch == RangeFetch.Ready;
+            var outcome = RunNextCommand(recordsFit, ref budget);
             if (outcome == RunOutcome.NotFetched)
             {
-                // The command has met a record that is on disk. Request all that it needs, and run it again from its start later.
-                _neededKeys!.AddRange(KeysOf(Answered));
-                IsLong = _call.NeedsMuch;
-                if (IsLong && LacksTurn)
-                {
-                    _neededKeys = null; // Nothing is loaded until this read has the turn.
-                }
-
-                _ = machine.Store.Fetch(_neededKeys ?? []);
+                RequestNeededKeys(machine.Store);
                 return new(ReadState.AwaitsDisk);
             }
 
@@ -176,19 +167,20 @@ public sealed class RedisRead : IDataRecords
                 break;
             }
 
-            if (_seen.DueMs > 0)
+            if (_pendingExpiryMs > 0)
             {
-                return new(ReadState.Late, _seen.DueMs);
+                return new(ReadState.Late, _pendingExpiryMs);
             }
 
             if (outcome == RunOutcome.TooLong)
             {
                 // If the caller has allowed less than the maximum for replies, there is no error: it may retry with a higher limit.
-                refusal = fits && Head.ReplyBytes < RedisBatch.MaxReplyBytes ? null : new(ResultCode.BadRequest, default, TooLargeMessage);
+                var mayRetry = recordsFit && Head.ReplyBytes < RedisBatch.MaxReplyBytes;
+                refusal = mayRetry ? null : new(ResultCode.BadRequest, default, TooLargeMessage);
                 break;
             }
 
-            _call.Reply.Keep(_seen.Found);
+            _call.Reply.Keep(_foundRecords);
         }
 
         // If some commands have replies, the result is those replies, and the caller sends the remaining commands again.
@@ -224,7 +216,9 @@ public sealed class RedisRead : IDataRecords
             throw new CommandInterruptedException(error: null);
         }
 
-        _hasMetLock |= _machine!.HoldsUp(Head.Prefix.IsEmpty ? key : Head.Prefix, FirstBlockedAt);
+        // A transaction locks a Redis database as a whole, by its prefix. A hold, which stops expiry for a script, blocks like a lock.
+        var lockKey = Head.Prefix.IsEmpty ? key : Head.Prefix;
+        _hasMetLock |= _machine!.HoldsUp(lockKey, FirstBlockedAt);
         _hasMetLock |= _machine.Guards.Holds.Any && _machine.Guards.Holds.Keeps(KeyOf(key.Span));
         if (!_machine.Store.TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {
@@ -232,9 +226,43 @@ public sealed class RedisRead : IDataRecords
         }
 
         _machine.Store.Reads?.Note(KeyOf(key.Span));
-        var dueMs = LogTime.IsExpired(record.ExpiresAtMs, _nowMs) ? record.ExpiresAtMs : 0;
-        _seen = (_seen.Found + 1, _seen.Bytes + record.Value.Length, Math.Max(_seen.DueMs, dueMs));
+        _foundRecords++;
+        _foundBytes += record.Value.Length;
+        if (LogTime.IsExpired(record.ExpiresAtMs, _nowMs))
+        {
+            _pendingExpiryMs = Math.Max(_pendingExpiryMs, record.ExpiresAtMs);
+        }
+
         return true;
+    }
+
+    // Runs the next command, unless its records don't fit into memory together, and charges its work to the budget.
+    private RunOutcome RunNextCommand(bool recordsFit, ref int budget)
+    {
+        var (command, _, first, count) = _commands[Answered];
+        _foundRecords = 0;
+        _foundBytes = 0;
+        _pendingExpiryMs = 0;
+        _neededKeys = null;
+        _call.Reply.IsResp2 = Head.IsResp2;
+        var replySpace = Head.ReplyBytes - _call.Reply.KeptBytes;
+        var outcome = recordsFit ? _call.Run(command, new(_arguments, first, count), replySpace) : RunOutcome.TooLong;
+        var work = _foundBytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * WorkPerArgument);
+        budget -= (int)Math.Min(budget, work);
+        return outcome;
+    }
+
+    // The present command has met a record that is on disk. Requests all that it needs, so that it can run again from its start later.
+    private void RequestNeededKeys(ChecksummedStore store)
+    {
+        _neededKeys!.AddRange(KeysOf(Answered));
+        IsLong = _call.NeedsMuch;
+        if (IsLong && LacksTurn)
+        {
+            _neededKeys = null; // Nothing is loaded until this read has the turn.
+        }
+
+        _ = store.Fetch(_neededKeys ?? []);
     }
 
     private bool Fetch(ReadOnlyMemory<byte> key)
@@ -270,11 +298,15 @@ public sealed class RedisRead : IDataRecords
             var key = KeyOf(_arguments[first + keys[known]].Span);
             if (!store.Fetch(key))
             {
-                return bytes > RedisBatch.MaxReplyBytes ? RangeFetch.TooLarge : Request(store, known);
+                return bytes > RedisBatch.MaxReplyBytes ? RangeFetch.TooLarge : RequestMissing(store, known);
             }
 
             // The sum only matters for a later key that is missing, so the last record is not looked up.
-            bytes += known + 1 < keys.Count && store.TryGet(key, out var record) ? record.Value.Length : 0;
+            var isLastKey = known + 1 == keys.Count;
+            if (!isLastKey && store.TryGet(key, out var record))
+            {
+                bytes += record.Value.Length;
+            }
         }
 
         return RangeFetch.Ready;
@@ -282,20 +314,21 @@ public sealed class RedisRead : IDataRecords
 
     // The present command has its first `known` records in memory, and lacks the next one. Keeps the known records in memory. Then requests
     // the command's remaining records, and those of later commands, so that the disk reads overlap.
-    private RangeFetch Request(ChecksummedStore store, int known)
+    private RangeFetch RequestMissing(ChecksummedStore store, int known)
     {
         if (known > 0)
         {
             _ = store.Fetch(KeysOf(Answered).Take(known + 1));
         }
 
-        var left = ChecksummedStore.FetchedTogether - 1;
-        left -= Prefetch(store, Answered, firstKey: known + 1, left);
+        // The first missing record has already been requested, and counts towards the limit.
+        var keysLeft = ChecksummedStore.FetchedTogether - 1;
+        keysLeft -= Prefetch(store, Answered, firstKey: known + 1, keysLeft);
         var next = Math.Max(_prefetchedCommands, Answered + 1);
         _prefetchedCommands = Math.Min(Count, Answered + ChecksummedStore.FetchedTogether);
-        for (; next < _prefetchedCommands && left > 0; next++)
+        for (; next < _prefetchedCommands && keysLeft > 0; next++)
         {
-            left -= Prefetch(store, next, firstKey: 0, left);
+            keysLeft -= Prefetch(store, next, firstKey: 0, keysLeft);
         }
 
         return RangeFetch.WaitsForDisk;

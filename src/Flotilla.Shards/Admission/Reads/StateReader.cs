@@ -10,6 +10,8 @@ namespace Flotilla.Shards.Admission.Reads;
 /// Executes gets, scans and read-only Redis commands on a replica's applied state. A read is answered at once if it can be. Otherwise the
 /// <see cref="ReadOutcome"/> tells <see cref="WaitingReads"/> what the read waits for: the disk, a lock, or the log time. The bytes that
 /// are read in one flush (one pass of the replica over its inputs) are limited, so that reads do not block other work.
+/// <para>The <em>log time</em> is the latest timestamp in the log. Only it makes an expiry final, so a linearizable read waits for it if
+/// a record has expired only by this node's clock.</para>
 /// </summary>
 internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 {
@@ -51,7 +53,8 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
         // A large batch may be half written in the key's slot. The read then waits as it does for the disk, so that it sees none or all of
         // the batch.
-        if ((Machine.HalfWritten is { } slot && Slot.Of(read.Key.Span) == slot) || !Machine.Store.Fetch(read.Key.Span))
+        var isHalfWritten = Machine.HalfWritten is { } slot && Slot.Of(read.Key.Span) == slot;
+        if (isHalfWritten || !Machine.Store.Fetch(read.Key.Span))
         {
             return new(ReadState.AwaitsDisk);
         }
@@ -104,8 +107,14 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Locked, Obstacle: stillPrepared.Attempt);
         }
 
-        if ((Machine.HalfWritten is { } slot && request.MayRead(slot))
-            || Machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
+        if (Machine.HalfWritten is { } slot && request.MayRead(slot))
+        {
+            return new(ReadState.AwaitsDisk);
+        }
+
+        // A stale scan leaves out the records that have expired by the clock. A linearizable scan must see them, to wait for the log time.
+        var hidesExpiredAtMs = stale ? atMs : 0;
+        if (Machine.TryScan(in request, stale, hidesExpiredAtMs, ref empty) is not { } page)
         {
             return new(ReadState.AwaitsDisk);
         }
@@ -125,18 +134,29 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             // Keys that are read together need one point in time. So if any prepared transaction locks one of them, even a newer one, the
             // read reports a conflict. In a page, the code VersionMismatch means that.
             var isTorn = request.Keys?.Count > 1 && Machine.ObstacleOf(request, page, LastApplied.Next) is not null;
-            page = isTorn ? new ScanPage(ResultCode.VersionMismatch, [], More: false) : page;
+            if (isTorn)
+            {
+                page = new ScanPage(ResultCode.VersionMismatch, [], More: false);
+            }
         }
 
         // The page must wait for the log time if it includes a record that has expired only by the clock. A count does not show its
         // records, so it waits if any record of the shard may have expired.
-        var latestExpiryMs = request.Counts && !stale && Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs ? atMs : 0;
+        var mayHaveExpiredByClock = Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs;
+        var latestExpiryMs = request.Counts && !stale && mayHaveExpiredByClock ? atMs : 0;
         foreach (var record in page.Records)
         {
             // For eviction, only a read of named keys counts as a use of the records. A range scan does not.
-            (request.Keys is null ? null : Machine.Store.Reads)?.Note(record.Key.Span);
+            if (request.Keys is not null)
+            {
+                Machine.Store.Reads?.Note(record.Key.Span);
+            }
+
             _budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
-            latestExpiryMs = LogTime.IsExpired(record.ExpiresAtMs, atMs) ? Math.Max(latestExpiryMs, record.ExpiresAtMs) : latestExpiryMs;
+            if (LogTime.IsExpired(record.ExpiresAtMs, atMs))
+            {
+                latestExpiryMs = Math.Max(latestExpiryMs, record.ExpiresAtMs);
+            }
         }
 
         if (latestExpiryMs > 0)

@@ -17,8 +17,8 @@ namespace Flotilla.Shards.Admission.Reads;
 /// <para>No read shows a record that has expired by this replica's <see cref="LogClock"/>, however far the log time lags after an outage,
 /// an election, a pause or a register epoch.</para>
 /// <list type="number">
-/// <item>A linearizable read calls a record missing only by the log time. So no later read shows it again, whatever the clocks say
-/// (hazard 8). If it meets a record that has expired only by the clock, the read is <em>late</em>. Other reads never wait for this.</item>
+/// <item>A linearizable read calls a record missing only by the log time. So no later read shows it again, whatever the clocks say.
+/// If it meets a record that has expired only by the clock, the read is <em>late</em>. Other reads never wait for this.</item>
 /// <item>At the leader a late read waits until the log time has reached that expiry. The leader proposes an entry with the time at once.
 /// If its log is full, it refuses the read.</item>
 /// <item>A follower sends a late read to the leader. So a follower's fast clock neither hides a record nor stops its reads.</item>
@@ -65,7 +65,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <summary>Adds a read.</summary>
     public void Gather(in PendingRead read, bool stale)
     {
-        (stale ? _stale : _gathered).Reads.Add(read);
+        var batch = stale ? _stale : _gathered;
+        batch.Reads.Add(read);
         Count++;
         EarliestDeadline = Instant.Min(EarliestDeadline, read.Deadline);
     }
@@ -97,8 +98,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
 
     private void Divert(Batch batch, List<PendingRead> into)
     {
-        into.AddRange(batch.Open);
-        Count -= batch.Open.Length;
+        into.AddRange(batch.Unanswered);
+        Count -= batch.Unanswered.Length;
     }
 
     /// <summary>
@@ -120,9 +121,9 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <summary>Refuses the reads for which Raft has just failed to give a read index. Their gateways may retry.</summary>
     public void RefuseFailed()
     {
-        if (_awaitingIndex.Find(static one => one.Ticket.HasFailed) is { } batch)
+        if (_awaitingIndex.Find(static candidate => candidate.Ticket.HasFailed) is { } batch)
         {
-            foreach (ref readonly var read in batch.Open)
+            foreach (ref readonly var read in batch.Unanswered)
             {
                 Refuse(in read, ResultCode.NotLeader);
             }
@@ -162,9 +163,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <param name="nowMs">This replica's estimate of the present log time.</param>
     public void Serve(long nowMs)
     {
-        // Late reads are tried again if the log time has reached their expiry, if the clock was set back before it, or if they must be
-        // refused now.
-        if (_late.Reads.Count > 0 && (Machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate() is not null))
+        if (_late.Reads.Count > 0 && MustRetryLate(nowMs))
         {
             ServeAgain(ref _late);
         }
@@ -176,33 +175,22 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
 
         _hasFetched = false;
         Reader.BeginFlush();
-        var late = _late.Reads.Count;
-        if (_stale.Reads.Count > 0 && Serve(_stale, nowMs))
+        var lateReadsBefore = _late.Reads.Count;
+        if (_stale.Reads.Count > 0 && TryServeAll(_stale, nowMs))
         {
             _stale.Clear();
         }
 
-        var kept = 0;
-        for (var i = 0; i < _awaitingIndex.Count; i++)
-        {
-            var batch = _awaitingIndex[i];
-            if (barrier.IsPassed(batch.Ticket) && Serve(batch, nowMs))
-            {
-                Recycle(batch);
-            }
-            else
-            {
-                _awaitingIndex[kept++] = batch;
-            }
-        }
-
-        _awaitingIndex.RemoveRange(kept, _awaitingIndex.Count - kept);
+        ServeBatchesWithAppliedIndex(nowMs);
         if (Count == 0)
         {
             Machine.Store.EmptyRanges.Clear();
         }
 
-        _hasPostponedWork = (!Reader.HasBudget && Count > 0) || _late.Reads.Count > late;
+        // A new late read needs another flush, in which the leader proposes the entry that advances the log time.
+        var hasNewLateReads = _late.Reads.Count > lateReadsBefore;
+        var hasRunOutOfBudget = !Reader.HasBudget && Count > 0;
+        _hasPostponedWork = hasRunOutOfBudget || hasNewLateReads;
     }
 
     /// <summary>Answers reads whose deadline has passed.</summary>
@@ -227,7 +215,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         {
             var batch = _awaitingIndex[i];
             Expire(batch);
-            if (batch.Open.IsEmpty)
+            if (batch.Unanswered.IsEmpty)
             {
                 _awaitingIndex.RemoveAt(i);
                 Recycle(batch);
@@ -235,7 +223,40 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         }
     }
 
-    private ResultCode? RefusalOfLate() => !Leads ? ResultCode.NotLeader : Raft.HasSpaceToCommit ? null : ResultCode.Overloaded;
+    // Late reads are tried again if the log time has reached their expiry, if the clock was set back before that expiry, or if they must be
+    // refused now.
+    private bool MustRetryLate(long nowMs) => Machine.LogTimeMs >= _lateUntilMs || nowMs < _lateUntilMs || RefusalOfLate() is not null;
+
+    // Only a leader with space in its log can advance the log time.
+    private ResultCode? RefusalOfLate()
+    {
+        if (!Leads)
+        {
+            return ResultCode.NotLeader;
+        }
+
+        return Raft.HasSpaceToCommit ? null : ResultCode.Overloaded;
+    }
+
+    // Batches that still have reads afterwards stay in the list, in their order.
+    private void ServeBatchesWithAppliedIndex(long nowMs)
+    {
+        var kept = 0;
+        for (var i = 0; i < _awaitingIndex.Count; i++)
+        {
+            var batch = _awaitingIndex[i];
+            if (barrier.IsPassed(batch.Ticket) && TryServeAll(batch, nowMs))
+            {
+                Recycle(batch);
+            }
+            else
+            {
+                _awaitingIndex[kept++] = batch;
+            }
+        }
+
+        _awaitingIndex.RemoveRange(kept, _awaitingIndex.Count - kept);
+    }
 
     // Puts a batch at the front of those that Serve works on, and replaces it by an empty one.
     private void ServeAgain(ref Batch batch)
@@ -246,12 +267,12 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     }
 
     // True if no read is left in the batch.
-    private bool Serve(Batch batch, long nowMs)
+    private bool TryServeAll(Batch batch, long nowMs)
     {
         var stale = batch == _stale;
         for (; batch.Next < batch.Reads.Count && Reader.HasBudget; batch.Next++)
         {
-            ref readonly var read = ref batch.Open[0];
+            ref readonly var read = ref batch.Unanswered[0];
             var atMs = Math.Min(read.FirstTryMs, nowMs);
             var empty = read.Empty;
             var outcome = Reader.Try(in read, stale, atMs, ref empty);
@@ -269,7 +290,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
                     Lookups = read.HasMissed ? (Lookups.Hits, Lookups.Misses + 1) : (Lookups.Hits + 1, Lookups.Misses);
                     break;
                 case ReadState.AwaitsDisk:
-                    (stale ? _blockedStale : _blocked).Reads.Add(read with { HasMissed = true, Empty = empty });
+                    var blocked = stale ? _blockedStale : _blocked;
+                    blocked.Reads.Add(read with { HasMissed = true, Empty = empty });
                     break;
                 case ReadState.Locked:
                     _blocked.Reads.Add(read with { FirstBlockedAt = read.FirstBlockedAt ?? LastApplied, Obstacle = outcome.Obstacle });
@@ -290,20 +312,20 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     private void Expire(Batch batch)
     {
         var kept = 0;
-        var open = batch.Open;
-        for (var i = 0; i < open.Length; i++)
+        var unanswered = batch.Unanswered;
+        for (var i = 0; i < unanswered.Length; i++)
         {
-            if (open[i].Deadline <= Now)
+            if (unanswered[i].Deadline <= Now)
             {
-                Refuse(in open[i], open[i].FirstBlockedAt is null ? ResultCode.NoQuorum : ResultCode.Locked);
+                Refuse(in unanswered[i], unanswered[i].FirstBlockedAt is null ? ResultCode.NoQuorum : ResultCode.Locked);
                 continue;
             }
 
-            EarliestDeadline = Instant.Min(EarliestDeadline, open[i].Deadline);
-            open[kept++] = open[i];
+            EarliestDeadline = Instant.Min(EarliestDeadline, unanswered[i].Deadline);
+            unanswered[kept++] = unanswered[i];
         }
 
-        batch.Reads.RemoveRange(batch.Next + kept, open.Length - kept);
+        batch.Reads.RemoveRange(batch.Next + kept, unanswered.Length - kept);
     }
 
     private void Refuse(in PendingRead read, ResultCode code)
@@ -343,7 +365,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         /// <summary>The first read without an answer.</summary>
         public int Next { get; set; }
 
-        public Span<PendingRead> Open => CollectionsMarshal.AsSpan(Reads)[Next..];
+        public Span<PendingRead> Unanswered => CollectionsMarshal.AsSpan(Reads)[Next..];
 
         public void Clear()
         {

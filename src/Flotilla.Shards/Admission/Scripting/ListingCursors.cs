@@ -13,7 +13,7 @@ internal sealed class ListingCursors
     private const int BytesBesideKey = 64;
 
     /// <summary>Lua writes numbers with up to 14 digits exactly.</summary>
-    private const ulong Highest = 99_999_999_999_999;
+    private const ulong HighestCursor = 99_999_999_999_999;
 
     private Dictionary<long, byte[]> _recent = [];
     private Dictionary<long, byte[]> _older = [];
@@ -31,7 +31,7 @@ internal sealed class ListingCursors
 
         var hash = new StableHash(0);
         hash.Add(key);
-        var cursor = (long)(1 + (hash.Value % Highest));
+        var cursor = (long)(1 + (hash.Value % HighestCursor));
         _recent[cursor] = key;
         _recentBytes += key.Length + BytesBesideKey;
         return cursor;

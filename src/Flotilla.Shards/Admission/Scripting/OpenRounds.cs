@@ -14,6 +14,7 @@ internal sealed class OpenRounds
     /// <summary>The most open rounds. The limit exists because each round holds memory.</summary>
     private const int MaxRounds = 16;
 
+    // LastEntry is the log entry up to which a round's batches reach; null while they are not all proposed.
     private readonly List<(Slot Slot, ScriptRound Round, LogIndex? LastEntry)> _rounds = [];
 
     public bool Any => _rounds.Count > 0;

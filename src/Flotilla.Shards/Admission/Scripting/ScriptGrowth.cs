@@ -22,7 +22,7 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
 {
     private readonly long _grownBefore = records.GrownBytes;
     private bool _hasRemoved = allowsOom; // A command that may remove data has run. The flag allow-oom counts as one.
-    private bool _mayFinish = allowsOom; // The script has removed before it added anything (rule 2).
+    private bool _beganByRemoving = allowsOom; // The script has removed before it added anything (rule 2).
     private ReadOnlyMemory<byte>? _grownKey; // A key to which the script may have added; one with a severe shortage if there is any.
 
     /// <summary>The answer for its batch if the script must be stopped; otherwise null.</summary>
@@ -31,7 +31,12 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
     /// <summary>Refuses a command that may add data, unless the script has removed some before (rule 1).</summary>
     public void BeforeCall(in ScriptCall call)
     {
-        if (!_hasRemoved && !ChangesInPlace(call.Command) && shortage.GrownBy(call, records.Prefix, countersExist: false) is { } key)
+        if (_hasRemoved || ChangesInPlace(call.Command))
+        {
+            return;
+        }
+
+        if (shortage.GrownBy(call, records.Prefix, countersExist: false) is { } key)
         {
             Refusal ??= shortage.Refuse(key);
         }
@@ -40,19 +45,33 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
     /// <summary>Notes whether the command may have added or removed data.</summary>
     public void AfterCall(in ScriptCall call)
     {
-        if (shortage.GrownBy(call, records.Prefix, records.Found > 0) is { } key && (_grownKey is null || shortage.IsSevereFor(key)))
+        var grownKey = shortage.GrownBy(call, records.Prefix, countersExist: records.Found > 0);
+        if (grownKey is { } key && (_grownKey is null || shortage.IsSevereFor(key)))
         {
             _grownKey = key.ToArray();
         }
 
-        _hasRemoved |= call.Command.IsWrite && !ChangesInPlace(call.Command) && NamesKeyWithoutSpace(call);
-        _mayFinish |= _hasRemoved && _grownKey is null;
+        // Any write to a key without space may have removed data, unless it is a change in place.
+        if (call.Command.IsWrite && !ChangesInPlace(call.Command) && NamesKeyWithoutSpace(call))
+        {
+            _hasRemoved = true;
+        }
+
+        if (_hasRemoved && _grownKey is null)
+        {
+            _beganByRemoving = true;
+        }
     }
 
     /// <summary>Refuses a script that has grown in total, unless it began by removing and the shortage is not severe.</summary>
     public void End()
     {
-        if (_grownKey is { } key && records.GrownBytes > _grownBefore && (!_mayFinish || shortage.IsSevereFor(key)))
+        if (_grownKey is not { } key || records.GrownBytes <= _grownBefore)
+        {
+            return;
+        }
+
+        if (!_beganByRemoving || shortage.IsSevereFor(key))
         {
             Refusal ??= shortage.Refuse(key);
         }
@@ -61,6 +80,7 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
     private static bool ChangesInPlace(DataCommand command) =>
         command.Name is "incr" or "decr" or "incrby" or "decrby" or "hincrby" or "lset";
 
+    // The permissions that a command needs tell which of its keys it writes.
     private bool NamesKeyWithoutSpace(ScriptCall call) => call.Command.NeededPermissions(call.Arguments)
-        .Any(key => key.IsWrite && shortage.Covers(RedisDatabase.KeyOf(records.Prefix, key.Prefix)));
+        .Any(permission => permission.IsWrite && shortage.Covers(RedisDatabase.KeyOf(records.Prefix, permission.Prefix)));
 }

@@ -118,7 +118,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     private int TraceBytes => ScriptTrace.FrameBytes + _tracedCalls.Length + _reply.Length;
 
-    private bool LogsReads => Listing is null || options.AuditsScripts;
+    private bool HasGuard => Listing is not null;
+
+    private bool LogsReads => !HasGuard || options.AuditsScripts;
 
     /// <summary>The approximate memory of uncommitted changes.</summary>
     public static long MemoryOf(ChangeSet changes) => changes.Bytes + ((long)changes.Count * BytesPerChange);
@@ -149,7 +151,10 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         {
             _exceededLimit = ExceededLimitOf(call.Command, command);
             Growth?.BeforeCall(in call);
-            _pausingCommand = Exceeded is null ? AsPausingCommand(call, usesReply)?.GetEnumerator() : null;
+            if (Exceeded is null)
+            {
+                _pausingCommand = AsPausingCommand(call, usesReply)?.GetEnumerator();
+            }
         }
 
         if (Exceeded is not null)
@@ -170,13 +175,15 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         return Exceeded is null;
     }
 
+    /// <summary>Whether the user may run a command. Null if the command is unknown, or has a wrong number of arguments.</summary>
     public bool? Allows(ReadOnlyMemory<byte>[] command) =>
         ScriptCommands.Find(command[0].Span) is { } found && found.Accepts(command.Length) ? HasPermissions(found, command) : null;
 
     /// <summary>The trace of a script that is done. It counts only if nothing is <see cref="Exceeded"/> afterwards.</summary>
     public ScriptTrace End(ReadOnlySpan<byte> reply)
     {
-        // A script may probe for a command. But a script that has failed because the command is missing must not stay half done.
+        // A script may call an unsupported command and handle the error. But if it ends with an error reply (which begins with '-') right
+        // after that call, it has failed only because Flotilla lacks the command. It is then stopped, so that its writes are discarded.
         if (_hasWritten && _unsupportedCommand is not null && reply.StartsWith("-"u8))
         {
             _exceededLimit = $"scripts cannot call {_unsupportedCommand.ToUpperInvariant()}";
@@ -191,24 +198,30 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private bool TryRun(in ScriptCall call)
     {
         // A guarded trace omits the reads, which may draw random numbers too. So each call notes how many were drawn before it.
-        var picks = Listing is null ? 0 : records.Picks;
+        var randomsDrawnBefore = HasGuard ? records.Picks : 0;
         var hasRun = records.TryRun(call);
         _work += records.LastWork;
-        _exceededLimit = hasRun ? records.Exceeded : null;
+        if (!hasRun)
+        {
+            _exceededLimit = null;
+            return false;
+        }
+
+        _exceededLimit = records.Exceeded;
 
         // The reply to TIME is filled in here, and is not traced. Other calls are traced if they change records, or if reads are logged.
-        if (hasRun && call.Command.Name == "time")
+        if (call.Command.Name == "time")
         {
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds % MicrosecondsPerSecond}"));
         }
-        else if (hasRun && (LogsReads || records.HasChanged))
+        else if (LogsReads || records.HasChanged)
         {
-            ScriptTrace.AddCall(_tracedCalls, call with { Picks = picks });
+            ScriptTrace.AddCall(_tracedCalls, call with { Picks = randomsDrawnBefore });
             _digest.Add(records.Reply.Last.Span);
         }
 
-        return hasRun;
+        return true;
     }
 
     // Some commands may take long, or wait for other nodes. This returns such a command as an iterator that yields its pauses, and writes
@@ -216,7 +229,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private IEnumerable<Pause>? AsPausingCommand(ScriptCall call, bool usesReply) => call.Command.Name switch
     {
         "publish" or "spublish" => Publish(ScriptCommands.ChannelOf(call.Command, call.Arguments), call.Arguments[2], usesReply),
-        _ when Listing is null => null,
+        _ when Listing is null => null, // Without a guard, replicas repeat each of the following commands as it is.
         "del" or "unlink" when call.Arguments.Length > 2 => Delete(call.Command, call.Arguments[1..]),
         "flushdb" => FlushDatabase(call.Arguments),
         "scan" => Listing.Scan(call.Arguments),

@@ -59,7 +59,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
         var count = options.Count ?? (StoredKeys <= FewKeys ? FewKeys : KeysPerStep);
         var keys = new List<ReadOnlyMemory<byte>>();
-        foreach (var pause in Continue(walk, count, keys.Add))
+        foreach (var pause in VisitRecords(walk, count, keys.Add))
         {
             yield return pause;
         }
@@ -74,7 +74,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     public IEnumerable<Pause> Keys(ReadOnlyMemory<byte> pattern)
     {
         var keys = new List<ReadOnlyMemory<byte>>();
-        foreach (var pause in Continue(Begin(pattern), long.MaxValue, keys.Add))
+        foreach (var pause in VisitRecords(Begin(pattern), long.MaxValue, keys.Add))
         {
             yield return pause;
         }
@@ -86,7 +86,8 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     public IEnumerable<Pause> Count()
     {
         var count = 0L;
-        foreach (var pause in StoredKeys > FewKeys ? CountChanges() : WalkAll(_ => count++))
+        var pauses = StoredKeys > FewKeys ? CountFromStoredTotal() : WalkAll(_ => count++);
+        foreach (var pause in pauses)
         {
             yield return pause;
         }
@@ -95,7 +96,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
         // Takes the stored count, and corrects it by the uncommitted changes. The slot's mark changes with every write to the slot. So
         // the count restarts if an earlier batch of the round is applied during a pause.
-        IEnumerable<Pause> CountChanges()
+        IEnumerable<Pause> CountFromStoredTotal()
         {
             ulong? slotMark = null;
             while (slotMark != machine.Guards.MarkOf(records.Slot))
@@ -103,10 +104,8 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
                 slotMark = machine.Guards.MarkOf(records.Slot);
                 count = StoredKeys ?? 0;
                 Work += changes.Count * Apply.Work.OfCommand;
-                foreach (var pause in Store.ForEach(
-                    changes.All.Where(change => change.Key.Span.StartsWith(records.Prefix.Span)),
-                    static change => change.Key,
-                    change => count += (change.Record is null ? 0 : 1) - (Store.TryGet(change.Key.Span, out _) ? 1 : 0)))
+                var changesInDatabase = changes.All.Where(change => change.Key.Span.StartsWith(records.Prefix.Span));
+                foreach (var pause in Store.ForEach(changesInDatabase, static change => change.Key, change => count += KeysAddedBy(change)))
                 {
                     yield return pause;
                 }
@@ -127,8 +126,16 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
         }
     }
 
-    private IEnumerable<Pause> WalkAll(Action<ReadOnlyMemory<byte>> take) =>
-        Continue(Begin(ScanOptions.Any) with { IsForReply = false }, long.MaxValue, take);
+    // 1 if a change creates its key, -1 if it removes the key, and otherwise 0.
+    private int KeysAddedBy(ChangeSet.Change change)
+    {
+        var keysAfter = change.Record is null ? 0 : 1;
+        var keysBefore = Store.TryGet(change.Key.Span, out _) ? 1 : 0;
+        return keysAfter - keysBefore;
+    }
+
+    private IEnumerable<Pause> WalkAll(Action<ReadOnlyMemory<byte>> onKey) =>
+        VisitRecords(Begin(ScanOptions.Any) with { IsForReply = false }, long.MaxValue, onKey);
 
     private Walk Begin(ReadOnlyMemory<byte> pattern, string? type = null)
     {
@@ -137,7 +144,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     }
 
     // Visits a limited number of stored records, and passes the matching keys to an action, in the form that their client uses.
-    private IEnumerable<Pause> Continue(Walk walk, long maxRecords, Action<ReadOnlyMemory<byte>> take)
+    private IEnumerable<Pause> VisitRecords(Walk walk, long maxRecords, Action<ReadOnlyMemory<byte>> onKey)
     {
         if (_storeCursor is null || !_storeCursorEnd.AsSpan().SequenceEqual(walk.End))
         {
@@ -153,7 +160,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
             var end = page.Next ?? firstKeyOnDisk ?? walk.End;
             foreach (var record in WithChanges(page.Records, walk.From, end))
             {
-                TakeIfMatching(walk, record, take);
+                TakeIfMatching(walk, record, onKey);
             }
 
             maxRecords -= page.Records.Count;
@@ -171,7 +178,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     {
         Work += stored.Count * Apply.Work.OfCommand;
         stored.RemoveAll(record => changes.Has(record.Key) || LogTime.IsExpired(record.ExpiresAtMs, records.LogTimeMs));
-        var unchanged = stored.Count;
+        var storedCount = stored.Count;
         foreach (var key in changes.WrittenKeys(from, end))
         {
             Work += Apply.Work.OfCommand;
@@ -181,23 +188,24 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
             }
         }
 
-        return stored.Count == unchanged ? stored : stored.OrderBy(static record => record.Key, BytewiseOrder.Instance);
+        var hasAddedKeys = stored.Count > storedCount;
+        return hasAddedKeys ? stored.OrderBy(static record => record.Key, BytewiseOrder.Instance) : stored;
     }
 
-    private void TakeIfMatching(Walk walk, Listed record, Action<ReadOnlyMemory<byte>> take)
+    private void TakeIfMatching(Walk walk, Listed record, Action<ReadOnlyMemory<byte>> onKey)
     {
         var key = record.Key[records.Prefix.Length..];
         var matches = Glob.Matches(walk.Pattern.Span, key.Span, MaxComparisons - Work, out var comparisons);
         Work += comparisons;
         if (Work >= MaxComparisons)
         {
-            Exceeded = "this pattern would take too long";
+            Exceeded = "this pattern would onKey too long";
         }
 
         if (matches && (walk.Type is null || walk.Type == RecordTypes.NameOf(record.Type)))
         {
             records.NoteExpiry(record.ExpiresAtMs);
-            take(key);
+            onKey(key);
             walk.Bytes += walk.IsForReply ? key.Length + ReplyWriter.FrameBytes : 0;
             if (walk.Bytes > records.Limits.ReplyBytes)
             {
@@ -210,7 +218,10 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     {
         reply.Array(keys.Count);
         keys.ForEach(key => reply.Bytes(key.Span));
-        Exceeded ??= reply.IsTooLong ? TooManyKeys : null;
+        if (reply.IsTooLong)
+        {
+            Exceeded ??= TooManyKeys;
+        }
     }
 
     private ReplyWriter BeginReply()
@@ -221,7 +232,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
     private readonly record struct Listed(ReadOnlyMemory<byte> Key, RecordType Type, long ExpiresAtMs);
 
-    /// <summary>An iteration over a range of keys.</summary>
+    /// <summary>An iteration over the keys from <c>First</c> up to, but not including, <c>End</c>.</summary>
     private sealed record Walk(byte[] First, byte[] End, ReadOnlyMemory<byte> Pattern, string? Type)
     {
         /// <summary>The first key that has not been visited yet.</summary>
@@ -247,9 +258,10 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            if (key.SequenceCompareTo(end) >= 0 || Records.Count == maxRecords)
+            var isPastEnd = key.SequenceCompareTo(end) >= 0;
+            if (isPastEnd || Records.Count == maxRecords)
             {
-                Next = key.SequenceCompareTo(end) >= 0 ? end : key.ToArray();
+                Next = isPastEnd ? end : key.ToArray();
                 return false;
             }
 

@@ -41,7 +41,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     private const double LockWaitMs = 250;
 
     /// <summary>Fewer scripts are not worth an entry of their own, so they wait until the earlier ones are applied.</summary>
-    private const int LeastToContinue = 4;
+    private const int MinScriptsToContinue = 4;
 
     /// <summary>The most concurrent rounds. The limit exists because a paused round holds memory.</summary>
     private const int MaxRounds = 16;
@@ -57,7 +57,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     private readonly OpenRounds _openRounds = new();
     private readonly HashSet<Slot> _demandedSlots = [];
     private SlotQueue? _queueWithManyPages; // The only queue whose round may keep many pages in memory.
-    private Instant _restEnd = Instant.Never;
+    private Instant _pauseEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
     private long _lastMicroseconds;
@@ -74,9 +74,9 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     /// <summary>The memory that the running rounds hold, in bytes.</summary>
     public long RunningBytes => IsRunning ? _running.Sum(static queue => queue.Round!.HeldBytes) : 0;
 
-    public Instant NextRelease => HasScripts && !IsPausedAfterLongTurn && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
+    public Instant NextRelease => HasScripts && !IsPausedAfterLongTurn && _turns.Any(MayRun) ? Now : Instant.Min(_pauseEnd, _lockWaitEnd);
 
-    private bool IsPausedAfterLongTurn => _restEnd != Instant.Never;
+    private bool IsPausedAfterLongTurn => _pauseEnd != Instant.Never;
 
     public Verdict Admit(in PendingWrite write)
     {
@@ -84,6 +84,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         var isScript = command is { Step: null, Redis.Head.HasScripts: true } && Raft.Level >= FormatLevel.Collections;
         if (!isScript && _openRounds.Any)
         {
+            // The open rounds of these slots don't know this write, so they can't be continued.
             Array.ForEach(command.Slots(), slot => _openRounds.Take(slot));
         }
 
@@ -111,7 +112,8 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         else
         {
             var queue = QueueOf(slots[0]);
-            (isScript ? queue.Scripts : queue.Others).Enqueue(held);
+            var writes = isScript ? queue.Scripts : queue.Others;
+            writes.Enqueue(held);
         }
 
         return new Verdict.Wait(held);
@@ -157,7 +159,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     public void Release(ClockReading clock)
     {
         Proposed();
-        _restEnd = Instant.Never;
+        _pauseEnd = Instant.Never;
         if (!HasScripts)
         {
             return;
@@ -167,7 +169,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         var beganMs = engine.ClockMs();
         if (engine.RestsUntilMs > beganMs)
         {
-            _restEnd = Now.PlusMs(engine.RestsUntilMs - beganMs + 1);
+            _pauseEnd = Now.PlusMs(engine.RestsUntilMs - beganMs + 1);
             return;
         }
 
@@ -176,7 +178,8 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         for (var toRun = _turns.Count; toRun > 0 && usedMs < MsPerFlush; toRun--)
         {
             var queue = _turns.Dequeue();
-            if (MayRun(queue) && !Continue(queue, ref usedMs))
+            var hasRoundEnded = MayRun(queue) && !RunRound(queue, ref usedMs);
+            if (hasRoundEnded)
             {
                 EndRound(queue);
             }
@@ -197,7 +200,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         for (var toRun = _turns.Count; toRun > 0; toRun--)
         {
             var queue = _turns.Dequeue();
-            var endsRound = !queue.Scripts.Peek().IsHeld;
+            var endsRound = !queue.Scripts.Peek().IsHeld; // The running script was refused.
             HeldRequests.ForgetRefused(queue.Traced);
             HeldRequests.ForgetRefused(queue.Scripts);
             HeldRequests.ForgetRefused(queue.Others);
@@ -228,10 +231,14 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
                 continue;
             }
 
-            if (path.IsLocked(queue.Slot) && Now < (queue.LockWaitEnd ??= Now.PlusMs(LockWaitMs)))
+            if (path.IsLocked(queue.Slot))
             {
-                _lockWaitEnd = Instant.Min(_lockWaitEnd, queue.LockWaitEnd.Value);
-                continue;
+                queue.LockWaitEnd ??= Now.PlusMs(LockWaitMs);
+                if (Now < queue.LockWaitEnd.Value)
+                {
+                    _lockWaitEnd = Instant.Min(_lockWaitEnd, queue.LockWaitEnd.Value);
+                    continue;
+                }
             }
 
             queue.Awaited = path.HasUnproposed(queue.Slot) ? null : Raft.Log.LastIndex;
@@ -249,19 +256,23 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         return queue;
     }
 
-    // A queue may run if the replica has working memory, its round can begin or is not waiting, and the rounds together are within their
-    // memory limit. Above that limit only one round runs, so that it ends and frees its memory.
-    private bool MayRun(SlotQueue queue) => !claim.Waits
-        && (queue.Round is null ? MayBegin(queue) && _running.Count < MaxRounds && !claim.IsOverdue : !queue.IsWaiting)
-        && (RunningBytes <= MaxRunningBytes || queue == (_queueWithManyPages ?? _running[0]));
+    private bool MayRun(SlotQueue queue) => !claim.Waits && IsReady(queue) && IsWithinMemoryLimit(queue);
+
+    private bool IsReady(SlotQueue queue) =>
+        queue.Round is null ? MayBegin(queue) && _running.Count < MaxRounds && !claim.IsOverdue : !queue.IsWaiting;
+
+    // Above the limit only one round runs, so that it ends and frees its memory.
+    private bool IsWithinMemoryLimit(SlotQueue queue) => RunningBytes <= MaxRunningBytes || queue == (_queueWithManyPages ?? _running[0]);
 
     // A round begins once all earlier writes to the slot are applied. With enough scripts, the slot's open round is continued before that.
-    private bool MayBegin(SlotQueue queue) => !_demandedSlots.Contains(queue.Slot)
-        && (queue.Awaited <= LastApplied
-            || (queue is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _openRounds.Has(queue.Slot)));
+    private bool MayBegin(SlotQueue queue) =>
+        !_demandedSlots.Contains(queue.Slot) && (queue.Awaited <= LastApplied || MayContinueOpenRound(queue));
+
+    private bool MayContinueOpenRound(SlotQueue queue) =>
+        queue.Awaited is not null && queue.Scripts.Count >= MinScriptsToContinue && _openRounds.Has(queue.Slot);
 
     // Begins or continues the queue's round, until it waits or the flush has no time left. False if the round has ended.
-    private bool Continue(SlotQueue queue, ref double usedMs)
+    private bool RunRound(SlotQueue queue, ref double usedMs)
     {
         if (queue.Round is null)
         {
@@ -329,25 +340,35 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     // Runs the queue's scripts one after another, and yields their pauses.
     private IEnumerator<Pause> StepsOf(SlotQueue queue, ScriptRound round)
     {
-        // A script that needs a hold begins the next round. So does one that arrived after this round has counted subscribers: from that
-        // moment, `toRun` counts down the scripts that were already queued. Before, it is null, which means no limit.
-        int? toRun = null;
-        for (; !round.IsOver && toRun != 0 && queue.Scripts.TryPeek(out var next) && next.Script is not { NeedsHold: true }; toRun--)
+        // Once the round has counted subscribers, it takes only the scripts that were queued by then. Later ones need a newer count.
+        int? scriptsLeft = null; // Null means no limit.
+        while (!round.IsOver && scriptsLeft != 0 && queue.Scripts.TryPeek(out var next))
         {
+            if (next.Script is { NeedsHold: true })
+            {
+                yield break; // This script begins the next round, after its hold.
+            }
+
             var isHeld = queue.HeldFor == next && Machine.Guards.Holds.Has(queue.Slot);
             foreach (var pause in round.Run(next.Parsed, isHeld ? Machine.Guards.Holds.TimeOf(queue.Slot) : _stampMs))
             {
-                toRun ??= pause == Pause.ForSubscribers ? queue.Scripts.Count : null;
+                if (pause == Pause.ForSubscribers)
+                {
+                    scriptsLeft ??= queue.Scripts.Count;
+                }
+
                 yield return pause;
             }
 
             if (round.Outdated is { } cause)
             {
-                (next.Script ??= new ScriptRequest(next.Command)).NeedsHold = cause == BusyCause.OverdueScript;
+                next.Script ??= new ScriptRequest(next.Command);
+                next.Script.NeedsHold = cause == BusyCause.OverdueScript;
                 yield break;
             }
 
             queue.Scripts.Dequeue();
+            scriptsLeft--;
             if (round.Refusal is { } refusal)
             {
                 path.Refuse(next, refusal);
@@ -365,7 +386,12 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     }
 
     // Scripts use TIME as a unique name, so those of one millisecond get different microseconds.
-    private long MicrosecondsAt(long nowMs) => _lastMicroseconds = Math.Clamp(_lastMicroseconds + 1, nowMs * 1000, (nowMs * 1000) + 999);
+    private long MicrosecondsAt(long nowMs)
+    {
+        var firstMicrosecond = nowMs * 1000;
+        _lastMicroseconds = Math.Clamp(_lastMicroseconds + 1, firstMicrosecond, firstMicrosecond + 999);
+        return _lastMicroseconds;
+    }
 
     private void EndRound(SlotQueue queue)
     {
@@ -375,7 +401,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
             Fetched();
         }
 
-        // A script that goes into the log ends its hold itself.
+        // A trace in the log ends its slot's hold. If the round has no trace, a hold that ends at time 0 does so instead.
         if (queue.HeldFor is not null && queue.Traced.Count == 0)
         {
             _ = ProposeHold(queue.Slot, untilMs: 0);

@@ -40,20 +40,21 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private const string RecordsTooLarge = "the records of one command exceed the limit of 16 MiB";
 
     /// <summary>The changes of earlier scripts count towards a script's limit, so they may use only 1/n of that limit.</summary>
-    private const int SharedPart = 64;
+    private const int EarlierChangesDivisor = 64;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, SubscriberCount> _subscribers = new(Data.SameBytes.Instance);
     private readonly ChangeSet _changes = new(machine.Store);
+
     // The slot's initial mark, and its mark after each batch. Empty below the format level of guards.
     private readonly HashSet<ulong> _marks = [];
     private ScriptRun? _run;
-    private ScriptTrace? _trace; // of the last script; null if it has not run
+    private ScriptTrace? _lastTrace; // Null if the last script has not finished, or needs no trace.
     private bool _isAborted; // The log will not make all changes of this round, so no later script may build on them.
     private bool _areRecordsTooLarge; // The records of the last command don't fit into memory together.
-    private ulong _batches;
+    private ulong _batchCount;
     private int _loggedBytes;
     private ulong _nextMark; // The mark that the next batch expects.
-    private long _earliestExpiryMs = long.MaxValue; // the first expiry of a record that earlier batches have read or written
+    private long _earliestExpiryMs = long.MaxValue; // The first expiry of a record that earlier batches have read or written.
 
     /// <summary>Identifies the round uniquely within its shard.</summary>
     public (Term Term, ulong Number) Name { get; init; }
@@ -85,7 +86,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>Whether the round takes no more scripts, so that later ones wait for the next round.</summary>
     public bool IsOver =>
         _isAborted || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
-        || ScriptHost.MemoryOf(_changes) > Limits.BatchBytes / SharedPart;
+        || ScriptHost.MemoryOf(_changes) > Limits.BatchBytes / EarlierChangesDivisor;
 
     /// <summary>What goes into the log for the last batch.</summary>
     public Command Result { get; private set; }
@@ -106,7 +107,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     {
         _subscribers.Clear();
 
-        // The store may drop the pages of a changed record once that has expired.
+        // Once a changed record expires, the store may drop its pages. So the round must give up at the first such expiry (0 means none).
         var expiries = _changes.All.Where(static change => !Data.HiddenRange.Contains(change.Key.Span))
             .Select(static change => change.Record?.ExpiresAtMs ?? 0);
         _earliestExpiryMs = expiries.Where(static expiryMs => expiryMs != 0).Append(_earliestExpiryMs).Min();
@@ -126,7 +127,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break; // Applying the entry yields the refusal or the stored result.
         }
 
-        if (_batches == 0 && machine.Level >= FormatLevel.ScriptGuards)
+        _batchCount++;
+        if (_batchCount == 1 && machine.Level >= FormatLevel.ScriptGuards)
         {
             _nextMark = machine.Guards.MarkOf(slot);
             _marks.Add(_nextMark);
@@ -142,14 +144,17 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             Level = machine.Level,
             Limits = Limits,
             CountsGrowth = Shortage is null ? null : Shortage.Covers,
-            Version = new Version(0, 0, ulong.MaxValue, ++_batches),
+            Version = new Version(0, 0, ulong.MaxValue, _batchCount), // A placeholder that no stored record has.
         };
 
-        // The store may change during any pause, and its pages may then no longer match the collection roots in the change set.
+        // The store may change during any pause, and its pages may then no longer match the collections that the round has changed. So
+        // before each step the round checks that it can go on.
         using var steps = RunCommands(batch, records).GetEnumerator();
-        while ((Outdated = CauseToGiveUp(records)) is null && steps.MoveNext())
+        Outdated = CauseToGiveUp(records);
+        while (Outdated is null && steps.MoveNext())
         {
             yield return steps.Current;
+            Outdated = CauseToGiveUp(records);
         }
 
         if (Outdated is not null)
@@ -166,7 +171,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         _run = null;
     }
 
-    // The guard would fail for this cause, so there is no need to go on.
+    // Why the batch's guard would fail when the batch is applied, so that running it further is pointless. Null if it may still pass.
     private BusyCause? CauseToGiveUp(Workspace records)
     {
         if (!HasGuards)
@@ -200,8 +205,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
 
             records.BeginCommand(i);
-            var others = bytes - call.Arguments.Sum(static argument => argument.Length);
-            foreach (var pause in call.Command.IsScript ? RunScript(call, batch.Head, records, others) : RunCommand(call, records))
+            var otherBytes = bytes - call.Arguments.Sum(static argument => argument.Length);
+            var pauses = call.Command.IsScript ? RunScript(call, batch.Head, records, otherBytes) : RunCommand(call, records);
+            foreach (var pause in pauses)
             {
                 yield return pause;
             }
@@ -218,10 +224,10 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                 yield break;
             }
 
-            if (call.Command.IsScript && _trace is not null)
+            if (call.Command.IsScript && _lastTrace is not null)
             {
-                loggedCommands[i] = _trace.ToCommand();
-                bytes = others + ScriptTrace.FrameBytes + _trace.Reply.Length + _trace.Calls.Length;
+                loggedCommands[i] = _lastTrace.ToCommand();
+                bytes = otherBytes + ScriptTrace.FrameBytes + _lastTrace.Reply.Length + _lastTrace.Calls.Length;
             }
         }
 
@@ -246,11 +252,16 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         var guard = new ScriptGuard(_nextMark, next.Value, records.DueMs);
         _nextMark = machine.Guards.MarkAfter(records.Slot, guard.Next);
         _marks.Add(_nextMark);
-        _earliestExpiryMs = records.DueMs == 0 ? _earliestExpiryMs : Math.Min(_earliestExpiryMs, records.DueMs);
+        if (records.DueMs != 0)
+        {
+            _earliestExpiryMs = Math.Min(_earliestExpiryMs, records.DueMs);
+        }
+
         return guard;
     }
 
-    // If a write meets a limit here, replicas may yet run it. So no later script of the batch runs.
+    // Runs a command that is not a script, so that later scripts see its changes. Reads are skipped. A write that meets a limit here may
+    // still succeed at the replicas. The round's changes would then be incomplete, so the round is aborted.
     private IEnumerable<Pause> RunCommand(ScriptCall call, Workspace records)
     {
         if (call.Command.IsWrite)
@@ -275,15 +286,19 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private IEnumerable<Pause> RunScript(ScriptCall call, BatchHead head, Workspace records, int otherBytes)
     {
-        var (engine, arguments, error) = (options.Scripts, call.Arguments, "");
+        const int FirstKeyAt = 3; // EVAL script numkeys key...
+        var engine = options.Scripts;
+        var arguments = call.Arguments;
+        var error = "";
         var script = call.Command.Name.StartsWith("evalsha", StringComparison.Ordinal)
             ? engine.Find(Encoding.Latin1.GetString(arguments[1].Span).ToLowerInvariant())
             : Compile(arguments[1].Span, out error);
         if (script is null)
         {
-            // If the script is only unknown, the client's node sends it again with its text.
-            _isAborted = error.Length == 0;
-            _trace = _isAborted ? null : new(records.NowMs, IsStopped: false, 0, ScriptRun.ErrorOf(error), default);
+            // A compile error is the script's reply. Without one the hash is unknown, and the client's node resends the script as text.
+            var isUnknown = error.Length == 0;
+            _isAborted = isUnknown;
+            _lastTrace = isUnknown ? null : new(records.NowMs, IsStopped: false, 0, ScriptRun.ErrorOf(error), default);
             yield break;
         }
 
@@ -298,32 +313,45 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             OtherLoggedBytes = ErrorBytes + otherBytes,
             Listing = HasGuards ? new ScriptListing(machine, _changes, records, Cursors) : null,
         };
-        var run = _run = new ScriptRun(engine, script, host, arguments.AsMemory(3), call.Command.KeysAmong(arguments).Count)
+        var run = new ScriptRun(engine, script, host, arguments.AsMemory(FirstKeyAt), call.Command.KeysAmong(arguments).Count)
         {
             IsResp2 = head.IsResp2,
-            Seed = new SplitMix64((ulong)host.NowMicroseconds + ((ulong)records.Slot.Value << 50)).Next(),
+            Seed = RandomSeedOf(host.NowMicroseconds, records.Slot),
         };
 
-        // Continue sets _run to null when the script has ended.
-        for (var beforeMs = UsedMs; _run is not null;)
+        _run = run;
+        var beforeMs = UsedMs;
+        while (_run is not null) // RunOneTurn clears it when the script has ended.
         {
-            var state = Continue(run, host, records.NowMs);
+            var state = RunOneTurn(run, host, records.NowMs);
             UsedMs = beforeMs + run.UsedMs;
-
-            // A script that does not wait only lets others run. One that waits does so for its command's own reason, or else for records.
-            var pauses = state != ScriptState.Waiting ? [Pause.ForOthers] : host.Pause is { } own ? [own] : Fetch(records);
-            foreach (var pause in pauses)
+            foreach (var pause in PausesAfterTurn(state, host, records))
             {
                 yield return pause;
             }
         }
 
         Refusal = host.Growth?.Refusal;
-        _isAborted = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
-        if (_trace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
+        _isAborted = _lastTrace!.IsStopped || _lastTrace.Reply.Length > head.ReplyBytes;
+        if (_lastTrace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
         {
-            _trace = null; // The client's node resends the script with a larger reply limit. Until then the log needs no trace.
+            _lastTrace = null; // The client's node resends the script with a larger reply limit. Until then the log needs no trace.
         }
+    }
+
+    // The slot goes into the upper bits, so that scripts of different slots draw different numbers at the same time.
+    private static ulong RandomSeedOf(long nowMicroseconds, Slot slot) =>
+        new SplitMix64((ulong)nowMicroseconds + ((ulong)slot.Value << 50)).Next();
+
+    private IEnumerable<Pause> PausesAfterTurn(ScriptState state, ScriptHost host, Workspace records)
+    {
+        if (state != ScriptState.Waiting)
+        {
+            return [Pause.ForOthers];
+        }
+
+        // A command that can pause midway says why it waits. Any other command waits for records from the disk.
+        return host.Pause is { } pauseOfCommand ? [pauseOfCommand] : Fetch(records);
     }
 
     // The scripts of a round share the count of a channel.
@@ -346,19 +374,24 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         return script;
     }
 
-    // Runs the script for one turn. If it has finished or exceeded a limit, this sets _trace and clears _run.
-    private ScriptState Continue(ScriptRun run, ScriptHost host, long nowMs)
+    // Runs the script for one turn. If it has finished or exceeded a limit, this sets _lastTrace and clears _run.
+    private ScriptState RunOneTurn(ScriptRun run, ScriptHost host, long nowMs)
     {
         var state = _areRecordsTooLarge ? ScriptState.Stopped : run.Continue();
-        _trace = state == ScriptState.Done ? host.End(run.Reply.Span) : null;
-        if ((_areRecordsTooLarge ? RecordsTooLarge : host.Exceeded) is { } limit)
+        _lastTrace = state == ScriptState.Done ? host.End(run.Reply.Span) : null;
+        var exceededLimit = _areRecordsTooLarge ? RecordsTooLarge : host.Exceeded;
+        if (exceededLimit is not null)
         {
-            run.Stop(limit);
+            run.Stop(exceededLimit);
             state = ScriptState.Stopped;
         }
 
-        _trace = state == ScriptState.Stopped ? new(nowMs, IsStopped: true, 0, run.Reply, default) : _trace;
-        _run = _trace is null ? run : null;
+        if (state == ScriptState.Stopped)
+        {
+            _lastTrace = new(nowMs, IsStopped: true, 0, run.Reply, default);
+        }
+
+        _run = _lastTrace is null ? run : null;
         return state;
     }
 
@@ -366,18 +399,33 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     // it fetches them. It pauses at least once, since a command may also wait for a key range.
     private IEnumerable<Pause> Fetch(Workspace records)
     {
-        var (named, mustPause) = (new NamedRecords(records.Named.Count > 2 ? records.Named : []), true);
-        for (; !named.TryMeasure(machine.Store, DataRun.MaxBytes); mustPause = false)
+        // Up to two records always fit, so they need not be measured.
+        var named = new NamedRecords(records.Named.Count > 2 ? records.Named : []);
+        var hasPaused = false;
+        while (!named.TryMeasure(machine.Store, DataRun.MaxBytes))
         {
             yield return Pause.ForRecords;
+            hasPaused = true;
         }
 
         _areRecordsTooLarge = named.Bytes > DataRun.MaxBytes;
+        if (_areRecordsTooLarge)
+        {
+            yield break;
+        }
+
         var needsMuch = records.NeedsMuch || named.Bytes > DataRun.MuchBytes;
-        for (; !_areRecordsTooLarge && ((needsMuch && !MayNeedMuch()) || !machine.Store.Fetch(records.Lacking) || mustPause);
-            mustPause = false)
+        while (!TryFetchLacking(records, needsMuch) || !hasPaused)
         {
             yield return Pause.ForRecords;
+            hasPaused = true;
         }
+    }
+
+    // A command that needs much memory fetches nothing until its round is allowed to use that much.
+    private bool TryFetchLacking(Workspace records, bool needsMuch)
+    {
+        var mayFetch = !needsMuch || MayNeedMuch();
+        return mayFetch && machine.Store.Fetch(records.Lacking);
     }
 }

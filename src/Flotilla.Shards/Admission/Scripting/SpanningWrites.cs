@@ -18,9 +18,10 @@ internal sealed class SpanningWrites
 {
     private readonly List<Step> _steps = [];
 
-    public void Add(HeldWrite write, Slot[] slots, IEnumerable<Slot> queued) => _steps.Add(new Step(write, slots, [.. queued]));
+    public void Add(HeldWrite write, Slot[] slots, IEnumerable<Slot> slotsWithQueues) =>
+        _steps.Add(new Step(write, slots, [.. slotsWithQueues]));
 
-    /// <summary>Whether the next round of a slot must wait for a step.</summary>
+    /// <summary>Whether the next round of a slot must wait for a step: one that writes to the slot, and awaits only other slots.</summary>
     public bool HoldsUp(Slot slot)
     {
         foreach (var step in _steps)
@@ -49,5 +50,6 @@ internal sealed class SpanningWrites
 
     public void ForgetRefused() => _steps.RemoveAll(static step => !step.Write.IsHeld);
 
+    /// <summary>A waiting step, with all its slots, and those slots whose present round must end before it passes.</summary>
     private sealed record Step(HeldWrite Write, Slot[] Slots, HashSet<Slot> AwaitedRounds);
 }

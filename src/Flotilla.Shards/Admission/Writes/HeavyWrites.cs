@@ -29,8 +29,14 @@ namespace Flotilla.Shards.Admission.Writes;
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
 {
+    // A flush is one pass of the replica over its inputs. A round is full when applying it would take this many flushes.
     private const int FlushesPerRound = 32;
+
+    // A write is heavy if this many such writes would use up the work of one flush.
     private const int HeavyPerFlush = 16;
+
+    // The number of arguments that is assumed for a command when only the size of its records is known.
+    private const int TypicalArguments = 6;
 
     private readonly Queue<Waiter> _queue = new();
     private readonly Dictionary<Slot, int> _waitingBySlot = [];
@@ -47,14 +53,16 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
 
     public WaitReason WaitsFor => WaitReason.Heavy;
 
-    public Instant NextRelease =>
-        _queue.Count > 0 && !_awaitsRecords && (_roundWork < MaxRoundWork || _roundEnd <= LastApplied) ? Now : Instant.Never;
+    public Instant NextRelease => _queue.Count > 0 && !_awaitsRecords && HasRoundSpace ? Now : Instant.Never;
 
     /// <summary>The limits for entries that follow from <see cref="LimitBatches"/>.</summary>
     public EntryLimits Limits { get; private set; } = context.Options.Limits.For(long.MaxValue, replicas: 1);
 
     /// <summary>The most bytes of a Redis batch in the log.</summary>
     public int MaxLoggedBytes => Raft.Level >= FormatLevel.LargeBatches ? LargeBatch.MaxBytesFor(_maxBatchBytes) : RedisBatch.MaxBytes;
+
+    // Whether the present round takes another write, or is applied, so that the next round can begin.
+    private bool HasRoundSpace => _roundWork < MaxRoundWork || _roundEnd <= LastApplied;
 
     private long MaxRoundWork => (long)FlushesPerRound * Options.ApplyBytesPerFlush;
 
@@ -82,26 +90,34 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
-        if (command.Redis is { IsLarge: true } && command.Command.Value.Length > LargeBatch.MaxBytesFor(_maxBatchBytes))
+        if (command.Redis is { IsLarge: true })
         {
-            return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(LargeBatch.MaxBytesFor(_maxBatchBytes))));
+            var maxBytes = LargeBatch.MaxBytesFor(_maxBatchBytes);
+            if (command.Command.Value.Length > maxBytes)
+            {
+                return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(maxBytes)));
+            }
         }
 
         var work = WorkOf(in command);
         var mayBeTruncated = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
             && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
         var watchesMissing = command.Redis is { Watched.Count: > 0 } && WatchedMissingKeysOf(command.Redis).Any();
-        var isHeavy = work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork);
 
-        // A write passes at once if it is light, and none of the rules above applies to it.
-        if (!mayBeTruncated && !watchesMissing && !isHeavy
-            && IsKnownToFit(in command) && !EndsEntry(in command) && !MustQueueBehindOthers(in command))
+        // Once the light writes that are not proposed yet add up to a whole round, any further work counts as heavy.
+        var isHeavy = work >= HeavyWork || (work > 0 && _lightWork >= MaxRoundWork);
+        var mustBeginRound = mayBeTruncated || watchesMissing; // Rules 3 and 4.
+        var mustWait = isHeavy || mustBeginRound
+            || !IsKnownToFit(in command) // Rule 5.
+            || EndsEntry(in command) // Rule 6.
+            || MustQueueBehindOthers(in command); // Rule 1.
+        if (!mustWait)
         {
             _lightWork += work;
             return Verdict.Pass;
         }
 
-        // The other half stays free for other requests.
+        // This queue may take only half of the replica's limit on waiting requests, so that other requests still get in.
         if (_queue.Count > Options.MaxWaiting / 2)
         {
             return Verdict.QueueFull;
@@ -130,7 +146,9 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             LeaveSlots(_queue.Dequeue());
 
             // Each write counts as heavy at least, and with the larger of its estimated work and the work of reading its records.
-            _roundWork += Math.Max(HeavyWork, Math.Max(WorkOf(next.Parsed), Work.OfRecords(next.NamedBytes, arguments: 6)));
+            var estimatedWork = WorkOf(next.Parsed);
+            var readingWork = Work.OfRecords(next.NamedBytes, TypicalArguments);
+            _roundWork += Math.Max(HeavyWork, Math.Max(estimatedWork, readingWork));
             if (RefusalOf(next) is { } refusal)
             {
                 path.Refuse(next, refusal);
@@ -172,7 +190,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     }
 
     private static IEnumerable<(ReadOnlyMemory<byte> Key, Data.Version Moment)> WatchedMissingKeysOf(DecodedBatch batch) =>
-        batch.Watched.Where(one => MissingKeys.IsMoment(batch.Head, one.Version));
+        batch.Watched.Where(watched => MissingKeys.IsMoment(batch.Head, watched.Version));
 
     // False if the first write must wait longer: for records from the disk, or for the end of the round.
     private bool TryPrepare(Waiter first)
@@ -195,7 +213,9 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             return false;
         }
 
-        _awaitsRecords = first.WatchesMissing && first.NamedBytes <= MaxNamedBytes && !TryCheckMissingKeys(first);
+        // A write whose records are too large will be refused, so its watched keys need no check.
+        var mustCheckMissingKeys = first.WatchesMissing && first.NamedBytes <= MaxNamedBytes;
+        _awaitsRecords = mustCheckMissingKeys && !TryCheckMissingKeys(first);
         return !_awaitsRecords;
     }
 
@@ -204,12 +224,12 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     private bool TryCheckMissingKeys(Waiter waiter)
     {
         var missing = WatchedMissingKeysOf(waiter.Parsed.Redis!);
-        if (!Machine.Store.Fetch(missing.Select(static one => one.Key)))
+        if (!Machine.Store.Fetch(missing.Select(static watched => watched.Key)))
         {
             return false;
         }
 
-        if (missing.Any(one => Machine.MissingKeys.MayBeWritten(Machine, one.Key, one.Moment)))
+        if (missing.Any(watched => Machine.MissingKeys.MayBeWritten(Machine, watched.Key, watched.Moment)))
         {
             var command = waiter.Command;
             waiter.Parsed = ParsedCommand.Of(command with { Value = RedisBatchCodec.MarkAborted(command.Value.Span) });
@@ -231,9 +251,9 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
 
         // The records of a slot that is still arriving may be incomplete.
-        if (Machine.SlotRefusal(waiter.Slots[0], stale: false) is { } away)
+        if (Machine.SlotRefusal(waiter.Slots[0], stale: false) is { } slotRefusal)
         {
-            return away;
+            return slotRefusal;
         }
 
         // A batch that has run only gets its stored result.
@@ -258,8 +278,15 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     private bool EndsEntry(in ParsedCommand command) =>
         command.Redis is { } batch && Raft.Level < FormatLevel.EntryLimits && RedisBatchCost.Copies(batch);
 
-    private bool IsKnownToFit(in ParsedCommand command) =>
-        RecordsToMeasure(in command) is not { } named || (named.TryMeasure(Machine.Store, MaxNamedBytes) && named.Bytes <= MaxNamedBytes);
+    private bool IsKnownToFit(in ParsedCommand command)
+    {
+        if (RecordsToMeasure(in command) is not { } named)
+        {
+            return true;
+        }
+
+        return named.TryMeasure(Machine.Store, MaxNamedBytes) && named.Bytes <= MaxNamedBytes;
+    }
 
     // Null if the sizes of its records do not matter.
     private NamedRecords? RecordsToMeasure(in ParsedCommand command)
@@ -294,6 +321,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
 
         public bool BeginsRound { get; set; }
 
+        /// <summary>The records whose keys the write names; null if their sizes have not mattered so far.</summary>
         public NamedRecords? Named { get; set; }
 
         public long NamedBytes => Named?.Bytes ?? 0;

@@ -80,7 +80,8 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     {
         var command = write.Parsed;
         var locksNothing = command.Step is null or { Kind: StepKind.Decide };
-        if ((IsIdle && locksNothing) || !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall)
+        var needsNoKeys = !command.Command.NamesKey || command.Step?.Kind == StepKind.Recall; // A Recall only looks up a stored result.
+        if (needsNoKeys || (IsIdle && locksNothing))
         {
             return Verdict.Pass;
         }
@@ -96,9 +97,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     }
 
     /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
-    public bool Holds(Slot slot) => !IsIdle
-        && Table.Parts.Where(part => !_finishingAttempts.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys)
-            .Concat(_keysBeingLocked.Keys).Concat(_reservations.Keys).Concat(_keysOfWaiters).Any(key => Slot.Of(key.Span) == slot);
+    public bool Holds(Slot slot) => !IsIdle && KeysInUse().Any(key => Slot.Of(key.Span) == slot);
 
     /// <summary>Whether a step has reserved its keys. Others wait for it, so it must not wait for them.</summary>
     public bool HasReserved(TransactionStep? step) => step is { MakesPart: false } && _reservations.HasAttempt(step.Attempt.Id);
@@ -106,7 +105,8 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     /// <summary>Notes that a Finish is being proposed, so the keys of its attempts count as free.</summary>
     public void NoteFinish(RequestId id, Settlement.Finish finish)
     {
-        _attemptsByFinish[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
+        var attemptIds = finish.Attempts.Select(static attempt => attempt.Id);
+        _attemptsByFinish[id] = [.. attemptIds.Where(attemptId => Table.PartOf(attemptId) is not null)];
         _finishingAttempts.UnionWith(_attemptsByFinish[id]);
         _isWoken = true;
         foreach (var (attempt, _) in finish.Attempts)
@@ -170,43 +170,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         _isWoken = false;
         foreach (var waiter in TakeQueue())
         {
-            if (waiter.Step is { Kind: not StepKind.Decide } late && _abandoned.Contains(late.Attempt.Id))
-            {
-                path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
-                continue;
-            }
-
-            var obstacle = ObstacleOf(waiter);
-            if (waiter.Step is { Kind: StepKind.Reserve } reserve)
-            {
-                Reserve(waiter, reserve.Attempt, obstacle);
-                continue;
-            }
-
-            waiter.HasLackedSpace |= LacksSpace(waiter);
-
-            // A step conflicts if new parts are refused, if it must not wait for an older obstacle (rule 3), or if its attempt already has
-            // a part here.
-            var getsConflict = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
-                || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
-
-            // A conflict is the final result of a write in its session. So if an earlier attempt may have run, only the log may report one.
-            var isRetry = waiter.Command.WriteIdentity is WriteIdentity.InSession { IsRetry: true };
-            var passes = getsConflict ? isRetry : obstacle == Obstacle.None;
-            if (passes)
-            {
-                Claim(waiter);
-                path.Pass(this, waiter);
-            }
-            else if (getsConflict)
-            {
-                CountRefusal(waiter);
-                path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
-            }
-            else
-            {
-                Insert(_queue.Count, waiter);
-            }
+            PassRefuseOrRequeue(waiter);
         }
 
         _abandoned.Clear();
@@ -218,7 +182,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         {
             if (waiter.IsHeld)
             {
-                Insert(_queue.Count, waiter);
+                InsertAt(_queue.Count, waiter);
             }
             else
             {
@@ -228,11 +192,54 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
     }
 
+    private void PassRefuseOrRequeue(Waiter waiter)
+    {
+        if (waiter.Step is { Kind: not StepKind.Decide } step && _abandoned.Contains(step.Attempt.Id))
+        {
+            path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
+            return;
+        }
+
+        var obstacle = ObstacleOf(waiter);
+        if (waiter.Step is { Kind: StepKind.Reserve } reserve)
+        {
+            Reserve(waiter, reserve.Attempt, obstacle);
+            return;
+        }
+
+        waiter.HasLackedSpace |= LacksSpace(waiter);
+        var getsConflict = GetsConflict(waiter, obstacle);
+
+        // A conflict is the final result of a write in its session. So if an earlier attempt may have run, only the log may report one.
+        var isRetry = waiter.Command.WriteIdentity is WriteIdentity.InSession { IsRetry: true };
+        if (getsConflict && !isRetry)
+        {
+            CountRefusal(waiter);
+            path.Refuse(waiter, CommandResult.Of(new Reason.Conflict()));
+        }
+        else if (getsConflict || obstacle == Obstacle.None)
+        {
+            NotePassed(waiter);
+            path.Pass(this, waiter);
+        }
+        else
+        {
+            InsertAt(_queue.Count, waiter);
+        }
+    }
+
+    private bool GetsConflict(Waiter waiter, Obstacle obstacle)
+    {
+        var mustNotWait = obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true }; // Rule 3.
+        var hasPartAlready = waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null;
+        return IsNewPartRefused(waiter) || mustNotWait || hasPartAlready;
+    }
+
     private Verdict Admit(Waiter waiter)
     {
-        if (waiter.Step?.Kind != StepKind.Reserve && !IsDrained(waiter) && ObstacleOf(waiter) == Obstacle.None)
+        if (waiter.Step?.Kind != StepKind.Reserve && !IsNewPartRefused(waiter) && ObstacleOf(waiter) == Obstacle.None)
         {
-            Claim(waiter);
+            NotePassed(waiter);
             return Verdict.Pass;
         }
 
@@ -242,7 +249,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
 
         // The queue is ordered by age, oldest first.
-        Insert(_queue.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
+        InsertAt(_queue.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
         _isWoken = true;
         return new Verdict.Wait(waiter);
     }
@@ -256,11 +263,11 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
         else
         {
-            Insert(_queue.Count, waiter);
+            InsertAt(_queue.Count, waiter);
         }
     }
 
-    private void Insert(int place, Waiter waiter)
+    private void InsertAt(int place, Waiter waiter)
     {
         _queue.Insert(place, waiter);
 
@@ -271,6 +278,12 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
     }
 
+    private IEnumerable<ReadOnlyMemory<byte>> KeysInUse()
+    {
+        var locked = Table.Parts.Where(part => !_finishingAttempts.Contains(part.Attempt.Id)).SelectMany(static part => part.Keys);
+        return locked.Concat(_keysBeingLocked.Keys).Concat(_reservations.Keys).Concat(_keysOfWaiters);
+    }
+
     private Waiter[] TakeQueue()
     {
         var waiters = _queue.ToArray();
@@ -279,12 +292,19 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         return waiters;
     }
 
-    private void CountRefusal(Waiter waiter) => Conflicts += Leads && waiter.Step is not null && !IsDrained(waiter) ? 1 : 0;
+    private void CountRefusal(Waiter waiter)
+    {
+        if (Leads && waiter.Step is not null && !IsNewPartRefused(waiter))
+        {
+            Conflicts++;
+        }
+    }
 
     // Whether the step would make a part while new parts are refused: for a backup, or in slots that are being drained.
-    private bool IsDrained(Waiter waiter) =>
-        waiter.Step is { MakesPart: true } && (HeldUntil != default
-            || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
+    private bool IsNewPartRefused(Waiter waiter) => waiter.Step is { MakesPart: true } && (HeldUntil != default || IsDraining(waiter));
+
+    private bool IsDraining(Waiter waiter) =>
+        !_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)));
 
     // Whether a new part must wait for capacity: the table is full, or another step that has waited for capacity is under way (rule 4).
     private bool LacksSpace(Waiter waiter) => waiter.Step is { MakesPart: true }
@@ -305,10 +325,9 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         var obstacle = Obstacle.None;
         foreach (var key in waiter.Locks)
         {
-            // The key's holder is a Prepare that has passed, or else an applied part whose Finish has not passed yet.
-            var holder = _keysBeingLocked.GetValueOrDefault(key)
-                ?? (Table.HolderOf(key)?.Attempt is { } attempt && !_finishingAttempts.Contains(attempt.Id) ? attempt : null);
-            if (_keysOfWaiters.Contains(key) || (waiter.Step is { } step && holder?.Rank.CompareTo(step.Attempt.Rank) <= 0))
+            var holder = HolderOf(key);
+            var isHolderOlder = waiter.Step is { } step && holder is not null && holder.Rank.CompareTo(step.Attempt.Rank) <= 0;
+            if (isHolderOlder || _keysOfWaiters.Contains(key))
             {
                 return Obstacle.Older;
             }
@@ -322,8 +341,19 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         return obstacle;
     }
 
+    // A key's holder is a Prepare that has passed, or else an applied part whose Finish has not passed yet.
+    private TransactionAttempt? HolderOf(ReadOnlyMemory<byte> key)
+    {
+        if (_keysBeingLocked.TryGetValue(key, out var preparing))
+        {
+            return preparing;
+        }
+
+        return Table.HolderOf(key)?.Attempt is { } prepared && !_finishingAttempts.Contains(prepared.Id) ? prepared : null;
+    }
+
     // Notes that a write passes. The keys of a new part count as locked from now on, and a Decide uses up its reservation.
-    private void Claim(Waiter waiter)
+    private void NotePassed(Waiter waiter)
     {
         if (waiter.Step is { MakesPart: true, Attempt: var attempt })
         {

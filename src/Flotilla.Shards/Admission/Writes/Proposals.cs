@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
 /// The writes that have passed the <see cref="WritePath"/>. They are gathered, then proposed many to an entry, then wait for
-/// that entry. Every write is answered exactly once, even if the leader steps down (hazard 7: waiters that never complete). The answer is
+/// that entry. Every write is answered exactly once, even if the leader steps down, so that no client waits for ever. The answer is
 /// definite unless the write's deadline has passed.
 /// </summary>
 /// <remarks>
@@ -35,14 +35,17 @@ internal sealed class Proposals(ReplicaOptions options)
     // Limits the decoded batch, which every replica keeps for reuse.
     private const int MaxCommandsPerEntry = 4096;
 
-    private readonly List<Command> _commands = []; // gathered; parallel to _gathered
+    private const int MaxPooledEntries = 64;
+
+    // The writes that are not proposed yet. Both lists have the same order, with one element for each write.
+    private readonly List<Command> _commands = [];
     private readonly List<Waiter> _gathered = [];
-    private readonly Queue<ProposedEntry> _proposed = new(); // by term, then index, as proposed
+    private readonly Queue<ProposedEntry> _proposed = new(); // Entries that are not applied yet, ordered by term and then by index.
     private readonly Stack<ProposedEntry> _pool = new();
-    private readonly Queue<ProposedEntry> _held = new(); // applied, with results; by index
+    private readonly Queue<ProposedEntry> _held = new(); // Applied entries whose results wait for the in-sync members, ordered by index.
     private bool _endsEntry;
     private long _gatheredBytes;
-    private int _unansweredInLog; // waiters in _proposed and _held without an answer
+    private int _unansweredInLog; // The waiters in _proposed and _held that have no answer yet.
 
     /// <summary>Writes without an answer.</summary>
     public int Count => _gathered.Count + _unansweredInLog + Postponed.Count;
@@ -115,10 +118,10 @@ internal sealed class Proposals(ReplicaOptions options)
     public LogIndex Propose(Raft.Raft raft, long stampMs, Instant now, ReplicaOutput output)
     {
         Refusal = null;
-        var last = LogIndex.Zero;
+        var lastAccepted = LogIndex.Zero;
         if (_gathered.Count == 0)
         {
-            return last;
+            return lastAccepted;
         }
 
         if (now >= EarliestDeadline)
@@ -126,16 +129,9 @@ internal sealed class Proposals(ReplicaOptions options)
             RefuseLate(now, output);
         }
 
-        if (raft.Role == Role.Leader && (HeldBy is not null || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
+        if (raft.Role == Role.Leader && MustKeepGathering(raft))
         {
-            return last; // The disk could not start on this entry yet. Until it can, new writes are gathered into one entry.
-        }
-
-        // While applying lags, commands whose work is hard to estimate wait, and all other gathered writes with them (see IsBehind).
-        if (raft.Role == Role.Leader && IsBehind
-            && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire or CommandKind.Transact))
-        {
-            return last;
+            return lastAccepted;
         }
 
         // Don't encode what this replica can't propose.
@@ -150,14 +146,14 @@ internal sealed class Proposals(ReplicaOptions options)
             if (outcome == ProposeOutcome.Accepted)
             {
                 AddProposedEntry(index, raft.Term, waiters[..count], commands[..count], payload);
-                last = index;
+                lastAccepted = index;
                 commands = commands[count..];
                 waiters = waiters[count..];
             }
         }
 
-        // These writes are certainly not in the log. All writes after a refused entry are refused too, so that a
-        // refusal of the first of two writes can't swap them.
+        // The remaining writes are certainly not in the log. All writes after a refused entry are refused too. Otherwise a later write
+        // could be executed before the retry of an earlier one.
         var refusal = outcome switch
         {
             ProposeOutcome.Overloaded => CommandResult.Of(BusyCause.Queue),
@@ -173,7 +169,7 @@ internal sealed class Proposals(ReplicaOptions options)
         _commands.Clear();
         _gathered.Clear();
         _gatheredBytes = 0;
-        return last;
+        return lastAccepted;
     }
 
     /// <summary>
@@ -182,9 +178,9 @@ internal sealed class Proposals(ReplicaOptions options)
     /// </summary>
     public bool Applying(LogIndex index, Term term, ReplicaOutput output)
     {
-        // The head is enough. An entry that is applied as proposed is the head here, since all entries before it have a
-        // lower term, or the same term and a lower index. An entry behind an undecided head is answered a little later,
-        // by an entry of a higher term or at its deadline.
+        // Only the head of the queue must be examined. If the entry being applied is one of ours, it becomes the head in this loop,
+        // since all entries before it have a lower term or a lower index. A lost entry behind a head that is still undecided is answered
+        // a little later, when an entry of a higher term is applied, or at its deadline.
         while (_proposed.TryPeek(out var head) && head.Term <= term)
         {
             if (head.Index < index)
@@ -278,12 +274,25 @@ internal sealed class Proposals(ReplicaOptions options)
         Expire(_held, now, output);
     }
 
+    private bool MustKeepGathering(Raft.Raft raft)
+    {
+        // While the disk is busy, it could not start on a new entry anyway. So new writes are gathered until they fill an entry.
+        var waitsForDisk = raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes;
+        if (HeldBy is not null || waitsForDisk)
+        {
+            return true;
+        }
+
+        // While applying lags, commands whose work is hard to estimate wait, and all other gathered writes with them (see IsBehind).
+        return IsBehind
+            && _commands.Exists(static command => command.Kind is CommandKind.RedisBatch or CommandKind.Expire or CommandKind.Transact);
+    }
+
     private void RefuseLate(Instant now, ReplicaOutput output)
     {
-        var refusal = HeldBy is { } cause ? CommandResult.Of(cause)
-            : IsBehind ? CommandResult.Of(BusyCause.LargeWrites)
-            : CommandResult.Of(ResultCode.NoQuorum);
-        Refuse((_, end) => end <= now ? refusal : null, output);
+        var cause = HeldBy ?? (IsBehind ? BusyCause.LargeWrites : null);
+        var refusal = cause is null ? CommandResult.Of(ResultCode.NoQuorum) : CommandResult.Of(cause.Value);
+        Refuse((_, deadline) => deadline <= now ? refusal : null, output);
     }
 
     private void Expire(Queue<ProposedEntry> entries, Instant now, ReplicaOutput output)
@@ -336,7 +345,9 @@ internal sealed class Proposals(ReplicaOptions options)
             }
 
             _unansweredInLog--;
-            var (id, deadline, _, _, _, script) = waiters[i];
+            var id = waiters[i].Id;
+            var deadline = waiters[i].Deadline;
+            var script = waiters[i].Script;
 
             // Two results are not final: a postponed write is admitted again as it is, and a script whose guard has failed runs again.
             var cause = (results[i].Reason as Reason.Busy)?.Cause;
@@ -430,7 +441,7 @@ internal sealed class Proposals(ReplicaOptions options)
         entry.Waiters.Clear();
         entry.Results.Clear();
         entry.Payload = [];
-        if (_pool.Count < 64)
+        if (_pool.Count < MaxPooledEntries)
         {
             _pool.Push(entry);
         }

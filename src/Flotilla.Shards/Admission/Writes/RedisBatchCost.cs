@@ -19,10 +19,10 @@ internal static class RedisBatchCost
     private const int HashHeadBytes = 24;
     private const int IntegerBytes = 20;
     private const int FractionBytes = 400;
-    private const int BytesPerWork = 2; // of a collection that is read and written again
+    private const int BytesPerWork = 2; // So many bytes of a collection that is read and written again make one unit of work.
 
     /// <summary>Whether a command of a batch may copy a whole collection.</summary>
-    public static bool Copies(DecodedBatch batch) => batch.Expanded.Any(static one => one.Command.Copies);
+    public static bool Copies(DecodedBatch batch) => batch.Expanded.Any(static call => call.Command.Copies);
 
     /// <summary>Estimates the <see cref="Work"/> of a batch, in addition to its bytes in the log.</summary>
     public static long WorkOf(DecodedBatch batch, IRecordView records)
@@ -36,13 +36,17 @@ internal static class RedisBatchCost
             var keys = command.KeysAmong(arguments);
             for (var at = 1; at < arguments.Length; at++)
             {
-                var bytes = keys.Contains(at)
-                    ? BytesOf(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records)
-                    : arguments[at].Length;
-                longest = Math.Max(longest, bytes ?? 0);
-                if (keys.Contains(at) && (command.Copies || command.Name == "linsert"))
+                if (!keys.Contains(at))
                 {
-                    work += WorkOfTraversing(RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]), records);
+                    longest = Math.Max(longest, arguments[at].Length);
+                    continue;
+                }
+
+                var key = RedisDatabase.KeyOf(batch.Head.Prefix, arguments[at]);
+                longest = Math.Max(longest, BytesOf(key, records) ?? 0);
+                if (command.Copies || command.Name == "linsert")
+                {
+                    work += WorkOfTraversing(key, records);
                 }
             }
 
@@ -68,8 +72,8 @@ internal static class RedisBatchCost
         // command is skipped, because the limit is checked before each command, and so can only stop later ones.
         var sizes = new SortedDictionary<ReadOnlyMemory<byte>, long>(BytewiseOrder.Instance);
         var written = 0L;
-        foreach (var (command, arguments) in batch.Commands.SkipLast(1)
-            .Where(static one => one.Command is { IsWrite: true, Level: FormatLevel.RedisCommands }))
+        var writes = batch.Commands.SkipLast(1).Where(static call => call.Command is { IsWrite: true, Level: FormatLevel.RedisCommands });
+        foreach (var (command, arguments) in writes)
         {
             // The bytes that the command writes, and the longest value that it can leave behind.
             long added = NumberBytesOf(command);
@@ -85,8 +89,9 @@ internal static class RedisBatchCost
             if (!command.Flags.HasFlag(DataFlags.Overwrites))
             {
                 // The command changes an existing value, which is then written again as a whole.
-                var before = Math.Max(command.KeysOf(arguments).Max(SizeOf), Math.Max(HashHeadBytes, OffsetOf(command, arguments)));
-                added += before;
+                var longestExisting = command.KeysOf(arguments).Max(SizeOf);
+                var longestCreated = Math.Max(HashHeadBytes, OffsetOf(command, arguments));
+                added += Math.Max(longestExisting, longestCreated);
                 longest = added;
             }
 
@@ -167,7 +172,15 @@ internal static class RedisBatchCost
     }
 
     // Converts an offset in units of so many bits to bytes, up to the length of the longest value. 0 if the text is no number.
-    private static long OffsetOf(ReadOnlySpan<byte> text, int unitBits) => IntegerText.TryParse(text, out var offset)
-        ? Math.Clamp(offset, 0, 8L * ReplicaOptions.LongestValueBytes / unitBits) * unitBits / 8
-        : 0;
+    private static long OffsetOf(ReadOnlySpan<byte> text, int unitBits)
+    {
+        const int BitsPerByte = 8;
+        if (!IntegerText.TryParse(text, out var offset))
+        {
+            return 0;
+        }
+
+        var maxOffset = (long)BitsPerByte * ReplicaOptions.LongestValueBytes / unitBits;
+        return Math.Clamp(offset, 0, maxOffset) * unitBits / BitsPerByte;
+    }
 }

@@ -91,7 +91,8 @@ internal sealed class WritePath : ReplicaPart
         }
 
         _held.Remove(write);
-        Admit(new PendingWrite(write.Id, write.Parsed, write.ClientDeadline) { Script = write.Script }, Array.IndexOf(_stages, stage) + 1);
+        var pending = new PendingWrite(write.Id, write.Parsed, write.ClientDeadline) { Script = write.Script };
+        Admit(in pending, firstStage: Array.IndexOf(_stages, stage) + 1);
     }
 
     /// <summary>Refuses a write that has waited in a stage.</summary>
@@ -142,7 +143,7 @@ internal sealed class WritePath : ReplicaPart
 
         if (Leads)
         {
-            RefuseUnfit();
+            RefuseBeforeProposing();
         }
 
         var stampMs = Context.LogClock.Stamp(clock);
@@ -164,13 +165,20 @@ internal sealed class WritePath : ReplicaPart
     }
 
     /// <summary>
-    /// A leader answers at once if a slot is frozen or has moved away, so that such requests fill neither the log nor
-    /// the rounds. If the slot was never here, only the log can answer, because the slot may be arriving. The commands
-    /// that open and close sessions have no key.
+    /// The leader's refusal for a key whose slot is frozen or has moved away; null if the request may proceed. Refusing at once keeps such
+    /// requests out of the log. If the slot was never here, only the log can answer, because the slot may be arriving.
     /// </summary>
-    public CommandResult? KeyRefusal(ReadOnlySpan<byte> key, bool stale) =>
-        !stale && !key.IsEmpty && Leads && Machine.SlotRefusal(Slot.Of(key), stale) is { Reason: not null } away
-            ? away : null;
+    public CommandResult? KeyRefusal(ReadOnlySpan<byte> key, bool stale)
+    {
+        // The commands that open and close sessions have no key.
+        if (stale || key.IsEmpty || !Leads)
+        {
+            return null;
+        }
+
+        // The refusal has a reason only if the slot is frozen or has moved away.
+        return Machine.SlotRefusal(Slot.Of(key), stale) is { Reason: not null } refusal ? refusal : null;
+    }
 
     private void Admit(in PendingWrite write, int firstStage)
     {
@@ -190,8 +198,8 @@ internal sealed class WritePath : ReplicaPart
         Proposals.Gather(write.Id, write.Parsed.Command, write.Deadline, write.Script);
     }
 
-    // Postponed writes are measured again. They begin an entry, so that newer ones can't spend its budget again. A script whose
-    // guard has failed comes back without one, and runs again.
+    // A write is postponed if its log entry had spent its memory budget, or if it is a script whose slot has changed since the script ran.
+    // Such writes are admitted again. They begin a new entry, so that newer writes can't spend that entry's budget before them.
     private void AdmitPostponed()
     {
         if (Proposals.Postponed.Count > 0)
@@ -203,7 +211,8 @@ internal sealed class WritePath : ReplicaPart
         {
             Array.ForEach(write.Parsed.Slots(), Scripts.AwaitAgain);
 
-            // Only a script that must run again returns to the script stage. Other writes have passed the scripts and locks already.
+            // A script that must run again comes back in its original form, without a guard, and returns to the script stage. Other writes
+            // have passed the scripts and locks already.
             var runsAgain = write.Script is not null && write.Parsed.Redis!.Head.Guard is null;
             Admit(in write, Array.IndexOf(_stages, runsAgain ? Scripts : Heavy));
         }
@@ -225,7 +234,7 @@ internal sealed class WritePath : ReplicaPart
     }
 
     // The conditions checked here may change while a write waits, so they are checked just before it is proposed.
-    private void RefuseUnfit()
+    private void RefuseBeforeProposing()
     {
         if (Raft.ReplicasDiffer)
         {
@@ -278,13 +287,14 @@ internal sealed class WritePath : ReplicaPart
             return null;
         }
 
-        var isHeld = !Ownership.NeedsAllInSync || (!Machine.IsPaused && _modes.HeldByAll >= LastApplied);
-        if (isHeld && Machine.KnowsVersionOf(in command))
+        var isStoredByAll = !Ownership.NeedsAllInSync || (!Machine.IsPaused && _modes.HeldByAll >= LastApplied);
+        if (isStoredByAll && Machine.KnowsVersionOf(in command))
         {
             return known;
         }
 
-        // If a jump of log time has ended the key, the log does not know the result (Lifetimes). The gateway retries.
+        // The result may only be known because it has outlived its idempotency key, which a jump of the log time has ended (Lifetimes). The
+        // log would then not find it, so the retry must not go there. NotLeader makes the gateway try again.
         return Machine.TryRecall(in command, outlived: false, out _) ? null : CommandResult.Of(ResultCode.NotLeader);
     }
 }

@@ -52,6 +52,7 @@ public sealed class RegisterCheckpointWriter(RegisterCheckpoint checkpoint, int 
             return false;
         }
 
+        // The first byte of a block says whether the block ends its page. The page's bytes follow.
         var length = Math.Min(_page.Length - _pageOffset, _block.Length - 1);
         _page.Written.Span.Slice(_pageOffset, length).CopyTo(_block.AsSpan(1));
         _pageOffset += length;

@@ -24,7 +24,7 @@ namespace Flotilla.Shards.Hosting.Epochs;
 /// snapshot, but only if its Open is not after the state.</item>
 /// <item><b>This replica is a voter only under its own data directory.</b> The configuration at the epoch's Open must
 /// name this directory. A replica that became a member later also applies epochs in which another directory under its name was
-/// the voter. If it served them, it would report that directory's writes as missing (hazard 17). So the leader has the
+/// the voter. If it served them, it would report that directory's writes as missing, and lose them. So the leader has the
 /// incarnations of all members named before an Open (<c>Raft.NameIncarnations</c>). Messages from and to other directories
 /// are dropped. A replica that has returned is no voter of the epochs before its <see cref="Tombstone"/>, for the same reason.</item>
 /// <item><b>Each request is answered once.</b> It is under way from <see cref="Begin"/> to its one
@@ -78,8 +78,12 @@ internal sealed class RegisterHost
     /// <summary>
     /// This process started during an epoch, and has not yet applied all entries that its milestones stand for. They are on its disk.
     /// </summary>
-    public bool IsCatchingUp(LogIndex applied) =>
-        _registers.Milestones is var milestones && milestones.Through > applied.Value && milestones.Opened > milestones.Ended;
+    public bool IsCatchingUp(LogIndex applied)
+    {
+        var milestones = _registers.Milestones;
+        var isInEpoch = milestones.Opened > milestones.Ended;
+        return isInEpoch && milestones.Through > applied.Value;
+    }
 
     /// <summary>When <see cref="Tick"/> has work.</summary>
     public Instant NextDeadline => _registers.NextDueUs == Clocks.Never ? Instant.Never : new Instant(_registers.NextDueUs);
@@ -211,20 +215,39 @@ internal sealed class RegisterHost
         _time = machine.Ownership.Time;
         UpdateOverfullMask();
         var terms = machine.TermsFor(_self);
+        Step(new RegisterInput.Open(IsVoterOfEpoch(machine, raft) ? terms : terms with { Self = null }), clock);
+    }
 
-        // Members only change between epochs, so the current configuration was in force at the Open. It must name this data directory. And
-        // if this replica was once removed from the shard and has returned, the epoch must be later than that removal (its tombstone).
-        var isVoterOfEpoch = raft.ConfigurationAt(machine.LastApplied).Find(_self) is { } member
-            && (member.Incarnation.IsNone || member.Incarnation == _incarnation)
-            && (machine.Epochs.State.Epoch.Value > raft.Tombstone.Index.Value
-                || raft.Log.TermAt(machine.LastApplied) > raft.Tombstone.Term);
-        Step(new RegisterInput.Open(isVoterOfEpoch ? terms : terms with { Self = null }), clock);
+    private bool IsVoterOfEpoch(StateMachine machine, Raft.Raft raft)
+    {
+        // Members only change between epochs, so the current configuration was in force at the Open. It must name this data directory.
+        if (raft.ConfigurationAt(machine.LastApplied).Find(_self) is not { } member)
+        {
+            return false;
+        }
+
+        if (!member.Incarnation.IsNone && member.Incarnation != _incarnation)
+        {
+            return false;
+        }
+
+        // If this replica was once removed from the shard and has returned, the epoch must be later than that removal (its tombstone). The
+        // number of an epoch is the log index that has opened it.
+        return machine.Epochs.State.Epoch.Value > raft.Tombstone.Index.Value || raft.Log.TermAt(machine.LastApplied) > raft.Tombstone.Term;
     }
 
     // The registers take the overfull nodes as a bit mask, with one bit for each voter number.
-    private void UpdateOverfullMask() =>
-        _registers.Overfull = Overfull.Count == 0
-            ? 0
-            : _voters.Select((voter, index) => Overfull.Contains(voter) ? 1UL << index : 0)
-                .Aggregate(0UL, static (all, bit) => all | bit);
+    private void UpdateOverfullMask()
+    {
+        var mask = 0UL;
+        for (var number = 0; number < _voters.Length; number++)
+        {
+            if (Overfull.Contains(_voters[number]))
+            {
+                mask |= 1UL << number;
+            }
+        }
+
+        _registers.Overfull = mask;
+    }
 }

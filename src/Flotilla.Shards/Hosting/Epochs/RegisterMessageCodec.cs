@@ -44,13 +44,13 @@ public static class RegisterMessageCodec
         switch (message)
         {
             case Query m:
-                var query = Head(1, m, m.Question, 64 + m.Key.Length);
+                var query = BeginMessage(1, m, m.Question, 64 + m.Key.Length);
                 query.Bytes(m.Key.Span);
                 query.Flag(m.WantsItem);
                 query.Stamp(m.Above);
                 return query.ToArray();
             case QueryReply m:
-                var reply = Head(m.NoSpace ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
+                var reply = BeginMessage(m.NoSpace ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
                 reply.Stamp(m.Stamp);
                 reply.Flag(m.Item is not null);
                 if (m.Item is { } item)
@@ -60,17 +60,17 @@ public static class RegisterMessageCodec
 
                 return reply.ToArray();
             case Store m:
-                var store = Head(m.ForRead ? (byte)16 : (byte)3, m, m.Question, 128 + m.Item.Cost);
+                var store = BeginMessage(m.ForRead ? (byte)16 : (byte)3, m, m.Question, 128 + m.Item.Cost);
                 store.Item(m.Item);
                 return store.ToArray();
             case Stored m:
-                return Head(4, m, m.Question, 32).ToArray();
+                return BeginMessage(4, m, m.Question, 32).ToArray();
             case Spread m:
-                var spread = Head(5, m, m.Question, RegisterEncoding.CostOf(m.Items));
+                var spread = BeginMessage(5, m, m.Question, RegisterEncoding.CostOf(m.Items));
                 spread.Items(m.Items);
                 return spread.ToArray();
             case SpreadReply m:
-                return Head(6, m, m.Question, 32).ToArray();
+                return BeginMessage(6, m, m.Question, 32).ToArray();
             case Compare m:
                 return Encode(m);
             case CompareReply m:
@@ -80,32 +80,33 @@ public static class RegisterMessageCodec
             case PageReply m:
                 return Encode(m);
             case MergeQuery { Known: null } m:
-                var all = Head(11, m, m.Question, 32 + m.After.Length);
-                all.Bytes(m.After.Span);
-                return all.ToArray();
+                var fullQuery = BeginMessage(11, m, m.Question, 32 + m.After.Length);
+                fullQuery.Bytes(m.After.Span);
+                return fullQuery.ToArray();
             case MergeQuery { Known: { } known } m:
-                var others = Head(17, m, m.Question, 48 + m.After.Length + known.Through.Length + (StretchDigests.Groups * 16));
-                others.Bytes(m.After.Span);
-                others.Bytes(known.Through.Span);
+                var capacity = 48 + m.After.Length + known.Through.Length + (StretchDigests.Groups * 16);
+                var partialQuery = BeginMessage(17, m, m.Question, capacity);
+                partialQuery.Bytes(m.After.Span);
+                partialQuery.Bytes(known.Through.Span);
                 foreach (var sum in known.Sums)
                 {
-                    others.UInt128(sum);
+                    partialQuery.UInt128(sum);
                 }
 
-                return others.ToArray();
+                return partialQuery.ToArray();
             case MergeReply m:
-                var mergeReply = Head(12, m, m.Question, RegisterEncoding.CostOf(m.Items));
+                var mergeReply = BeginMessage(12, m, m.Question, RegisterEncoding.CostOf(m.Items));
                 mergeReply.Flag(m.IsLast);
                 mergeReply.Items(m.Items);
                 return mergeReply.ToArray();
             case RangeQuery m:
-                var range = Head(13, m, m.Question, 48 + m.From.Length + m.Prefix.Length);
+                var range = BeginMessage(13, m, m.Question, 48 + m.From.Length + m.Prefix.Length);
                 range.Bytes(m.From.Span);
                 range.Bytes(m.Prefix.Span);
                 range.Varint((uint)m.Limit);
                 return range.ToArray();
             case RangeReply m:
-                var rangeReply = Head(14, m, m.Question, RegisterEncoding.CostOf(m.Items));
+                var rangeReply = BeginMessage(14, m, m.Question, RegisterEncoding.CostOf(m.Items));
                 rangeReply.Flag(m.IsLast);
                 rangeReply.Items(m.Items);
                 return rangeReply.ToArray();
@@ -133,7 +134,7 @@ public static class RegisterMessageCodec
             7 => new Compare(epoch, question, Groups(ref reader)),
             8 => new CompareReply(epoch, question, ReadRisingNumbers(ref reader, SlotDigests.GroupCount), Slots(ref reader)),
             9 => ReadPage(ref reader, epoch, question),
-            10 => new PageReply(epoch, question, reader.Items(), Keys(ref reader), reader.Bytes(), reader.Flag()),
+            10 => new PageReply(epoch, question, reader.Items(), ReadKeys(ref reader), reader.Bytes(), reader.Flag()),
             11 => new MergeQuery(epoch, question, reader.Bytes()),
             12 => ReadMergeReply(ref reader, epoch, question),
             13 => new RangeQuery(epoch, question, reader.Bytes(), reader.Bytes(), reader.Int32(1, int.MaxValue)),
@@ -145,7 +146,8 @@ public static class RegisterMessageCodec
         return message;
     }
 
-    private static EncodedWriter Head(byte kind, RegisterMessage message, QuestionId question, int capacity)
+    // Creates a writer, and writes the fields that all messages begin with. The capacity is only an estimate, since the writer grows.
+    private static EncodedWriter BeginMessage(byte kind, RegisterMessage message, QuestionId question, int capacity)
     {
         var writer = new EncodedWriter(capacity);
         writer.Byte(kind);
@@ -157,7 +159,7 @@ public static class RegisterMessageCodec
 
     private static byte[] Encode(Compare m)
     {
-        var writer = Head(7, m, m.Question, 64 + (SlotDigests.GroupCount * sizeof(ulong)));
+        var writer = BeginMessage(7, m, m.Question, 64 + (SlotDigests.GroupCount * sizeof(ulong)));
         foreach (var group in m.Groups)
         {
             writer.UInt64(group);
@@ -168,7 +170,7 @@ public static class RegisterMessageCodec
 
     private static byte[] Encode(CompareReply m)
     {
-        var writer = Head(8, m, m.Question, 64 + (m.Slots.Count * 12));
+        var writer = BeginMessage(8, m, m.Question, 64 + (m.Slots.Count * 12));
         writer.Varint((uint)m.Groups.Count);
         foreach (var group in m.Groups)
         {
@@ -187,7 +189,7 @@ public static class RegisterMessageCodec
 
     private static byte[] Encode(Page m)
     {
-        var writer = Head(9, m, m.Question, 64 + m.After.Length + m.Keys.Sum(static k => k.Key.Length + 32));
+        var writer = BeginMessage(9, m, m.Question, 64 + m.After.Length + m.Keys.Sum(static k => k.Key.Length + 32));
         writer.Varint(m.Slot);
         writer.Bytes(m.After.Span);
         writer.Flag(m.IsLast);
@@ -203,7 +205,8 @@ public static class RegisterMessageCodec
 
     private static byte[] Encode(PageReply m)
     {
-        var writer = Head(10, m, m.Question, RegisterEncoding.CostOf(m.Newer) + m.Wanted.Sum(static k => k.Length + 5) + m.Through.Length);
+        var capacity = RegisterEncoding.CostOf(m.Newer) + m.Wanted.Sum(static key => key.Length + 5) + m.Through.Length;
+        var writer = BeginMessage(10, m, m.Question, capacity);
         writer.Items(m.Newer);
         writer.Varint((uint)m.Wanted.Count);
         foreach (var key in m.Wanted)
@@ -279,7 +282,7 @@ public static class RegisterMessageCodec
         return new Page(epoch, question, slot, after, keys, isLast);
     }
 
-    private static List<ReadOnlyMemory<byte>> Keys(ref EncodedReader<MalformedPayloadException> reader)
+    private static List<ReadOnlyMemory<byte>> ReadKeys(ref EncodedReader<MalformedPayloadException> reader)
     {
         var keys = new List<ReadOnlyMemory<byte>>();
         for (var count = reader.Int32(0, int.MaxValue); count > 0; count--)

@@ -30,7 +30,7 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
     private MemoryGrant? _grant; // Null while the replica has no claim.
     private long _bytes;
     private long _unwrittenBytesBeforeFlush;
-    private bool _mayRelease;
+    private bool _mayRelease; // The claim is no longer needed, and ends at the next flush unless a checkpoint is awaited.
     private Instant _now;
     private Instant _turnEnd = Instant.Never;
 
@@ -53,6 +53,7 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
             Release();
         }
 
+        // A waiting replica asks again. While memory is overdrawn, even a replica without a claim must ask before it runs commands.
         if (Waits || (hasCommands && memory?.IsOverdrawn == true))
         {
             Hold(_bytes);
@@ -81,10 +82,16 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
 
         Hold(bytes + keptBytes);
 
-        // A turn ends when nothing runs, and either no records are kept or the time is up. A shared claim ends when little is held.
-        _mayRelease = _grant == MemoryGrant.Turn
-            ? !isRunning && (IsOverdue || !cache.Records.KeepsAny)
-            : runningBytes + keptBytes <= NegligibleBytes;
+        if (_grant == MemoryGrant.Turn)
+        {
+            // A turn ends when nothing runs, and either no records are kept or the time is up.
+            _mayRelease = !isRunning && (IsOverdue || !cache.Records.KeepsAny);
+        }
+        else
+        {
+            _mayRelease = runningBytes + keptBytes <= NegligibleBytes;
+        }
+
         if (Waits)
         {
             // The cache of a waiting replica evicts the records that it has kept, so they no longer count.

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Hosting.Memory;
 /// <remarks>
 /// A node is full from <see cref="FullPercent"/> of its budget until it is below <see cref="RecoveredPercent"/>, so that it
 /// does not switch at every write. It may exceed its budget, for example after a partition. From
-/// <see cref="OverfullPercent"/> on, it gets nothing that can wait.
+/// <see cref="OverfullPercent"/> on, it is <em>overfull</em>: other nodes hold back all data for it that is not urgent.
 /// </remarks>
 public sealed class MemoryLevels
 {
@@ -51,12 +51,15 @@ public sealed class MemoryLevels
         var overfull = new List<NodeId>();
         foreach (var (node, percent) in reports)
         {
-            if (percent >= (Full.Contains(node) ? RecoveredPercent : FullPercent))
+            // A node that has reached a level stays there down to a lower threshold.
+            var fullFromPercent = Full.Contains(node) ? RecoveredPercent : FullPercent;
+            if (percent >= fullFromPercent)
             {
                 full.Add(node);
             }
 
-            if (percent >= (Overfull.Contains(node) ? 100 : OverfullPercent))
+            var overfullFromPercent = Overfull.Contains(node) ? 100 : OverfullPercent;
+            if (percent >= overfullFromPercent)
             {
                 overfull.Add(node);
             }

@@ -15,9 +15,9 @@ namespace Flotilla.Shards.Hosting.Modes;
 /// its entry. That counts durable entries of this leader's term and log, at the members of the set that is applied at that moment.
 /// A shrinking set is the larger one until its entry is committed. A growing set counts the new member from its entry on.</item>
 /// <item><b>A new leader</b> acknowledges only writes that it proposed itself. A retry gets its stored result under the
-/// same rule, when all members have the retry's own entry (hazard 47).</item>
+/// same rule, when all members have the retry's own entry, since the first attempt may have reached only a majority.</item>
 /// <item><b>The set never decides what is committed.</b> Voters, elections and commits are Raft's. The set can only
-/// delay acknowledgements, since an acknowledged write is also committed by a majority (hazards 46, 48).</item>
+/// delay acknowledgements, since an acknowledged write is also committed by a majority.</item>
 /// <item><b>No false failures.</b> A write that was proposed before a member fell silent may still commit. Its answer
 /// at the deadline is "indeterminate". Later writes are refused before they enter a log.</item>
 /// <item><b>Doubt.</b> A leader does not know which members are silent if it is new, has just entered such a mode, or was not
@@ -41,8 +41,12 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     private Term _term;
     private Instant _proposeAt = new(long.MinValue);
 
-    // Two samples of the commit index, at least CaughtUpMs apart. Before is the older one, and At is when Newer was taken.
-    private (LogIndex Before, LogIndex Newer, Instant At) _committed;
+    // Two samples of the commit index, at least CaughtUpMs apart.
+    private LogIndex _olderCommit;
+    private LogIndex _newerCommit;
+    private Instant _newerCommitAt;
+
+    // Both times start in the distant past, but not at the minimum, so that a difference of times can't overflow.
     private Instant _checkedAt = new(long.MinValue / 2);
     private Instant _inDoubtSince = new(long.MinValue / 2);
 
@@ -136,23 +140,32 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     /// </summary>
     public ShardLogEntry? Check(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
     {
-        _inDoubtSince = BeginsDoubt(raft, now) ? now : _inDoubtSince;
+        if (BeginsDoubt(raft, now))
+        {
+            _inDoubtSince = now;
+        }
+
         if (raft.Term != _term)
         {
-            (_term, _proposeAt) = (raft.Term, now);
-            _committed = (raft.CommitIndex, raft.CommitIndex, now);
-            _progressByMember.Clear();
+            BeginTerm(raft, now);
         }
 
         _checkedAt = now;
-        _committed = now.MsSince(_committed.At) >= CaughtUpMs ? (_committed.Newer, raft.CommitIndex, now) : _committed;
+        if (now.MsSince(_newerCommitAt) >= CaughtUpMs)
+        {
+            _olderCommit = _newerCommit;
+            _newerCommit = raft.CommitIndex;
+            _newerCommitAt = now;
+        }
+
         var members = Members(raft, ownership, applied);
-        NodeId silent = default;
+        NodeId firstSilent = default;
         foreach (var member in members)
         {
-            if (member != self && TrackSilence(raft, member, now) && silent.IsNone)
+            var mustBeRemoved = member != self && TrackSilence(raft, member, now);
+            if (mustBeRemoved && firstSilent.IsNone)
             {
-                silent = member;
+                firstSilent = member;
             }
         }
 
@@ -161,13 +174,27 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
             return null;
         }
 
-        var step = PutBack(raft, ownership, applied, now) ?? TakeOut(raft, silent, applied, members.Count);
-        _proposeAt = step is null ? _proposeAt : now.PlusMs(ProposeAgainMs);
+        var step = StepToReadmit(raft, ownership, applied, now) ?? StepToRemove(raft, firstSilent, applied, members.Count);
+        if (step is not null)
+        {
+            _proposeAt = now.PlusMs(ProposeAgainMs);
+        }
+
         return step;
     }
 
+    private void BeginTerm(Raft.Raft raft, Instant now)
+    {
+        _term = raft.Term;
+        _proposeAt = now;
+        _olderCommit = raft.CommitIndex;
+        _newerCommit = raft.CommitIndex;
+        _newerCommitAt = now;
+        _progressByMember.Clear();
+    }
+
     // The set never gets smaller than a majority of the voters. The shard then waits for its members, as raft would.
-    private static ShardLogEntry.SetInSync? TakeOut(Raft.Raft raft, NodeId silent, LogIndex applied, int members)
+    private static ShardLogEntry.SetInSync? StepToRemove(Raft.Raft raft, NodeId silent, LogIndex applied, int members)
     {
         var configuration = raft.ConfigurationAt(applied);
         return !silent.IsNone && !configuration.IsJoint && members > Majority.Of(configuration.Voters.Count)
@@ -176,13 +203,13 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     }
 
     // A node that is no longer a voter is also dropped from the list of removed members, so that it starts in sync if it votes again.
-    private ShardLogEntry.SetInSync? PutBack(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
+    private ShardLogEntry.SetInSync? StepToReadmit(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
     {
         var configuration = raft.ConfigurationAt(applied);
         foreach (var node in ownership.OutOfSync)
         {
             var isVoter = configuration.Voters.Contains(node) || configuration.OldVoters.Contains(node);
-            if (!isVoter || (raft.DurableOn(node) >= _committed.Before && IsHeard(raft, node, now)))
+            if (!isVoter || (raft.DurableOn(node) >= _olderCommit && IsHeard(raft, node, now)))
             {
                 return new ShardLogEntry.SetInSync(node, IsIn: true);
             }
@@ -203,7 +230,15 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
 
         // A member whose disk is stalled counts as silent too. A silence does not begin while the leader is in doubt.
         var answers = IsHeard(raft, member, now) && now.MsSince(progress.ProgressAt) < options.Raft.DiskStallMs;
-        progress = progress with { SilentSince = answers ? null : progress.SilentSince ?? (now < DoubtEndsAt ? null : now) };
+        if (answers)
+        {
+            progress = progress with { SilentSince = null };
+        }
+        else if (progress.SilentSince is null && now >= DoubtEndsAt)
+        {
+            progress = progress with { SilentSince = now };
+        }
+
         _progressByMember[member] = progress;
         return options.HealAfterMs > 0 && progress.SilentSince is { } since && now.MsSince(since) >= options.HealAfterMs;
     }
@@ -212,8 +247,12 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     private bool WasSilent(Raft.Raft raft, NodeId member) =>
         raft.Term == _term && _progressByMember.TryGetValue(member, out var progress) && progress.SilentSince is not null;
 
-    // After a pause of this process, answers that arrived meanwhile are not read yet.
-    private bool BeginsDoubt(Raft.Raft raft, Instant now) => raft.Term != _term || now.MsSince(_checkedAt) > 0.75 * options.SyncSilenceMs;
+    // A doubt begins with a new term, and after a pause of this process: the answers that have arrived during the pause are not read yet.
+    private bool BeginsDoubt(Raft.Raft raft, Instant now)
+    {
+        var shortestPauseMs = 0.75 * options.SyncSilenceMs;
+        return raft.Term != _term || now.MsSince(_checkedAt) > shortestPauseMs;
+    }
 
     private bool IsHeard(Raft.Raft raft, NodeId member, Instant now) => now.MsSince(raft.LastHeardOf(member)) < options.SyncSilenceMs;
 

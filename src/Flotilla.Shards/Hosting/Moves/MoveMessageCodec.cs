@@ -39,28 +39,28 @@ public static class MoveMessageCodec
         switch (message)
         {
             case MoveMessage.Offer m:
-                Head(writer, 1, m);
+                WriteHead(writer, 1, m);
                 writer.Attempt(m.Attempt);
                 writer.Slots(m.Slots);
                 writer.Sets(m.Lineages);
                 break;
             case MoveMessage.Data m:
-                Head(writer, 2, m);
+                WriteHead(writer, 2, m);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Number);
                 writer.Bytes(m.Items.Span);
                 break;
             case MoveMessage.Ready m:
-                Head(writer, 3, m);
+                WriteHead(writer, 3, m);
                 writer.Attempt(m.Attempt);
                 break;
             case MoveMessage.Decide m:
-                Head(writer, KindOf(m), m);
+                WriteHead(writer, KindOf(m), m);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Chunks);
                 writer.UInt128(m.Digest);
                 writer.Varint((ulong)m.LogTimeMs);
-                writer.Renewal(m.Renewal);
+                writer.Renewal(m.Renewal); // Writes nothing if there is none.
                 if (m.ReachedWallMs != 0)
                 {
                     writer.Varint((ulong)m.ReachedWallMs);
@@ -68,18 +68,18 @@ public static class MoveMessageCodec
 
                 break;
             case MoveMessage.GiveUp m:
-                Head(writer, 5, m);
+                WriteHead(writer, 5, m);
                 break;
             case MoveMessage.Over m:
-                Head(writer, 6, m);
+                WriteHead(writer, 6, m);
                 writer.Varint(m.Floor.Value);
                 break;
             case MoveMessage.Answer m:
-                Head(writer, KindOf(m), m);
+                WriteHead(writer, KindOf(m), m);
                 writer.Byte((byte)m.State);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Chunks);
-                writer.Varint(m.Digests is null ? 0 : (uint)m.Digests.Count + 1);
+                writer.Varint(m.Digests is null ? 0 : (uint)m.Digests.Count + 1); // 0 stands for null.
                 foreach (var digest in m.Digests ?? [])
                 {
                     writer.UInt128(digest);
@@ -120,12 +120,7 @@ public static class MoveMessageCodec
                 message = new MoveMessage.Ready(id, from, reader.Attempt());
                 break;
             case 4 or 8 or 12 or 13:
-                var decide = new MoveMessage.Decide(
-                    id, from, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), reader.UInt128(), (long)reader.Varint(long.MaxValue));
-                var hasRenewal = kind is 8 or 13;
-                var hasReachedWall = kind is 12 or 13;
-                decide = hasRenewal ? decide with { Renewal = reader.Renewal() } : decide;
-                message = hasReachedWall ? decide with { ReachedWallMs = (long)reader.Varint(long.MaxValue) } : decide;
+                message = ReadDecide(ref reader, id, from, hasRenewal: kind is 8 or 13, hasReachedWall: kind is 12 or 13);
                 break;
             case 5:
                 message = new MoveMessage.GiveUp(id, from);
@@ -134,14 +129,7 @@ public static class MoveMessageCodec
                 message = new MoveMessage.Over(id, from, reader.Index());
                 break;
             case 7 or 9 or 10 or 11:
-                var state = reader.Byte();
-                reader.Require(state <= (byte)TargetState.Busy, "there is no such state of a target");
-                message = new MoveMessage.Answer(
-                    id, from, (TargetState)state, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), Digests(ref reader))
-                {
-                    RequestsPause = kind is 9 or 11,
-                    Clock = kind is 10 or 11 ? ReadClock(ref reader) : null,
-                };
+                message = ReadAnswer(ref reader, id, from, requestsPause: kind is 9 or 11, hasClock: kind is 10 or 11);
                 break;
             default:
                 throw new MalformedPayloadException($"there is no message about moves of kind {kind}", 0);
@@ -167,11 +155,38 @@ public static class MoveMessageCodec
         _ => 11,
     };
 
-    private static void Head(EncodedWriter writer, byte kind, MoveMessage message)
+    private static void WriteHead(EncodedWriter writer, byte kind, MoveMessage message)
     {
         writer.Byte(kind);
         writer.Id(message.Id);
         writer.Varint((uint)message.From.Value);
+    }
+
+    private static MoveMessage.Decide ReadDecide(
+        ref EncodedReader<MalformedPayloadException> reader, MoveId id, ShardId from, bool hasRenewal, bool hasReachedWall)
+    {
+        var attempt = reader.Attempt();
+        var chunks = (uint)reader.Varint(uint.MaxValue);
+        var digest = reader.UInt128();
+        var logTimeMs = (long)reader.Varint(long.MaxValue);
+        var renewal = hasRenewal ? reader.Renewal() : default;
+        var reachedWallMs = hasReachedWall ? (long)reader.Varint(long.MaxValue) : 0;
+        return new MoveMessage.Decide(id, from, attempt, chunks, digest, logTimeMs) { Renewal = renewal, ReachedWallMs = reachedWallMs };
+    }
+
+    private static MoveMessage.Answer ReadAnswer(
+        ref EncodedReader<MalformedPayloadException> reader, MoveId id, ShardId from, bool requestsPause, bool hasClock)
+    {
+        var state = reader.Byte();
+        reader.Require(state <= (byte)TargetState.Busy, "there is no such state of a target");
+        var attempt = reader.Attempt();
+        var chunks = (uint)reader.Varint(uint.MaxValue);
+        var digests = ReadDigests(ref reader);
+        return new MoveMessage.Answer(id, from, (TargetState)state, attempt, chunks, digests)
+        {
+            RequestsPause = requestsPause,
+            Clock = hasClock ? ReadClock(ref reader) : null,
+        };
     }
 
     private static ShardClock ReadClock(ref EncodedReader<MalformedPayloadException> reader)
@@ -182,7 +197,7 @@ public static class MoveMessageCodec
     }
 
     // The count on the wire is one more than the number of digests, since 0 stands for null.
-    private static UInt128[]? Digests(ref EncodedReader<MalformedPayloadException> reader)
+    private static UInt128[]? ReadDigests(ref EncodedReader<MalformedPayloadException> reader)
     {
         var count = reader.Int32(0, Slot.Count + 1);
         if (count == 0)

@@ -49,7 +49,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <exception cref="ArgumentException">The key is longer than <see cref="MaxKeyBytes"/>.</exception>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        ThrowIfInvalid(key);
+        ThrowIfCannotPut(key);
         var valuePage = PageId.None;
         if (value.Length >= Record.LongBytes)
         {
@@ -70,7 +70,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// </exception>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
-        ThrowIfInvalid(key);
+        ThrowIfCannotPut(key);
         if (value.Length < Record.LongBytes)
         {
             throw new ArgumentException(
@@ -83,7 +83,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public bool Remove(ReadOnlySpan<byte> key)
     {
-        ThrowIfVisited();
+        ThrowIfVisitInProgress();
         if (Count == 0)
         {
             return false;
@@ -107,7 +107,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <summary>Removes all records, without visiting them.</summary>
     public void Clear()
     {
-        ThrowIfVisited();
+        ThrowIfVisitInProgress();
         _pages.Clear();
         _path.Root = PageId.None;
         Count = 0;
@@ -149,7 +149,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
             return false;
         }
 
-        leaf.CellAt(index).Mark(isUsed: true); // No reader of a record looks at the mark, so records that were handed out stay valid.
+        leaf.CellAt(index).Mark(isUsed: true); // Readers ignore the mark, so records that were handed out stay valid.
         return true;
     }
 
@@ -162,7 +162,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
         }
 
         var leaf = _path.Descend(HighestKey);
-        return [.. leaf.Key(leaf.Count - 1), 0];
+        return [.. leaf.Key(leaf.Count - 1), 0]; // Appending a zero byte gives the next possible key.
     }
 
     /// <summary>Evicts the first records of a range, from one leaf at most. Returns the range that the sweep covered.</summary>
@@ -171,7 +171,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <param name="sparesUsed">Whether marked records are kept and only lose their mark.</param>
     internal KeyRange Sweep(KeyRange range, int maxBytes, bool sparesUsed)
     {
-        ThrowIfVisited();
+        ThrowIfVisitInProgress();
         if (Count == 0)
         {
             return range;
@@ -180,8 +180,14 @@ public sealed class BTree : IRecordStore, IKeyIndex
         var index = _path.Descend(range.From).IndexOf(range.From, out _);
         var leaf = EditLeaf();
         var bytesBefore = Bytes;
-        while (index < leaf.Count && range.Reaches(leaf.Key(index)) && bytesBefore - Bytes < maxBytes)
+        while (index < leaf.Count && range.Reaches(leaf.Key(index)))
         {
+            var removedBytes = bytesBefore - Bytes;
+            if (removedBytes >= maxBytes)
+            {
+                break;
+            }
+
             if (sparesUsed && leaf.CellAt(index).IsUsed)
             {
                 leaf.CellAt(index).Mark(isUsed: false);
@@ -193,9 +199,9 @@ public sealed class BTree : IRecordStore, IKeyIndex
             }
         }
 
-        var passed = range.Before(index < leaf.Count ? leaf.Key(index).ToArray() : _path.EndOfLeaf());
+        var firstUnsweptKey = index < leaf.Count ? leaf.Key(index).ToArray() : _path.EndOfLeaf();
         _path.Rebalance();
-        return passed;
+        return range.Before(firstUnsweptKey);
     }
 
     /// <summary>Checks and measures the whole structure, for tests. Throws if anything is wrong.</summary>
@@ -207,6 +213,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
             : throw new InvalidOperationException($"{shape.Records} records of {shape.RecordBytes} bytes, counted as {Count} of {Bytes}.");
     }
 
+    // The leaf that the last _path.Descend has reached, opened for changes.
     private Node EditLeaf() => new(_pages.Edit(_path.Leaf));
 
     // A cell is a record as a leaf stores it. `valuePage` is the page of a value that is too long for the leaf, and otherwise None.
@@ -272,16 +279,16 @@ public sealed class BTree : IRecordStore, IKeyIndex
         }
     }
 
-    private void ThrowIfInvalid(ReadOnlySpan<byte> key)
+    private void ThrowIfCannotPut(ReadOnlySpan<byte> key)
     {
-        ThrowIfVisited();
+        ThrowIfVisitInProgress();
         if (key.Length > MaxKeyBytes)
         {
             throw new ArgumentException($"A key of {key.Length} bytes is over the tree's limit of {MaxKeyBytes}.", nameof(key));
         }
     }
 
-    private void ThrowIfVisited()
+    private void ThrowIfVisitInProgress()
     {
         if (_activeVisits != 0)
         {

@@ -6,6 +6,7 @@ namespace Flotilla.Data;
 /// </summary>
 public static class HiddenRange
 {
+    // The prefix with its last byte incremented.
     private static readonly byte[] End = [.. Mark[..^1], (byte)(Mark[^1] + 1)];
 
     /// <summary>The prefix of all hidden keys: a byte that never occurs in UTF-8 text, followed by 15 random bytes.</summary>
@@ -24,24 +25,26 @@ public static class HiddenRange
         where TVisitor : struct, IRecordVisitor
     {
         ArgumentNullException.ThrowIfNull(view);
-        var before = new UntilHidden<TVisitor>(visitor);
-        var unknown = view.VisitKnown(prefix, from, ref before);
-        visitor = before.Inner;
-        var stoppedAt = before.Hidden ?? unknown;
+
+        // The first visit ends at a hidden record, at a key that must be read from the disk, or because it is complete.
+        var untilHidden = new UntilHidden<TVisitor>(visitor);
+        var keyAwaitingDisk = view.VisitKnown(prefix, from, ref untilHidden);
+        visitor = untilHidden.Inner;
+        var stoppedAt = untilHidden.FirstHiddenKey ?? keyAwaitingDisk;
         if (stoppedAt is null || !Contains(stoppedAt))
         {
-            return unknown;
+            return keyAwaitingDisk;
         }
 
         // The visit has reached the hidden range, so continue after it.
-        unknown = view.VisitKnown(prefix, End, ref visitor);
-        if (unknown is not null)
+        keyAwaitingDisk = view.VisitKnown(prefix, End, ref visitor);
+        if (keyAwaitingDisk is not null)
         {
             // The caller must wait for the disk. Pin the records before the hidden range, because it may visit them again.
             view.Keep(prefix, from, stoppedAt);
         }
 
-        return unknown;
+        return keyAwaitingDisk;
     }
 
     private struct UntilHidden<TVisitor>(TVisitor inner) : IRecordVisitor
@@ -49,12 +52,12 @@ public static class HiddenRange
     {
         public TVisitor Inner = inner;
 
-        public byte[]? Hidden { get; private set; }
+        public byte[]? FirstHiddenKey { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            Hidden = Contains(key) ? key.ToArray() : null;
-            return Hidden is null && Inner.Visit(key, value, version, expiresAtMs);
+            FirstHiddenKey = Contains(key) ? key.ToArray() : null;
+            return FirstHiddenKey is null && Inner.Visit(key, value, version, expiresAtMs);
         }
     }
 }

@@ -4,6 +4,10 @@ namespace Flotilla.Data;
 public static class Prefixes
 {
     /// <summary>The first key after all keys with a prefix; null if there is none.</summary>
-    public static byte[]? Behind(ReadOnlySpan<byte> prefix) =>
-        prefix.TrimEnd(byte.MaxValue) is [.. var stem, var last] ? [.. stem, (byte)(last + 1)] : null;
+    public static byte[]? Behind(ReadOnlySpan<byte> prefix)
+    {
+        // Increment the last byte that is below 0xFF, and drop the bytes after it.
+        var trimmed = prefix.TrimEnd(byte.MaxValue);
+        return trimmed is [.. var leadingBytes, var lastByte] ? [.. leadingBytes, (byte)(lastByte + 1)] : null;
+    }
 }

@@ -11,7 +11,7 @@ namespace Flotilla.Data;
 /// <param name="SlotEpoch">Grows by one at each move of the key's slot.</param>
 /// <param name="ModeEpoch">Grows when the shard changes to another family of replication modes.</param>
 /// <param name="Counter">Log index, or the coordinator's counter in register modes.</param>
-/// <param name="Sub">In log modes the command's place in its entry; in register modes the coordinator's number and boot.</param>
+/// <param name="Sub">In log modes the command's place in its entry; in register modes the coordinator's node and boot numbers.</param>
 public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Counter, ulong Sub) : IComparable<Version>
 {
     /// <summary>Below every version that a record can have.</summary>
@@ -26,18 +26,18 @@ public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Coun
     /// <inheritdoc/>
     public int CompareTo(Version other)
     {
-        var c = SlotEpoch.CompareTo(other.SlotEpoch);
-        if (c == 0)
+        var order = SlotEpoch.CompareTo(other.SlotEpoch);
+        if (order == 0)
         {
-            c = ModeEpoch.CompareTo(other.ModeEpoch);
+            order = ModeEpoch.CompareTo(other.ModeEpoch);
         }
 
-        if (c == 0)
+        if (order == 0)
         {
-            c = Counter.CompareTo(other.Counter);
+            order = Counter.CompareTo(other.Counter);
         }
 
-        return c == 0 ? Sub.CompareTo(other.Sub) : c;
+        return order == 0 ? Sub.CompareTo(other.Sub) : order;
     }
 
     /// <summary>The short text that clients see, for example <c>1.0.42.3</c>.</summary>
@@ -47,7 +47,7 @@ public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Coun
     public static bool TryParse(ReadOnlySpan<char> text, out Version version)
     {
         version = default;
-        Span<Range> parts = stackalloc Range[5];
+        Span<Range> parts = stackalloc Range[5]; // One more than a version has, to detect a text with too many parts.
         if (text.Split(parts, '.') != 4
             || !TryNumber(text[parts[0]], uint.MaxValue, out var slotEpoch)
             || !TryNumber(text[parts[1]], uint.MaxValue, out var modeEpoch)
@@ -66,18 +66,19 @@ public readonly record struct Version(uint SlotEpoch, uint ModeEpoch, ulong Coun
     private static bool TryNumber(ReadOnlySpan<char> text, ulong max, out ulong value)
     {
         value = 0;
-        return !text.IsEmpty
-            && !text.ContainsAnyExceptInRange('0', '9')
-            && (text.Length == 1 || text[0] != '0')
+        var isAllDigits = !text.IsEmpty && !text.ContainsAnyExceptInRange('0', '9');
+        var hasLeadingZero = text.Length > 1 && text[0] == '0';
+        return isAllDigits
+            && !hasLeadingZero
             && ulong.TryParse(text, System.Globalization.NumberStyles.None, null, out value)
             && value <= max;
     }
 }
 
 /// <summary>
-/// One record as a store hands it out. The memory belongs to the store and must not be written to. From a snapshot it stays
-/// as it is as long as the caller holds it; from a live store it is a <em>loan</em>. That ends with the store's next change, and at the
-/// latest with the flush of its replica, since both may move or reuse the bytes.
+/// One record as a store hands it out. The memory belongs to the store and must not be written to. A record from a snapshot never
+/// changes. A record from a live store is a <em>loan</em>: it is valid only until the store's next change or the next flush of the
+/// store's replica, since both may move or reuse the bytes.
 /// </summary>
 /// <param name="Key">The key's bytes; keys are ordered bytewise.</param>
 /// <param name="Value">The value's bytes.</param>

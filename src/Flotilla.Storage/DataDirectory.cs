@@ -145,6 +145,7 @@ public sealed class DataDirectory : IDisposable
 
         try
         {
+            // If an earlier run found that the directory was restored from an old copy, its data is moved away first.
             var aside = RollbackFiles.MoveAside(disk, [WalFolder, SnapshotFolder, RecordFolder]);
             var walDisk = disk.Folder(WalFolder);
             var snapshotDisk = disk.Folder(SnapshotFolder);
@@ -342,8 +343,8 @@ public sealed class DataDirectory : IDisposable
     }
 
     /// <summary>
-    /// Durably stores that a removed replica is being deleted, or has been. The same rules hold as for <see cref="Retire"/>. Earlier
-    /// releases refuse the directory from then on, since they would create the replica again without its past.
+    /// Durably stores that a removed replica is being deleted, or has been. Must return before its data is deleted. For one thread at a
+    /// time. This raises the format level, because earlier releases would create the replica again without its term and vote.
     /// </summary>
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
     public void Delete(DeletedReplica replica)
@@ -383,8 +384,12 @@ public sealed class DataDirectory : IDisposable
         if (IdentityFile.Exists(disk))
         {
             identity = IdentityFile.Read(disk);
-            Check(identity, path, options);
-            ignoredFlags = options.Genesis is { } later && identity.ClusterId != 0 ? identity.Genesis.Differences(later) : [];
+            CheckNodeAndCluster(identity, path, options);
+            if (options.Genesis is { } currentFlags && identity.ClusterId != 0)
+            {
+                ignoredFlags = identity.Genesis.Differences(currentFlags);
+            }
+
             identity = identity with { BootNumber = checked(identity.BootNumber + 1) };
         }
         else if (walDisk.List().Count + snapshotDisk.List().Count > 0)
@@ -397,7 +402,8 @@ public sealed class DataDirectory : IDisposable
         {
             var genesis = options.Genesis ?? GenesisFlags.Unknown;
             genesis = genesis with { Members = [.. genesis.Members.OrderBy(static m => m.Node)] };
-            identity = new NodeIdentity(options.Node, new Incarnation(Machine.Current.UniqueNumber()), options.ClusterId, 1, false, genesis)
+            var incarnation = new Incarnation(Machine.Current.UniqueNumber());
+            identity = new NodeIdentity(options.Node, incarnation, options.ClusterId, BootNumber: 1, HasLog: false, genesis)
             {
                 Level = genesis.Level,
             };
@@ -407,7 +413,7 @@ public sealed class DataDirectory : IDisposable
         return identity;
     }
 
-    private static void Check(NodeIdentity identity, string path, DataDirectoryOptions options)
+    private static void CheckNodeAndCluster(NodeIdentity identity, string path, DataDirectoryOptions options)
     {
         if (identity.Node != options.Node)
         {
@@ -428,7 +434,7 @@ public sealed class DataDirectory : IDisposable
     {
         var pid = new HintFile(disk, PidName);
         var locked = disk.TryLock(LockName) ?? throw new DataDirectoryException(
-            $"{path} is in use by pid {Read(pid)}. Stop that process, or give node {node} another data directory.");
+            $"{path} is in use by pid {ReadPid(pid)}. Stop that process, or give node {node} another data directory.");
         try
         {
             pid.Write(Encoding.ASCII.GetBytes($"{Machine.Current.Process.Id}"), isDurable: false);
@@ -441,7 +447,7 @@ public sealed class DataDirectory : IDisposable
         }
     }
 
-    private static string Read(HintFile pid)
+    private static string ReadPid(HintFile pid)
     {
         try
         {

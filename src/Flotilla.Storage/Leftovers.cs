@@ -42,7 +42,8 @@ internal sealed class Leftovers(IDisk disk)
         }
     }
 
-    private bool TryDelete(string name)
+    /// <summary>Deletes a file. Returns false if that fails, and does not try again later.</summary>
+    public bool TryDelete(string name)
     {
         try
         {

@@ -20,7 +20,7 @@ namespace Flotilla.Storage;
 /// </content>
 public sealed partial class Wal
 {
-    private const int CopyBytes = 1 << 20;
+    private const int CopyStepBytes = 1 << 20;
 
     // The copy is one batch, which a start reads as a whole. This is more than Raft's limit for uncommitted entries.
     private const long MaxCopyBytes = int.MaxValue - (16 << 20);
@@ -29,20 +29,7 @@ public sealed partial class Wal
     public long WrittenBytes { get; private set; }
 
     /// <summary>The bytes from the start of the oldest needed segment to the end of the log. Only for the appending thread.</summary>
-    public long LengthBytes
-    {
-        get
-        {
-            var end = _chain.End;
-            var bytes = end.Offset;
-            foreach (var segment in _chain.Segments)
-            {
-                bytes += segment == end.Segment ? 0 : segment.Slot.File.Length;
-            }
-
-            return bytes;
-        }
-    }
+    public long LengthBytes => _chain.LengthBytes;
 
     /// <summary>The number of groups in the log. Only for the appending thread.</summary>
     public int GroupCount => _index.Count;
@@ -95,7 +82,8 @@ public sealed partial class Wal
         }
 
         var entries = new List<Entry>();
-        if (!TryRead(kept.Log.Id, kept.First, kept.Last, int.MaxValue, entries) || entries[^1].Index != kept.Last)
+        var hasReadAny = TryRead(kept.Log.Id, kept.First, kept.Last, int.MaxValue, entries);
+        if (!hasReadAny || entries[^1].Index != kept.Last)
         {
             return false;
         }
@@ -141,23 +129,25 @@ public sealed partial class Wal
         // They may grow until the segment starts, so the space is twice their present size.
         var head = new BatchWriter();
         _index.AddSmallStates(head);
-        var begin = SegmentHeader.Bytes + (2 * head.Length);
+        var copyOffset = SegmentHeader.Bytes + (2 * head.Length);
         SegmentFile? file = null;
         try
         {
-            file = _pool.Begin(begin);
-            var copy = new CopiedEntries(kept.Log, file, begin);
+            file = _pool.CreateForCopy(copyOffset);
+            var copy = new CopiedEntries(kept.Log, file, copyOffset);
             var entries = new List<Entry>();
-            for (var next = kept.First; next <= kept.Last; next = entries[^1].Index.Next)
+            var next = kept.First;
+            while (next <= kept.Last)
             {
                 entries.Clear();
-                if (!TryRead(kept.Log.Id, next, kept.Last, CopyBytes, entries))
+                if (!TryRead(kept.Log.Id, next, kept.Last, CopyStepBytes, entries))
                 {
                     _pool.Free(file);
                     return false;
                 }
 
                 copy.Add(entries);
+                next = entries[^1].Index.Next;
             }
 
             copy.Complete();
@@ -182,7 +172,8 @@ public sealed partial class Wal
         var head = new BatchWriter();
         _index.AddSmallStates(head);
         var oldest = _index.OldestLive(_chain.Segments) ?? _chain.NextSequence;
-        if (!isStillValid || !head.TryAddOldest(oldest, copy.Begin - SegmentHeader.Bytes))
+        var bytesBeforeCopy = copy.Begin - SegmentHeader.Bytes;
+        if (!isStillValid || !head.TryAddOldest(oldest, bytesBeforeCopy))
         {
             _pool.Free(copy.File);
             return false;
@@ -190,7 +181,7 @@ public sealed partial class Wal
 
         try
         {
-            _chain.Begin(head, 0, copy.File);
+            _chain.Begin(head, spaceBytes: 0, copy.File);
             OnSegmentBegun(oldest);
             _chain.Write(copy);
         }

@@ -39,10 +39,10 @@ public sealed partial class Wal : IDisposable
         {
             if (!recovered.MustBegin)
             {
-                _index.Begun(_chain.End.Segment.Sequence);
+                _index.SetCurrentSegment(_chain.End.Segment.Sequence);
                 RecycleSegments();
             }
-            else if (BeginSegment(0) is { } noSpace)
+            else if (BeginSegment(spaceBytes: 0) is { } noSpace)
             {
                 throw noSpace;
             }
@@ -67,7 +67,7 @@ public sealed partial class Wal : IDisposable
     public int SegmentCount => _chain.Segments.Count;
 
     /// <summary>The size of all files of the log in bytes, including spare ones. Only for the appending thread.</summary>
-    public long DiskBytes => _chain.Segments.Sum(static s => s.Slot.File.Length) + (_pool.Count * _pool.SegmentBytes);
+    public long DiskBytes => _chain.Segments.Sum(static s => s.File.Handle.Length) + (_pool.Count * _pool.SegmentBytes);
 
     /// <summary><see cref="PrepareSpare"/> should be called. Thread-safe.</summary>
     public bool WantsSpare => _pool.NeedsPreparing;
@@ -145,7 +145,8 @@ public sealed partial class Wal : IDisposable
     {
         if (TrySync() is { } noSpace)
         {
-            throw _failure = noSpace;
+            _failure = noSpace;
+            throw noSpace;
         }
     }
 
@@ -241,8 +242,8 @@ public sealed partial class Wal : IDisposable
     public void PrepareSpare() => _pool.Prepare();
 
     /// <summary>
-    /// Closes the files. If the log has had no failure, writes one more batch. It confirms the last one, so that later damage to
-    /// that is detected. Changes since the last <see cref="Sync"/> are not written.
+    /// Closes the files. Unless the log has failed, first appends an empty batch, so that recovery can tell damage to the last
+    /// real batch from a torn write. Changes since the last <see cref="Sync"/> are not written.
     /// </summary>
     public void Dispose()
     {
@@ -317,7 +318,8 @@ public sealed partial class Wal : IDisposable
     {
         _batch.AddReset(log.Id, to);
         _changes.Add(new PendingChange(PendingKind.Reset, log, to.Index, to.Term));
-        log.Pending.Released = log.Pending.Last = to.Index;
+        log.Pending.Released = to.Index;
+        log.Pending.Last = to.Index;
         log.Pending.Changes++;
     }
 
@@ -338,9 +340,11 @@ public sealed partial class Wal : IDisposable
             }
         }
 
-        // This includes space for one more record, which may have to name the oldest needed segment below.
+        // Reserve space for the record that AddOldest may add below. If the batch does not fit, it goes into a new segment.
         const int oldestRecordBytes = 24;
-        if (!_chain.Fits(_batch.Length + oldestRecordBytes) && BeginSegment(_batch.Length + oldestRecordBytes) is { } noSpace)
+        var neededBytes = _batch.Length + oldestRecordBytes;
+        var noSpace = _chain.Fits(neededBytes) ? null : BeginSegment(neededBytes);
+        if (noSpace is not null)
         {
             _batch.End = endBeforeStates; // Takes the small states out again, because the next attempt adds them.
             return noSpace;
@@ -390,7 +394,7 @@ public sealed partial class Wal : IDisposable
 
     private void OnSegmentBegun(ulong oldest)
     {
-        _index.Begun(_chain.End.Segment.Sequence);
+        _index.SetCurrentSegment(_chain.End.Segment.Sequence);
         _oldestNeeded = Math.Max(_oldestNeeded, oldest);
         RecycleSegments();
     }

@@ -9,7 +9,7 @@ namespace Flotilla.Data.Cache;
 public sealed class CachedStore
 {
     /// <summary>If the data does not fit in memory, each index gets the cache's limit divided by this number.</summary>
-    private const int IndexShare = 16;
+    private const int IndexLimitDivisor = 16;
 
     private readonly RecordCache _expiry; // The index of records by expiry time.
     private readonly RecordCache _staged; // The index of records that a slot move has staged.
@@ -64,20 +64,24 @@ public sealed class CachedStore
     public long UnwrittenBytes => Records.UnwrittenBytes + _expiry.UnwrittenBytes + _staged.UnwrittenBytes;
 
     /// <summary>The highest <see cref="MaxBytes"/> that keeps <see cref="SlabBytes"/> within the given amount of memory.</summary>
+    /// <remarks>Beside its pages, a cache may have one byte of holes for every <see cref="Arena.PagesPerHole"/> bytes of pages.</remarks>
     public static long MaxBytesWithin(long memoryBytes) => memoryBytes / (Arena.PagesPerHole + 1) * Arena.PagesPerHole;
 
     /// <inheritdoc cref="RecordCache.Evict"/>
     public bool Evict()
     {
-        // The indexes are evicted first. The expiry index may also use what the records do not need, and the records get the rest.
-        _staged.MaxBytes = MaxBytes / IndexShare;
-        _expiry.MaxBytes = Math.Max(MaxBytes / IndexShare, MaxBytes - Records.WholeBytes - _staged.CachedBytes);
+        // The indexes are evicted first. Each gets a fixed fraction of the limit, but the expiry index may use more if all records fit.
+        var bytesPerIndex = MaxBytes / IndexLimitDivisor;
+        var bytesNotNeededByOthers = MaxBytes - Records.WholeBytes - _staged.CachedBytes;
+        _staged.MaxBytes = bytesPerIndex;
+        _expiry.MaxBytes = Math.Max(bytesPerIndex, bytesNotNeededByOthers);
         var isDone = _staged.Evict();
         isDone &= _expiry.Evict();
 
         // The records get all that the indexes do not use.
         Records.MaxBytes = Math.Max(0, MaxBytes - _expiry.CachedBytes - _staged.CachedBytes);
-        return Records.Evict() && isDone;
+        isDone &= Records.Evict();
+        return isDone;
     }
 
     /// <inheritdoc cref="RecordCache.EvictAll"/>

@@ -13,18 +13,19 @@ internal sealed class ChangeList
     private const int PageBytes = 64 << 10;
     private const int LeastSpareBytes = 128;
 
-    private readonly List<byte[]> _pages = [[]];
-    private readonly List<Place> _places = [];
+    private readonly List<byte[]> _pages = [[]]; // The first page is empty, so that a list without changes allocates nothing for them.
+    private readonly List<Location> _locations = []; // Where the cell of each change lies, in the order of the changes.
 
     /// <summary>
-    /// The values that are kept by reference. A cell names one by its index, as a <see cref="PageId"/>. Index 0 is unused: it means none.
+    /// The values that are kept by reference. A cell refers to such a value by its index here, which it stores in its field for a
+    /// <see cref="PageId"/>. Index 0 is unused, because <see cref="PageId.None"/> means that the value is in the cell itself.
     /// </summary>
     private readonly List<ReadOnlyMemory<byte>> _keptValues = [default];
 
     private int _openPage; // the page that takes the next cells
     private int _usedBytes; // bytes used in the open page
 
-    public int Count => _places.Count;
+    public int Count => _locations.Count;
 
     /// <summary>The bytes of all cells and values.</summary>
     public long Bytes { get; private set; }
@@ -33,18 +34,18 @@ internal sealed class ChangeList
     {
         get
         {
-            var place = _places[index];
-            var bytes = _pages[place.Page].AsMemory(place.Offset);
-            var cell = new Cell(bytes.Span, place.KeyBytes);
+            var location = _locations[index];
+            var bytes = _pages[location.Page].AsMemory(location.Offset);
+            var cell = new Cell(bytes.Span, location.KeyBytes);
             var value = cell.IsOutside ? _keptValues[cell.Page.Number] : bytes[cell.ValueStart..cell.Length];
-            return new Change(new Record(bytes[..place.KeyBytes], value, cell.Version, cell.ExpiresAtMs), place.IsRemoval);
+            return new Change(new Record(bytes[..location.KeyBytes], value, cell.Version, cell.ExpiresAtMs), location.IsRemoval);
         }
     }
 
     public ReadOnlySpan<byte> KeyAt(int index)
     {
-        var place = _places[index];
-        return _pages[place.Page].AsSpan(place.Offset, place.KeyBytes);
+        var location = _locations[index];
+        return _pages[location.Page].AsSpan(location.Offset, location.KeyBytes);
     }
 
     /// <summary>Keeps an immutable value. Returns the number by which a cell names it.</summary>
@@ -75,7 +76,7 @@ internal sealed class ChangeList
 
         var key = _pages[_openPage].AsMemory(_usedBytes, draft.Key.Length);
         draft.WriteTo(_pages[_openPage].AsSpan(_usedBytes));
-        _places.Add(new Place(_openPage, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
+        _locations.Add(new Location(_openPage, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
         _usedBytes += draft.Length;
         Bytes += draft.Length;
         return key;
@@ -86,11 +87,11 @@ internal sealed class ChangeList
     {
         var page = GC.AllocateUninitializedArray<byte>(draft.Length + Math.Max(LeastSpareBytes, draft.Length / 4));
         draft.WriteTo(page);
-        _places.Add(new Place(_pages.Count, Offset: 0, (ushort)draft.Key.Length, IsRemoval: false));
+        _locations.Add(new Location(_pages.Count, Offset: 0, (ushort)draft.Key.Length, IsRemoval: false));
         _pages.Add(page);
         Bytes += page.Length;
         return page;
     }
 
-    private readonly record struct Place(int Page, ushort Offset, ushort KeyBytes, bool IsRemoval);
+    private readonly record struct Location(int Page, ushort Offset, ushort KeyBytes, bool IsRemoval);
 }

@@ -8,13 +8,15 @@ namespace Flotilla.Data.Cache;
 /// The puts and removals that a <see cref="RecordCache"/> has received between two checkpoints, in order. The disk does not have them yet,
 /// so they are replayed over whatever is read from it. They are indexed by key only when a disk read may need that, so a put to a cache
 /// with free capacity just appends. Once <see cref="Next"/> is set, any thread may read <see cref="Changes"/>.
+/// <para>There are three kinds of put. <see cref="Put"/> copies the value. <see cref="PutKept"/> keeps a reference to it.
+/// <see cref="Rewrite"/> is for a record that changes often: it overwrites its own earlier change, so that the log does not grow.</para>
 /// </summary>
 internal sealed class ChangeLog
 {
     private const int BytesBesideCell = 80; // overhead per change in the list, the index and a checkpoint's sort
 
-    // Maps each key to the index of its last change, which is stored as the counter of the record's version. The tree's pages grow in
-    // large steps, because each step leaves the old page as garbage.
+    // Maps each key to the position of its last change in Changes (see VersionFor). The tree's pages grow in large steps, because each
+    // step leaves the old page as garbage.
     private readonly BTree _index = new(new HeapPages(), TreeLimits.Default with { GrowthSteps = 4 });
 
     // For each key, the last value that PutKept has stored. The next such put releases that value.
@@ -24,7 +26,7 @@ internal sealed class ChangeLog
     private readonly Dictionary<ReadOnlyMemory<byte>, byte[]>.AlternateLookup<ReadOnlySpan<byte>> _replaceable =
         new Dictionary<ReadOnlyMemory<byte>, byte[]>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
-    private int _indexed;
+    private int _indexedCount; // How many changes, from the first on, are in _index.
 
     /// <summary>The sequence number of this log within its cache, starting at 0.</summary>
     public long Number { get; init; }
@@ -65,13 +67,13 @@ internal sealed class ChangeLog
         var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
 
         // Release the key's previous value. Otherwise short commands that change a long value again and again would fill the memory.
-        ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastKept, keptKey, out var isRewritten);
-        if (isRewritten)
+        ref var lastKept = ref CollectionsMarshal.GetValueRefOrAddDefault(_lastKept, keptKey, out var hasPreviousValue);
+        if (hasPreviousValue)
         {
-            Changes.Drop(last);
+            Changes.Drop(lastKept);
         }
 
-        last = kept;
+        lastKept = kept;
     }
 
     /// <summary>Adds a put. If the key's last change is also a rewrite and its page is large enough, the put overwrites it.</summary>
@@ -100,10 +102,11 @@ internal sealed class ChangeLog
     /// <summary>Adds at most the given number of changes to the index. Returns how many were added.</summary>
     public int Index(int maxChanges)
     {
-        var count = Math.Min(maxChanges, Changes.Count - _indexed);
-        for (var end = _indexed + count; _indexed < end; _indexed++)
+        var count = Math.Min(maxChanges, Changes.Count - _indexedCount);
+        for (var i = 0; i < count; i++)
         {
-            _index.Put(Changes.KeyAt(_indexed), [], new Version(0, 0, (ulong)_indexed, 0), 0);
+            _index.Put(Changes.KeyAt(_indexedCount), value: [], VersionFor(_indexedCount), expiresAtMs: 0);
+            _indexedCount++;
         }
 
         return count;
@@ -126,6 +129,11 @@ internal sealed class ChangeLog
         return collector.Found;
     }
 
+    // A BTree stores records, not numbers. So _index stores the position of a change as the version of a record that has no value.
+    private static Version VersionFor(int position) => new(SlotEpoch: 0, ModeEpoch: 0, Counter: (ulong)position, Sub: 0);
+
+    private static int PositionIn(Version version) => (int)version.Counter;
+
     // Counts a write that appends a change. The key's earlier page must no longer be overwritten, or changes would be out of order.
     private void BeginAppend(ReadOnlySpan<byte> key)
     {
@@ -142,7 +150,7 @@ internal sealed class ChangeLog
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            Found.Add(changes[(int)version.Counter]);
+            Found.Add(changes[PositionIn(version)]);
             return Found.Count < maxKeys;
         }
     }
@@ -151,7 +159,7 @@ internal sealed class ChangeLog
     {
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            changes[(int)version.Counter].ApplyTo(tree);
+            changes[PositionIn(version)].ApplyTo(tree);
             return true;
         }
     }

@@ -22,7 +22,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     private const int SweepsPerCall = 256;
 
     /// <summary>A cache may exceed its limit by the limit divided by this number while the hand searches for unused records.</summary>
-    private const int Tolerance = 256;
+    private const int ExcessDivisor = 256;
 
     /// <summary>
     /// The smallest cache that keeps its empty tail range known. In a smaller one, the page for that range costs too much.
@@ -31,13 +31,20 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
 
     private byte[] _hand = [];
 
+    /// <summary>
+    /// Whether the cache's owner will call again without being asked: if ranges are pinned, a disk read is pending, and its completion
+    /// triggers the next eviction. An eviction that has used up its sweeps then need not report that it has stopped early.
+    /// </summary>
+    private bool IsNextCallCertain => !pinned.IsEmpty;
+
     /// <summary>Evicts until the cache is within its limit, or has only pinned records. Returns false if it has stopped early.</summary>
     public bool EvictRecords()
     {
         // Remember that no record follows the last one, so that ascending keys, as in a restore, are written without a read.
-        var tail = cache.CachedBytes > cache.MaxBytes && cache.MaxBytes >= LeastBytesForTail ? EmptyTail() : null;
+        var willEvict = cache.CachedBytes > cache.MaxBytes;
+        var emptyTail = willEvict && cache.MaxBytes >= LeastBytesForTail ? EmptyTail() : null;
         var isDone = MoveHand();
-        if (tail is { } range)
+        if (emptyTail is { } range)
         {
             known.Add(range);
         }
@@ -46,17 +53,18 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     }
 
     /// <summary>Evicts long values until they are within their limit, or all are pinned. Returns false if it has stopped early.</summary>
-    public bool EvictLongValues(LongValues values)
+    public bool EvictLongValues(LongValues longValues)
     {
-        var twoRounds = 2 * values.Count;
-        for (var sweeps = 0; sweeps < twoRounds && values.Bytes > cache.MaxLongBytes; sweeps++)
+        // One round through the values clears their marks, and a second round evicts the values that were marked.
+        var maxSweeps = 2 * longValues.Count;
+        for (var sweeps = 0; sweeps < maxSweeps && longValues.Bytes > cache.MaxLongBytes; sweeps++)
         {
             if (sweeps == SweepsPerCall)
             {
-                return !pinned.IsEmpty;
+                return IsNextCallCertain;
             }
 
-            var key = values.NextKey();
+            var key = longValues.NextKey();
             if (pinned.Around(key) is null)
             {
                 Sweep(KeyRange.Of(key), sparesUsed: true);
@@ -69,13 +77,14 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     // The range behind the last cached record, as far as it is known to have no records; null if the end of the key space is not known.
     private KeyRange? EmptyTail()
     {
-        var from = tree.KeyAfterLast();
-        if (known.AtOrAfter(from) is not { To: null } last)
+        var afterLastRecord = tree.KeyAfterLast();
+        if (known.AtOrAfter(afterLastRecord) is not { To: null } lastRange)
         {
             return null;
         }
 
-        return last.From.AsSpan().SequenceCompareTo(from) > 0 ? last : last with { From = from };
+        var beginsAfterRecords = lastRange.From.AsSpan().SequenceCompareTo(afterLastRecord) > 0;
+        return beginsAfterRecords ? lastRange : lastRange with { From = afterLastRecord };
     }
 
     private bool MoveHand()
@@ -87,24 +96,35 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
         {
             if (sweeps == SweepsPerCall)
             {
-                return !pinned.IsEmpty; // If ranges are pinned, a disk read is pending, and its completion triggers the next call.
+                return IsNextCallCertain;
             }
 
-            byte[]? next;
-            if (pinned.Around(_hand) is { } skipped)
+            byte[]? nextKey;
+            if (pinned.Around(_hand) is { } pinnedRange)
             {
-                next = skipped.To;
+                nextKey = pinnedRange.To;
             }
             else
             {
-                // A round through a large cache takes many calls. If all records are in use, writes would outrun the hand.
-                var isUrgent = sweeps >= SweepsPerCall / 2 && cache.CachedBytes - cache.MaxBytes > cache.MaxBytes / Tolerance;
-                next = Sweep(new KeyRange(_hand, pinned.AtOrAfter(_hand)?.From), sparesUsed: !isUrgent);
+                // A round through a large cache takes many calls. If all records are in use, writes would fill the cache faster than
+                // the hand finds unused records. So a cache that stays far over its limit evicts marked records too.
+                var isFarOverLimit = cache.CachedBytes - cache.MaxBytes > cache.MaxBytes / ExcessDivisor;
+                var isUrgent = sweeps >= SweepsPerCall / 2 && isFarOverLimit;
+                var untilNextPinned = new KeyRange(_hand, pinned.AtOrAfter(_hand)?.From);
+                nextKey = Sweep(untilNextPinned, sparesUsed: !isUrgent);
                 sweeps++;
             }
 
-            roundsLeft -= next is null ? 1 : 0; // Null means that the hand has passed the last key, and starts again at the first.
-            _hand = next ?? [];
+            if (nextKey is null)
+            {
+                // The hand has passed the last key, and starts again at the first.
+                roundsLeft--;
+                _hand = [];
+            }
+            else
+            {
+                _hand = nextKey;
+            }
         }
 
         return true;

@@ -18,7 +18,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     // The start keys of pending reads. Point reads and range reads are tracked separately, or point reads could starve a scan.
     private readonly HashSet<ReadOnlyMemory<byte>> _keys = new(SameBytes.Instance);
     private readonly HashSet<ReadOnlyMemory<byte>> _rangeStarts = new(SameBytes.Instance);
-    private readonly List<RecordRead> _new = [];
+    private readonly List<RecordRead> _notHandedOut = [];
 
     /// <summary>The box for reads that start now.</summary>
     private StrongBox<ChangeLog?> _replayFrom = new(unwritten);
@@ -49,7 +49,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
         }
     }
 
-    /// <summary>Requests a window. False if too many reads are under way.</summary>
+    /// <summary>Requests the records for one batch of a cursor's scan. False if too many reads are under way.</summary>
     public bool TryRequest(RecordWindow window)
     {
         if (!HasCapacity)
@@ -63,8 +63,8 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
 
     public void TakeNew(List<RecordRead> into)
     {
-        into.AddRange(_new);
-        _new.Clear();
+        into.AddRange(_notHandedOut);
+        _notHandedOut.Clear();
     }
 
     /// <summary>False if the cache does not wait for this read.</summary>
@@ -77,13 +77,14 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
 
         if (read.Window is null)
         {
-            (read.IsOfOneKey ? _keys : _rangeStarts).Remove(read.Range.From);
+            var startKeys = read.IsOfOneKey ? _keys : _rangeStarts;
+            startKeys.Remove(read.Range.From);
         }
 
         return true;
     }
 
-    /// <summary>Frees the written changes if no read needs them.</summary>
+    /// <summary>If no read is under way, frees the change logs that are on disk by now and were kept only for earlier reads.</summary>
     public void ForgetWritten()
     {
         if (_underWay.Count == 0)
@@ -97,7 +98,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     {
         if (_replayFrom.Value != changes)
         {
-            _earlierReplayFrom.Value = null;
+            _earlierReplayFrom.Value = null; // The reads that still hold this box have now outlasted two checkpoints.
             _earlierReplayFrom = _replayFrom;
             _replayFrom = new(changes);
             ForgetWritten();
@@ -107,6 +108,6 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     private void Add(RecordRead read)
     {
         _underWay.Add(read);
-        _new.Add(read);
+        _notHandedOut.Add(read);
     }
 }

@@ -5,11 +5,15 @@ namespace Flotilla.Data.Cache;
 /// range that contains a key.
 /// </summary>
 /// <param name="ranges">
-/// An empty tree that stores the ranges. A range's key is the byte 0 followed by its end, or the byte 1 if it has no end. The value is its
-/// start.
+/// An empty tree that stores the ranges. Each range is one record: its tree key is a tag followed by the range's end, and its value is
+/// the range's start.
 /// </param>
 internal sealed class RangeSet(BTree ranges)
 {
+    // The first byte of a tree key. The range without an end has the higher tag, so that it sorts last.
+    private const byte HasEndTag = 0;
+    private const byte NoEndTag = 1;
+
     /// <summary>Whether the set contains every key. In that case its tree is empty and takes no memory.</summary>
     public bool HasAll { get; private set; }
 
@@ -24,15 +28,23 @@ internal sealed class RangeSet(BTree ranges)
         }
 
         // The first range that ends after the key. Appending a zero byte gives the next possible key.
-        return Find([0, .. key, 0]);
+        return Find([HasEndTag, .. key, 0]);
     }
 
     /// <summary>The range with this key; null if there is none.</summary>
     public KeyRange? Around(ReadOnlySpan<byte> key) => AtOrAfter(key) is { } range && key.SequenceCompareTo(range.From) >= 0 ? range : null;
 
     /// <summary>Shortens a range to cover at most about the given number of this set's ranges, so it is quick to add or remove.</summary>
-    public KeyRange Clip(KeyRange range, int count) =>
-        ranges.Count <= count ? range : range.Before(Find(KeyOf(range.From), skipped: count)?.To);
+    public KeyRange Clip(KeyRange range, int count)
+    {
+        if (ranges.Count <= count)
+        {
+            return range;
+        }
+
+        var lastCovered = Find(TreeKeyOf(range.From), skipped: count);
+        return range.Before(lastCovered?.To);
+    }
 
     public void Add(KeyRange range) => Insert(TakeTouching(range));
 
@@ -56,7 +68,7 @@ internal sealed class RangeSet(BTree ranges)
         }
     }
 
-    private static byte[] KeyOf(byte[]? end) => end is null ? [1] : [0, .. end];
+    private static byte[] TreeKeyOf(byte[]? end) => end is null ? [NoEndTag] : [HasEndTag, .. end];
 
     /// <summary>Removes all stored ranges that overlap or touch the given range, and returns the union of them and that range.</summary>
     private KeyRange TakeTouching(KeyRange range)
@@ -68,11 +80,18 @@ internal sealed class RangeSet(BTree ranges)
         }
 
         var union = range;
-        while (Find(KeyOf(range.From)) is { } next && (range.To is null || next.From.AsSpan().SequenceCompareTo(range.To) <= 0))
+        while (Find(TreeKeyOf(range.From)) is { } next)
         {
-            ranges.Remove(KeyOf(next.To));
+            var beginsAfterRange = range.To is not null && next.From.AsSpan().SequenceCompareTo(range.To) > 0;
+            if (beginsAfterRange)
+            {
+                break;
+            }
+
+            ranges.Remove(TreeKeyOf(next.To));
             var lowerStart = next.From.AsSpan().SequenceCompareTo(union.From) < 0 ? next.From : union.From;
-            var higherEnd = union.To is not null && next.Reaches(union.To) ? next.To : union.To;
+            var endsAfterUnion = union.To is not null && next.Reaches(union.To);
+            var higherEnd = endsAfterUnion ? next.To : union.To;
             union = new KeyRange(lowerStart, higherEnd);
         }
 
@@ -87,7 +106,7 @@ internal sealed class RangeSet(BTree ranges)
         }
         else if (!range.IsEmpty)
         {
-            ranges.Put(KeyOf(range.To), range.From, Version.None, 0);
+            ranges.Put(TreeKeyOf(range.To), range.From, Version.None, 0);
         }
     }
 
@@ -107,12 +126,14 @@ internal sealed class RangeSet(BTree ranges)
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            if (_toSkip-- > 0)
+            if (_toSkip > 0)
             {
+                _toSkip--;
                 return true;
             }
 
-            Range = new KeyRange(value.ToArray(), key[0] == 0 ? key[1..].ToArray() : null);
+            var end = key[0] == HasEndTag ? key[1..].ToArray() : null;
+            Range = new KeyRange(value.ToArray(), end);
             return false;
         }
     }

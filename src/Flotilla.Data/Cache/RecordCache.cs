@@ -10,13 +10,13 @@ namespace Flotilla.Data.Cache;
 /// <remarks>
 /// <list type="number">
 /// <item>The records are those on the disk, overlaid by the unwritten changes in their order.</item>
-/// <item>Every cached record is current, and in a known range the tree has every record. So anything may be evicted, also a changed
-/// record, if its range is forgotten.</item>
-/// <item>Changes stay until their checkpoint is durable, and until every read that began before is answered, since it may have seen the
-/// older disk. A read that outlasts two checkpoints is ignored instead, so that one which hangs fills no memory.</item>
+/// <item>Every cached record is current, and in a known range the tree has every record. So even a changed record may be evicted, as long
+/// as its range then counts as unknown.</item>
+/// <item>Changes stay until their checkpoint is durable and all earlier reads have completed, since those may have seen the older disk.
+/// A read that outlasts two checkpoints is ignored instead, so that a hung read cannot fill the memory.</item>
 /// <item>No result depends on what is cached. Reading or changing an unknown key throws: it is never taken for missing.</item>
-/// <item>What a waiting caller has fetched stays until the next answer, and longer if it then tries again before the next
-/// eviction. So it gets all that it needs together, however small the cache is.</item>
+/// <item>While a caller waits for the disk, the records that it already has are <em>pinned</em>: not evicted until a read completes.
+/// It retries before the next eviction, and so gets all its records together, however small the cache is.</item>
 /// </list>
 /// </remarks>
 public sealed class RecordCache : IRecordStore, IKeyIndex
@@ -28,17 +28,10 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     internal const int MaxReads = 4096;
 
     private const int MaxReadBytes = 256 << 10;
-    private const int ReadsPerCache = 8;
-
-    /// <summary>
-    /// The most known ranges that one completed read joins, because joining blocks the event loop. Each missing key may have left a range.
-    /// </summary>
-    private const int MaxJoinedRanges = 4096;
-
-    private const int IndexedPerCall = 2048;
-
-    /// <summary>Holes smaller in total than the cache's limit divided by this number are not worth a compaction.</summary>
-    private const int HarmlessHoles = 256;
+    private const int ReadSizeDivisor = 8; // One read fills at most this fraction of the cache.
+    private const int MaxJoinedRanges = 4096; // The most known ranges that one read merges, because merging blocks the event loop.
+    private const int ChangesIndexedPerCall = 2048;
+    private const int HarmlessHolesDivisor = 256; // Holes that total less than this fraction of the limit are not worth a compaction.
 
     private readonly Arena _recordPages;
     private readonly Arena _rangePages;
@@ -138,15 +131,15 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public bool Fetch(IReadOnlyList<ReadOnlyMemory<byte>> keys)
     {
         ArgumentNullException.ThrowIfNull(keys);
-        var unknown = 0;
+        var areAllKnown = true;
         for (var i = 0; i < keys.Count; i++)
         {
-            unknown += Fetch(keys[i].Span) ? 0 : 1;
+            areAllKnown &= Fetch(keys[i].Span);
         }
 
-        // A single key is used as soon as it arrives.
-        Keep(unknown > 0 && keys.Count > 1 ? keys : []);
-        return unknown == 0;
+        var needsPins = !areAllKnown && keys.Count > 1; // A single key needs no pin, because it is used as soon as it arrives.
+        Keep(needsPins ? keys : []);
+        return areAllKnown;
     }
 
     /// <summary>Pins the records of these keys in memory until the next disk read completes.</summary>
@@ -168,26 +161,27 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return null;
         }
 
-        // Truncating the start is safe: no key is long enough to lie between the truncated start and the full one.
-        var range = KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]);
-        var known = range.Before(_known.Around(range.From) is { } around ? around.To : range.From);
-        if (!known.Visit(_tree, ref visitor) || known.To is not { } unknown || !range.Reaches(unknown))
+        var range = RangeOf(prefix, from);
+        var knownUntil = _known.Around(range.From) is { } around ? around.To : range.From;
+        var knownPart = range.Before(knownUntil);
+        var visitorWantsMore = knownPart.Visit(_tree, ref visitor);
+        if (!visitorWantsMore || knownPart.To is not { } firstUnknown || !range.Reaches(firstUnknown))
         {
             return null;
         }
 
-        _pinned.Add(known);
-        ReadAhead(prefix, unknown, MaxReadBytes);
-        return unknown;
+        _pinned.Add(knownPart);
+        ReadAhead(prefix, firstUnknown, MaxReadBytes);
+        return firstUnknown;
     }
 
     /// <inheritdoc/>
     public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) =>
-        _pinned.Add(KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]).Before(before));
+        _pinned.Add(RangeOf(prefix, from).Before(before));
 
     /// <summary>Requests at most the given number of bytes of the records with a prefix, starting at a key.</summary>
     public void ReadAhead(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, int maxBytes) =>
-        Reads.Request(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadsPerCache, 1, maxBytes));
+        Reads.Request(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadSizeDivisor, 1, maxBytes));
 
     /// <summary>Marks a key as known without a disk read. The caller must be certain that the key has no record.</summary>
     public void KnowMissing(ReadOnlySpan<byte> key)
@@ -198,13 +192,12 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
     }
 
-    /// <summary>
-    /// Makes an <see cref="Insert"/> of this key and the following ones bypass the cache, so that they displace nothing. Does nothing if
-    /// all records fit, or if any are pinned for waiting callers.
-    /// </summary>
+    /// <summary>Makes an <see cref="Insert"/> of this key and the following ones bypass the cache, so that they displace nothing.</summary>
+    /// <remarks>Does nothing if all records fit, or if any are pinned for waiting callers.</remarks>
     public void Bypass(ReadOnlySpan<byte> key)
     {
-        if (!IsWhole && CapacityRatio < 1 && !KeepsAny && _known.Around(key) is { } known)
+        var exceedsCache = !IsWhole && CapacityRatio < 1;
+        if (exceedsCache && !KeepsAny && _known.Around(key) is { } known)
         {
             _known.Remove(known with { From = key.ToArray() });
         }
@@ -214,16 +207,18 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void WarmUp()
     {
         // The estimate may be too low. After an eviction, require more capacity than at that time, or reads and evictions never stop.
-        if (!IsWhole && CapacityRatio > Math.Max(1, _capacityRatioAtEviction) * 17 / 16)
+        var requiredRatio = Math.Max(1, _capacityRatioAtEviction) * 17 / 16;
+        if (!IsWhole && CapacityRatio > requiredRatio)
         {
-            Reads.Request(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
+            var firstUnknown = _known.Around([])?.To ?? []; // The empty key is the lowest key.
+            Reads.Request(new KeyRange(firstUnknown, To: null), MaxReadBytes);
         }
     }
 
     /// <summary>Unpins the records that were kept for waiting callers. Those callers will request them again.</summary>
     public void KeepNone() => _pinned.Clear();
 
-    /// <summary>Evicts records and closes holes, until the cache is within its limits. All loans of records end.</summary>
+    /// <summary>Evicts and compacts until the cache is within its limits. Records that were handed out become invalid.</summary>
     /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
     public bool Evict()
     {
@@ -232,11 +227,11 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             _capacityRatioAtEviction = CapacityRatio;
         }
 
-        PrepareForReads();
+        IndexSomeChanges();
         var isDone = _eviction.EvictLongValues(_recordPages.LongValues);
         isDone &= _eviction.EvictRecords();
-        isDone &= _recordPages.Compact(MaxBytes / HarmlessHoles);
-        isDone &= _rangePages.Compact(MaxBytes / HarmlessHoles);
+        isDone &= _recordPages.Compact(MaxBytes / HarmlessHolesDivisor);
+        isDone &= _rangePages.Compact(MaxBytes / HarmlessHolesDivisor);
         return isDone;
     }
 
@@ -271,7 +266,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
         read.Window?.Fill(read);
         read.Forget();
-        if (read.Window is not null || read.Unwritten.Value is null) // A cursor's read, or one too old to be brought up to date.
+        if (read.Window is not null || read.Unwritten.Value is null) // A cursor's read bypasses the cache; a stale read is ignored.
         {
             Reads.ForgetWritten();
             return;
@@ -293,7 +288,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
         else if (!_tree.MarkUsed(range.From))
         {
-            _known.Add(range);
+            _known.Add(range); // The key has no record to mark, so remember that it is missing.
         }
 
         Reads.ForgetWritten();
@@ -306,7 +301,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         if (_newest.Changes.Count > 0)
         {
             _frozenBytes += _newest.Bytes;
-            _newest = _newest.Next = new ChangeLog { Number = _newest.Number + 1 };
+            _newest.Next = new ChangeLog { Number = _newest.Number + 1 };
+            _newest = _newest.Next;
         }
 
         return new RecordCheckpoint(Unwritten, _newest, Count, Bytes);
@@ -378,10 +374,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         ApplyLastChange();
     }
 
-    /// <summary>
-    /// Puts a record that is written again and again. Only its last change waits for the checkpoint. A value of
-    /// <see cref="Record.LongBytes"/> or more is kept as it is, and must never change.
-    /// </summary>
+    /// <summary>Puts a record that is written again and again. Only its last change waits for the checkpoint.</summary>
+    /// <remarks>A value of <see cref="Record.LongBytes"/> or more is kept without a copy, and must never change.</remarks>
     public void Rewrite(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         if (value.Length >= Record.LongBytes)
@@ -430,7 +424,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             _newest.Changes[^1].ApplyTo(_tree);
         }
 
-        (Count, Bytes) = (Count + 1, Bytes + key.Length + value.Length);
+        Count++;
+        Bytes += key.Length + value.Length;
     }
 
     /// <inheritdoc/>
@@ -449,17 +444,21 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public bool Knows(ReadOnlySpan<byte> key) => IsWhole || _tree.Contains(key) || KnowsWithoutRecord(key);
 
+    // Truncating a very long start is safe: no key is long enough to lie between the truncated start and the full one.
+    private static KeyRange RangeOf(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from) =>
+        KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]);
+
     private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
 
     // A completed disk read needs the index of the changes. Build it incrementally, since building it all then would stall the loop.
-    private void PrepareForReads()
+    private void IndexSomeChanges()
     {
-        if (IsWhole && CachedBytes < MaxBytes / 16 * 15)
+        if (IsWhole && CachedBytes < MaxBytes / 16 * 15) // Nothing is read from the disk until the cache is nearly full.
         {
             return;
         }
 
-        var left = IndexedPerCall;
+        var left = ChangesIndexedPerCall;
         for (var changes = Unwritten; changes is not null && left > 0; changes = changes.Next)
         {
             left -= changes.Index(left);
@@ -473,7 +472,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         EndChange(before);
     }
 
-    // The key is known, so the totals change as those of the tree do.
+    // Updates Count and Bytes after a change of the tree. The changed key is known, so they change by as much as the tree's totals.
     private void EndChange((long Count, long Bytes) before)
     {
         Count += _tree.Count - before.Count;

@@ -37,7 +37,7 @@ public sealed class RecordCheckpoint : IRecordView
     /// <summary>
     /// Attaches the disk, so that the checkpoint can be read as a full snapshot. Such reads may block. Returns this checkpoint.
     /// </summary>
-    /// <param name="disk">The records on disk, from this checkpoint's beginning until a later one is written.</param>
+    /// <param name="disk">The records on disk at some moment after this checkpoint was taken and before a later one is written.</param>
     public RecordCheckpoint Over(IStoredRecords disk)
     {
         _disk = disk;
@@ -117,7 +117,9 @@ public sealed class RecordCheckpoint : IRecordView
 
         private void VisitNextChange()
         {
-            if (changes[_next++] is { IsRemoval: false, Record: var record })
+            var change = changes[_next];
+            _next++;
+            if (change is { IsRemoval: false, Record: var record })
             {
                 _visitorContinues = Inner.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
             }

@@ -12,7 +12,7 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
     private readonly List<RecordWindow> _windows = []; // Each window begins where the previous one ends.
     private ScanTotals _skipped;
 
-    /// <summary>The records that the disk's readers have left out since the last call.</summary>
+    /// <summary>The totals of the records that were scanned on disk but not selected, since the last call.</summary>
     public ScanTotals TakeSkipped()
     {
         var skipped = _skipped;
@@ -31,9 +31,9 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
         {
             // All records are in memory, so no windows are needed.
             _windows.Clear();
-            var shown = new Shown<TVisitor>(selection, visitor);
-            store.Visit(from, ref shown);
-            visitor = shown.Inner;
+            var summarizing = new Summarizing<TVisitor>(selection, visitor);
+            store.Visit(from, ref summarizing);
+            visitor = summarizing.Inner;
             return null;
         }
 
@@ -47,27 +47,34 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
 
             var (count, bytes) = window.TakeSkipped();
             _skipped = _skipped.Plus(count, bytes);
-            var goesOn = window.Visit(from, ref visitor);
-            if (window.Range.To is not { } next || (selection.End is { } end && next.AsSpan().SequenceCompareTo(end) >= 0))
+            var visitorWantsMore = window.Visit(from, ref visitor);
+            if (window.Range.To is not { } windowEnd || IsPastSelection(windowEnd))
             {
                 return null;
             }
 
-            if (!goesOn)
+            if (!visitorWantsMore)
             {
-                _ = selection.MaxRecords is null ? WindowAt(index + 1, next, cache) : null; // Requests the next window, to read ahead.
+                if (selection.MaxRecords is null)
+                {
+                    _ = WindowAt(index + 1, windowEnd, cache); // Requests the next window, to read ahead.
+                }
+
                 return null;
             }
 
-            from = next;
+            from = windowEnd;
         }
     }
+
+    private bool IsPastSelection(byte[] key) => selection.End is { } end && key.AsSpan().SequenceCompareTo(end) >= 0;
 
     // Returns the window at an index, brought up to date, if it covers the key. Returns null while the window waits for the disk. A window
     // that is missing or unusable is requested anew, and all later ones are dropped.
     private RecordWindow? WindowAt(int index, byte[] from, RecordCache cache)
     {
-        if (index < _windows.Count && _windows[index] is var window && from.AsSpan().SequenceCompareTo(window.Range.From) >= 0)
+        var window = index < _windows.Count ? _windows[index] : null;
+        if (window is not null && from.AsSpan().SequenceCompareTo(window.Range.From) >= 0)
         {
             if (!window.HasArrived)
             {
@@ -90,7 +97,8 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
         return null;
     }
 
-    private struct Shown<TVisitor>(RecordSelection selection, TVisitor inner) : IRecordVisitor
+    /// <summary>Passes records on, with a summary in place of each value if the selection wants no values.</summary>
+    private struct Summarizing<TVisitor>(RecordSelection selection, TVisitor inner) : IRecordVisitor
         where TVisitor : struct, IRecordVisitor
     {
         public TVisitor Inner = inner;

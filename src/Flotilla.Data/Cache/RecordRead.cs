@@ -11,14 +11,19 @@ public sealed class RecordRead
     /// <summary>A longer list would be a large object, which only a full collection frees.</summary>
     private const int MaxRecords = 1024;
 
-    /// <summary>A read for a window scans at most this multiple of the amount that it may return.</summary>
+    /// <summary>A read that skips records scans at most this multiple of the bytes that it may return.</summary>
     private const int ScannedPerReturned = 4;
 
     private readonly long _maxBytes; // 0 for one key
     private (KeyRange Range, List<Record> Records)? _answer;
 
-    internal RecordRead(RecordCache cache, StrongBox<ChangeLog?> unwritten, KeyRange range, long maxBytes) =>
-        (Cache, Unwritten, Range, _maxBytes) = (cache, unwritten, range, maxBytes);
+    internal RecordRead(RecordCache cache, StrongBox<ChangeLog?> unwritten, KeyRange range, long maxBytes)
+    {
+        Cache = cache;
+        Unwritten = unwritten;
+        Range = range;
+        _maxBytes = maxBytes;
+    }
 
     /// <summary>The cache that requested this read.</summary>
     public RecordCache Cache { get; }
@@ -46,15 +51,16 @@ public sealed class RecordRead
         _answer ?? throw new InvalidOperationException("A read that has not succeeded says nothing about its records.");
 
     /// <summary>Reads the disk. If that throws, nothing has changed.</summary>
-    /// <param name="disk">The cache's records on disk, at any moment since it asked.</param>
+    /// <param name="disk">The cache's records on disk, as of any moment since this read was requested.</param>
     /// <returns>About the size of the answer.</returns>
     public long Execute(IStoredRecords disk)
     {
         ArgumentNullException.ThrowIfNull(disk);
         if (IsOfOneKey)
         {
-            _answer = (Range, disk.TryGet(Range.From, out var found) ? [found] : []);
-            return found.Value.Length;
+            var exists = disk.TryGet(Range.From, out var record);
+            _answer = (Range, exists ? [record] : []);
+            return record.Value.Length;
         }
 
         var copier = new Copier(_maxBytes, Window?.Selection);
@@ -96,7 +102,9 @@ public sealed class RecordRead
             }
 
             _scannedBytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
-            if (Bytes >= maxBytes || Records.Count == _maxRecords || _scannedBytes >= ScannedPerReturned * maxBytes)
+            var isFull = Bytes >= maxBytes || Records.Count == _maxRecords;
+            var hasScannedEnough = _scannedBytes >= ScannedPerReturned * maxBytes;
+            if (isFull || hasScannedEnough)
             {
                 End = [.. key, 0]; // The next possible key.
             }

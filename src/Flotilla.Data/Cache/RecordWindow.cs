@@ -21,8 +21,8 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
     private List<Record> _records = [];
     private ScanTotals _skipped;
 
-    // How far the changes are applied: the number of a change log, and how many writes it had then. Null before the disk's answer, and if
-    // that answer has come so late that the changes which it may have missed are gone.
+    // How far the changes are applied: the number of a change log, and how many writes it had then. Null while the window has no valid
+    // records: either the disk has not answered (see HasArrived), or it answered so late that the changes to merge were already freed.
     private (long Log, long Writes)? _seen;
 
     /// <summary>The keys that the window covers. Until the disk read completes, the range extends to the end of the selection.</summary>
@@ -60,16 +60,17 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
         for (var log = oldest; log is not null; log = log.Next)
         {
             _seen = (log.Number, log.Writes);
-            if (_seen.Value.CompareTo(seen) > 0)
+            var hasNewWrites = log.Number > seen.Log || (log.Number == seen.Log && log.Writes > seen.Writes);
+            if (hasNewWrites)
             {
-                Overlay(log.LastChangesIn(Range, MaxChanges + 1));
+                MergeChanges(log.LastChangesIn(Range, MaxChanges + 1)); // One change beyond the limit shows where the window must end.
             }
         }
 
         return true;
     }
 
-    /// <summary>The records that the disk's reader has left out; none after the first call.</summary>
+    /// <summary>The totals of the records that were scanned on disk but not selected; zero after the first call.</summary>
     public ScanTotals TakeSkipped()
     {
         var skipped = _skipped;
@@ -82,7 +83,8 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
         where TVisitor : struct, IRecordVisitor
     {
         Range = Range with { From = first };
-        _records.RemoveRange(0, _records.TakeWhile(record => record.Key.Span.SequenceCompareTo(first) < 0).Count());
+        var countBeforeFirst = _records.TakeWhile(record => record.Key.Span.SequenceCompareTo(first) < 0).Count();
+        _records.RemoveRange(0, countBeforeFirst);
         foreach (var record in _records)
         {
             if (!visitor.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs))
@@ -95,7 +97,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
     }
 
     // Merges sorted changes into the sorted records. Shortens the window if it has got only a part of the changes, or has grown too much.
-    private void Overlay(List<Change> changes)
+    private void MergeChanges(List<Change> changes)
     {
         if (changes.Count == 0)
         {
@@ -107,12 +109,20 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
         foreach (var change in changes.Where(change => selection.Has(change.Key)))
         {
             // Copy the records before the changed key, and skip the record that the change replaces.
-            for (; next < _records.Count && _records[next].Key.Span.SequenceCompareTo(change.Key) is <= 0 and var order; next++)
+            while (next < _records.Count)
             {
+                var order = _records[next].Key.Span.SequenceCompareTo(change.Key);
+                if (order > 0)
+                {
+                    break;
+                }
+
                 if (order < 0)
                 {
                     merged.Add(_records[next]);
                 }
+
+                next++;
             }
 
             if (change is { IsRemoval: false, Record: var record })

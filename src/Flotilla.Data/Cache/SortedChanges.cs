@@ -14,7 +14,7 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
     /// <summary>How often keys with equal heads are sorted again by their next bytes, before whole keys are compared instead.</summary>
     private const int MaxSortsByHeads = 4;
 
-    /// <summary>The number of key bytes in a head. The head's last byte is their count, or a higher number if the key continues.</summary>
+    /// <summary>The most key bytes in a head. Its eighth and lowest byte says how many it has, or is 8 if the key continues.</summary>
     private const int HeadBytes = 7;
 
     /// <summary>Changes in key order lie scattered in memory. If several are read in a row, their cache misses overlap.</summary>
@@ -47,7 +47,14 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
     public int Count { get; private set; }
 
-    public Change this[int index] => ListOf(_numbers[index], out var within)[within];
+    public Change this[int index]
+    {
+        get
+        {
+            var list = ListOf(_numbers[index], out var indexInList);
+            return list[indexInList];
+        }
+    }
 
     /// <summary>The index of the first change that is not below a key.</summary>
     public int IndexOf(ReadOnlySpan<byte> key)
@@ -108,16 +115,17 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)] // Called too rarely for the JIT to treat it as hot.
     private void SortByHeads(Span<int> numbers, Span<ulong> heads, int sortsLeft)
     {
-        var shared = KeyOf(numbers[0]);
-        var longest = shared.Length;
+        var commonPrefix = KeyOf(numbers[0]);
+        var longestKeyLength = commonPrefix.Length;
         foreach (var number in numbers[1..])
         {
             var key = KeyOf(number);
-            shared = shared[..shared.CommonPrefixLength(key)];
-            longest = Math.Max(longest, key.Length);
+            commonPrefix = commonPrefix[..commonPrefix.CommonPrefixLength(key)];
+            longestKeyLength = Math.Max(longestKeyLength, key.Length);
         }
 
-        if (shared.Length == longest)
+        var areAllKeysEqual = commonPrefix.Length == longestKeyLength;
+        if (areAllKeysEqual)
         {
             KeepNewest(numbers);
             return;
@@ -131,28 +139,41 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
         for (var i = 0; i < numbers.Length; i++)
         {
-            var key = KeyOf(numbers[i]);
-            var length = (byte)Math.Min(key.Length - shared.Length, HeadBytes + 1);
-            heads[i] = (KeyOrder.Head(key, shared.Length) & ~0xFFUL) | length;
+            heads[i] = HeadOf(KeyOf(numbers[i]), commonPrefix.Length);
         }
 
         heads.Sort(numbers);
-        for (int from = 0, runLength; from < numbers.Length; from += runLength)
+
+        // Go through the runs of equal heads.
+        var runStart = 0;
+        while (runStart < numbers.Length)
         {
-            var firstDifferent = heads[from..].IndexOfAnyExcept(heads[from]);
-            runLength = firstDifferent > 0 ? firstDifferent : numbers.Length - from;
-            var keyEndsInHead = (byte)heads[from] <= HeadBytes;
-            var isOneKey = runLength == 1 || keyEndsInHead;
-            if (isOneKey)
+            var head = heads[runStart];
+            var firstDifferent = heads[runStart..].IndexOfAnyExcept(head);
+            var runLength = firstDifferent > 0 ? firstDifferent : numbers.Length - runStart;
+            var run = numbers.Slice(runStart, runLength);
+            if (runLength == 1 || KeyEndsIn(head))
             {
-                KeepNewest(numbers.Slice(from, runLength));
+                KeepNewest(run); // All changes of the run have the same key.
             }
             else
             {
-                SortByHeads(numbers.Slice(from, runLength), heads.Slice(from, runLength), sortsLeft - 1);
+                SortByHeads(run, heads.Slice(runStart, runLength), sortsLeft - 1);
             }
+
+            runStart += runLength;
         }
     }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static ulong HeadOf(ReadOnlySpan<byte> key, int prefixLength)
+    {
+        var keyBytes = KeyOrder.Head(key, prefixLength) & ~0xFFUL;
+        var lengthByte = (byte)Math.Min(key.Length - prefixLength, HeadBytes + 1);
+        return keyBytes | lengthByte;
+    }
+
+    private static bool KeyEndsIn(ulong head) => (byte)head <= HeadBytes;
 
     private void KeepNewest(ReadOnlySpan<int> numbers)
     {
@@ -168,10 +189,15 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
     private void SortByKeys(Span<int> numbers)
     {
         // Among changes of one key the newest sorts first, and only that one is kept.
-        numbers.Sort((a, b) => KeyOf(a).SequenceCompareTo(KeyOf(b)) is not 0 and var byKey ? byKey : b - a);
+        numbers.Sort((a, b) =>
+        {
+            var byKey = KeyOf(a).SequenceCompareTo(KeyOf(b));
+            return byKey != 0 ? byKey : b - a;
+        });
         for (var i = 0; i < numbers.Length; i++)
         {
-            if (i == 0 || !KeyOf(numbers[i]).SequenceEqual(KeyOf(_numbers[Count - 1])))
+            var repeatsLastKept = i > 0 && KeyOf(numbers[i]).SequenceEqual(KeyOf(_numbers[Count - 1]));
+            if (!repeatsLastKept)
             {
                 _numbers[Count++] = numbers[i];
             }

@@ -10,11 +10,11 @@ namespace Flotilla.Data.Pages;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A slab belongs to one arena, and only the loop of its replica touches it.</item>
+/// <item>A slab belongs to one arena, and only the event loop of the arena's replica touches it.</item>
 /// <item>A loan ends with the next change of any page, and with <see cref="Compact"/>.</item>
 /// <item>Only the <see cref="PageTable"/> knows where a page lies. So a page moves without a change to the tree.</item>
 /// <item>Pages move only in <see cref="Compact"/>, and its work does not depend on the size of the arena.</item>
-/// <item>The owner ends with <see cref="Clear"/>. No finalizer returns the slabs.</item>
+/// <item>The owner must call <see cref="Clear"/> before it drops the arena, because no finalizer returns the slabs.</item>
 /// </list>
 /// </remarks>
 internal sealed class Arena(SlabPool pool) : PageStore, ILender
@@ -31,6 +31,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     private PageTable _table = new();
     private long _bytesAfterCompaction;
 
+    /// <summary>Incrementing this number ends all loans. The simulator checks it to find a loan that is used too late.</summary>
     public long LoanPeriod { get; private set; }
 
     /// <summary>The long values, which have page numbers but are stored on the heap instead of in a slab.</summary>
@@ -60,7 +61,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     {
         LoanPeriod++;
         Count--;
-        if (LongValues.IsOne(page))
+        if (LongValues.IsLongValue(page))
         {
             LongValues.Remove(page);
             return;
@@ -81,7 +82,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     }
 
     public override Span<byte> Read(PageId page) =>
-        LongValues.IsOne(page) ? MemoryMarshal.AsMemory(LongValues[page]).Span : _blocks.SpanAt(_table[page]);
+        LongValues.IsLongValue(page) ? MemoryMarshal.AsMemory(LongValues[page]).Span : _blocks.SpanAt(_table[page]);
 
     public override Span<byte> Edit(PageId page)
     {
@@ -90,7 +91,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     }
 
     public override ReadOnlyMemory<byte> Lend(PageId page) =>
-        LongValues.IsOne(page) ? LongValues[page] : pool.Lend(_blocks.MemoryAt(_table[page]), this);
+        LongValues.IsLongValue(page) ? LongValues[page] : pool.Lend(_blocks.MemoryAt(_table[page]), this);
 
     public override int RoundUp(int bytes) => BlockAllocator.RoundUp(bytes);
 
@@ -102,10 +103,13 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     {
         LoanPeriod++;
         var maxHoleBytes = Math.Max(harmlessBytes, _blocks.UsedBytes / PagesPerHole);
-        var bytesToMove = SlabPool.LeastSlabBytes + (MovedPerGrownByte * Math.Max(0, SlabBytes - _bytesAfterCompaction));
-        for (var slabs = 0; slabs < MaxSlabsPerCompaction && bytesToMove > 0 && _blocks.HoleBytes > maxHoleBytes; slabs++)
+        var grownBytes = Math.Max(0, SlabBytes - _bytesAfterCompaction);
+        var moveBudgetBytes = SlabPool.LeastSlabBytes + (MovedPerGrownByte * grownBytes);
+        var attemptsLeft = MaxSlabsPerCompaction;
+        while (_blocks.HoleBytes > maxHoleBytes && moveBudgetBytes > 0 && attemptsLeft > 0)
         {
-            bytesToMove -= _blocks.EvacuateSparseSlab(_table);
+            moveBudgetBytes -= _blocks.EvacuateSparseSlab(_table);
+            attemptsLeft--;
         }
 
         _bytesAfterCompaction = SlabBytes;

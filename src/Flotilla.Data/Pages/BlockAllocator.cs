@@ -19,10 +19,10 @@ internal sealed class BlockAllocator(SlabPool pool)
     /// <summary>The number of slabs among which an evacuation chooses the emptiest.</summary>
     private const int Candidates = 256;
 
-    private readonly List<Slab?> _slabs = [];
-    private readonly Stack<int> _unusedNumbers = new();
+    private readonly List<Slab?> _slabs = []; // by slab number; null where a slab was released
+    private readonly Stack<int> _unusedSlabNumbers = new();
     private readonly Dictionary<int, Address> _firstHoles = []; // by size; the holes of one size form a doubly linked list
-    private Slab? _open;
+    private Slab? _openSlab;
     private int _lastCandidate;
 
     /// <summary>The bytes of the blocks with pages.</summary>
@@ -81,17 +81,17 @@ internal sealed class BlockAllocator(SlabPool pool)
 
         // First close the slab and its holes, so that no page moves within it.
         var movedBytes = slab.End - slab.HoleBytes;
-        if (_open == slab)
+        if (_openSlab == slab)
         {
-            _open = null;
+            _openSlab = null;
         }
 
-        foreach (var (block, header) in BlocksOf(slab).Where(static one => one.Header.Page == PageId.None))
+        foreach (var (block, header) in BlocksOf(slab).Where(static entry => entry.Header.Page == PageId.None))
         {
             RemoveHole(block, SizeOf(header.PageBytes));
         }
 
-        foreach (var (block, header) in BlocksOf(slab).Where(static one => one.Header.Page != PageId.None))
+        foreach (var (block, header) in BlocksOf(slab).Where(static entry => entry.Header.Page != PageId.None))
         {
             table[header.Page] = Allocate(header.Page, header.PageBytes);
             SpanAt(block).CopyTo(SpanAt(table[header.Page]));
@@ -100,7 +100,7 @@ internal sealed class BlockAllocator(SlabPool pool)
 
         UsedBytes -= movedBytes;
         _slabs[slab.Number] = null;
-        _unusedNumbers.Push(slab.Number);
+        _unusedSlabNumbers.Push(slab.Number);
         pool.Release([slab.Bytes]);
         return movedBytes;
     }
@@ -115,7 +115,8 @@ internal sealed class BlockAllocator(SlabPool pool)
     private static int SizeOf(int pageBytes)
     {
         var bytes = HeaderBytes + pageBytes;
-        var step = Math.Max(LeastStepBytes, (1 << BitOperations.Log2((uint)bytes)) / SizesPerDoubling);
+        var lowerPowerOfTwo = 1 << BitOperations.Log2((uint)bytes);
+        var step = Math.Max(LeastStepBytes, lowerPowerOfTwo / SizesPerDoubling);
         return (bytes + step - 1) & -step; // Rounds up to a multiple of the step, which is a power of two.
     }
 
@@ -129,20 +130,20 @@ internal sealed class BlockAllocator(SlabPool pool)
 
     private Address Append(int size)
     {
-        if (_open is null || _open.End + size > _open.Bytes.Length)
+        if (_openSlab is null || _openSlab.End + size > _openSlab.Bytes.Length)
         {
-            if (!_unusedNumbers.TryPop(out var number))
+            if (!_unusedSlabNumbers.TryPop(out var number))
             {
                 number = _slabs.Count;
                 _slabs.Add(null);
             }
 
-            _open = new Slab(number, pool.Take());
-            _slabs[number] = _open;
+            _openSlab = new Slab(number, pool.Take());
+            _slabs[number] = _openSlab;
         }
 
-        var block = new Address(_open.Number, _open.End);
-        _open.End += size;
+        var block = new Address(_openSlab.Number, _openSlab.End);
+        _openSlab.End += size;
         return block;
     }
 

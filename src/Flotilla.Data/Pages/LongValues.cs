@@ -16,7 +16,7 @@ internal sealed class LongValues
 
     public ReadOnlyMemory<byte> this[PageId page] => _entries[~page.Number].Value;
 
-    public static bool IsOne(PageId page) => page.Number < 0;
+    public static bool IsLongValue(PageId page) => page.Number < 0;
 
     public PageId Add(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value)
     {

@@ -12,16 +12,20 @@ namespace Flotilla.Data.Tree;
 /// </summary>
 internal readonly ref struct Cell
 {
+    private const int FlagsBytes = 1;
+    private const int PageIdBytes = sizeof(int);
+
+    // The bits of the flags.
     private const byte HasExpiry = 1;
     private const byte ValueOutside = 2;
     private const byte Used = 4;
 
-    /// <summary>The flags and an empty version, as the cells of inner nodes have them.</summary>
+    /// <summary>The bytes between the key and the child in an inner node's cell: 1 for the flags, and 5 for an empty version.</summary>
     private const int BytesBeforeChild = 6;
 
     /// <summary>
-    /// Added to a version's sub-index so that it takes two bytes at every usual position in an entry. An overwritten record then keeps its
-    /// length, and so its place in the page.
+    /// Added to <see cref="Version.Sub"/> before it is encoded, so that the varint takes two bytes for all usual values, and not one byte
+    /// for some. An overwritten record then keeps its length, and so its place in the page.
     /// </summary>
     private const ulong SubBias = 0x80;
 
@@ -33,13 +37,13 @@ internal readonly ref struct Cell
     {
         var at = keyLength;
         var flags = bytes[at++];
-        var slotEpoch = ReadNumber(bytes, ref at);
-        var modeEpoch = ReadNumber(bytes, ref at);
-        var counter = ReadNumber(bytes, ref at);
-        var sub = unchecked(ReadNumber(bytes, ref at) - SubBias);
+        var slotEpoch = ReadVarint(bytes, ref at);
+        var modeEpoch = ReadVarint(bytes, ref at);
+        var counter = ReadVarint(bytes, ref at);
+        var sub = unchecked(ReadVarint(bytes, ref at) - SubBias);
         Version = new Version((uint)slotEpoch, (uint)modeEpoch, counter, sub);
-        ExpiresAtMs = (flags & HasExpiry) == 0 ? 0 : (long)ReadNumber(bytes, ref at);
-        var valueLength = (flags & ValueOutside) == 0 ? (int)ReadNumber(bytes, ref at) : sizeof(int);
+        ExpiresAtMs = (flags & HasExpiry) == 0 ? 0 : (long)ReadVarint(bytes, ref at);
+        var valueLength = (flags & ValueOutside) == 0 ? (int)ReadVarint(bytes, ref at) : PageIdBytes;
         ValueStart = at;
         _bytes = bytes[..(at + valueLength)];
         _keyLength = keyLength;
@@ -78,7 +82,11 @@ internal readonly ref struct Cell
     public void PointTo(PageId page) => MemoryMarshal.Write(_bytes[ValueStart..], in page);
 
     /// <summary>Changes <see cref="IsUsed"/>.</summary>
-    public void Mark(bool isUsed) => _bytes[_keyLength] = (byte)((_bytes[_keyLength] & ~Used) | (isUsed ? Used : 0));
+    public void Mark(bool isUsed)
+    {
+        var otherFlags = _bytes[_keyLength] & ~Used;
+        _bytes[_keyLength] = (byte)(isUsed ? otherFlags | Used : otherFlags);
+    }
 
     /// <summary>A cell that will be written to a page.</summary>
     public readonly ref struct Draft
@@ -96,11 +104,11 @@ internal readonly ref struct Cell
             _outside = outside;
             _version = version;
             _expiresAtMs = expiresAtMs;
-            Length = key.Length + 1
-                + NumberLength(version.SlotEpoch) + NumberLength(version.ModeEpoch)
-                + NumberLength(version.Counter) + NumberLength(unchecked(version.Sub + SubBias))
-                + (expiresAtMs == 0 ? 0 : NumberLength((ulong)expiresAtMs))
-                + (outside == PageId.None ? NumberLength((uint)value.Length) + value.Length : sizeof(int));
+            var versionBytes = VarintLength(version.SlotEpoch) + VarintLength(version.ModeEpoch)
+                + VarintLength(version.Counter) + VarintLength(unchecked(version.Sub + SubBias));
+            var expiryBytes = expiresAtMs == 0 ? 0 : VarintLength((ulong)expiresAtMs);
+            var valueBytes = outside == PageId.None ? VarintLength((uint)value.Length) + value.Length : PageIdBytes;
+            Length = key.Length + FlagsBytes + versionBytes + expiryBytes + valueBytes;
         }
 
         public ReadOnlySpan<byte> Key { get; }
@@ -120,13 +128,13 @@ internal readonly ref struct Cell
             var at = Key.Length;
             var isOutside = _outside != PageId.None;
             cell[at++] = (byte)((_expiresAtMs == 0 ? 0 : HasExpiry) | (isOutside ? ValueOutside : 0) | (IsUsed ? Used : 0));
-            WriteNumber(cell, ref at, _version.SlotEpoch);
-            WriteNumber(cell, ref at, _version.ModeEpoch);
-            WriteNumber(cell, ref at, _version.Counter);
-            WriteNumber(cell, ref at, unchecked(_version.Sub + SubBias));
+            WriteVarint(cell, ref at, _version.SlotEpoch);
+            WriteVarint(cell, ref at, _version.ModeEpoch);
+            WriteVarint(cell, ref at, _version.Counter);
+            WriteVarint(cell, ref at, unchecked(_version.Sub + SubBias));
             if (_expiresAtMs != 0)
             {
-                WriteNumber(cell, ref at, (ulong)_expiresAtMs);
+                WriteVarint(cell, ref at, (ulong)_expiresAtMs);
             }
 
             if (isOutside)
@@ -135,17 +143,21 @@ internal readonly ref struct Cell
             }
             else
             {
-                WriteNumber(cell, ref at, (uint)_value.Length);
+                WriteVarint(cell, ref at, (uint)_value.Length);
                 _value.CopyTo(cell[at..]);
             }
         }
     }
 
     /// <summary>The length of a varint: the number of significant bits divided by 7, rounded up.</summary>
-    private static int NumberLength(ulong value) =>
-        (70 - System.Numerics.BitOperations.LeadingZeroCount(value | 1)) / 7;
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private static int VarintLength(ulong value)
+    {
+        var significantBits = 64 - System.Numerics.BitOperations.LeadingZeroCount(value | 1); // Zero takes one bit too.
+        return (significantBits + 6) / 7;
+    }
 
-    private static void WriteNumber(Span<byte> bytes, ref int at, ulong value)
+    private static void WriteVarint(Span<byte> bytes, ref int at, ulong value)
     {
         while (value >= 0x80)
         {
@@ -157,7 +169,7 @@ internal readonly ref struct Cell
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static ulong ReadNumber(ReadOnlySpan<byte> bytes, ref int at)
+    private static ulong ReadVarint(ReadOnlySpan<byte> bytes, ref int at)
     {
         var value = 0UL;
         for (var shift = 0; ; shift += 7)

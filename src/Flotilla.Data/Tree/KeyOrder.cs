@@ -19,23 +19,27 @@ internal static class KeyOrder
 
         if (key.Length >= sizeof(ulong) && skip < key.Length)
         {
-            var padding = sizeof(ulong) - (key.Length - skip);
-            return BinaryPrimitives.ReadUInt64BigEndian(key[^sizeof(ulong)..]) << (8 * padding);
+            // Fewer than eight bytes are left. Read the key's last eight bytes at once, and shift the skipped ones out.
+            var paddingBytes = sizeof(ulong) - (key.Length - skip);
+            return BinaryPrimitives.ReadUInt64BigEndian(key[^sizeof(ulong)..]) << (8 * paddingBytes);
         }
 
+        // The key is too short for a read of eight bytes. Fill the head byte by byte, from its highest byte down.
         var head = 0UL;
+        var shift = 56;
         for (var i = skip; i < key.Length; i++)
         {
-            head |= (ulong)key[i] << (56 - (8 * (i - skip)));
+            head |= (ulong)key[i] << shift;
+            shift -= 8;
         }
 
         return head;
     }
 
     /// <summary>
-    /// The shortest key above <paramref name="below"/> and not above <paramref name="first"/>, which separates two children of an
-    /// inner node. <paramref name="below"/> must be lower than <paramref name="first"/>.
+    /// The shortest key that separates two neighbouring nodes: it is above the last key of the left node, and not above the first key of
+    /// the right node.
     /// </summary>
-    public static ReadOnlySpan<byte> Separator(ReadOnlySpan<byte> below, ReadOnlySpan<byte> first) =>
-        first[..(below.CommonPrefixLength(first) + 1)];
+    public static ReadOnlySpan<byte> Separator(ReadOnlySpan<byte> lastOfLeft, ReadOnlySpan<byte> firstOfRight) =>
+        firstOfRight[..(lastOfLeft.CommonPrefixLength(firstOfRight) + 1)];
 }

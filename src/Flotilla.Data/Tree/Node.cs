@@ -44,7 +44,8 @@ internal readonly ref struct Node
     /// <summary>The size of the page.</summary>
     public int PageBytes => _page.Length;
 
-    // No key is searched below the first key of an inner node. That one may be empty, so the shared prefix leaves it out.
+    // The first slot that a search compares. An inner node skips slot 0, because a key below slot 1 can only belong to the first child.
+    // The key of slot 0 may be empty, so the shared prefix leaves it out too.
     private int FirstSearched => IsLeaf ? 0 : 1;
 
     private ReadOnlySpan<byte> LastKey => Key(Count - 1);
@@ -98,20 +99,22 @@ internal readonly ref struct Node
         var index = FirstSearched;
 
         // Negative or positive if the key sorts before or after all keys with the shared prefix. Then no search is needed.
-        var side = _header.Shared.AgainstHead(key);
-        if (side == 0)
+        var prefixOrder = _header.Shared.AgainstHead(key);
+        if (prefixOrder == 0)
         {
             index = Search(key, out found);
         }
 
         // The header has only the first eight bytes of a long prefix. Compare the rest now, using a key next to the search result:
         // the caller reads that cell anyway, while any other cell would cost a cache miss.
-        if (side == 0 && !found && !_header.Shared.IsShort && Count > FirstSearched)
+        var isPrefixUnconfirmed = prefixOrder == 0 && !found && !_header.Shared.IsShort;
+        if (isPrefixUnconfirmed && Count > FirstSearched)
         {
-            side = _header.Shared.Against(key, Key(Math.Max(FirstSearched, index - 1)));
+            var neighbour = Key(Math.Max(FirstSearched, index - 1));
+            prefixOrder = _header.Shared.Against(key, neighbour);
         }
 
-        return side switch
+        return prefixOrder switch
         {
             < 0 => FirstSearched,
             > 0 => Count,
@@ -129,9 +132,9 @@ internal readonly ref struct Node
         {
             _header.Shared = new SharedPrefix(draft.Key, draft.Key.Length);
         }
-        else if (SideOf(draft.Key) != 0)
+        else if (CompareWithPrefix(draft.Key) != 0)
         {
-            SharePrefix(draft.Key.CommonPrefixLength(LastKey));
+            SetPrefixLength(draft.Key.CommonPrefixLength(LastKey));
         }
 
         _header.Count++;
@@ -171,8 +174,10 @@ internal readonly ref struct Node
         }
 
         // Slots measure distances from the end of the page, so they stay valid in a page of another size.
-        source._page[..(HeaderBytes + (source.Count * Slot.Bytes))].CopyTo(_page);
-        source._page[^_header.CellBytes..].CopyTo(_page[^_header.CellBytes..]);
+        var headerAndSlotBytes = HeaderBytes + (source.Count * Slot.Bytes);
+        var cellBytes = source._header.CellBytes;
+        source._page[..headerAndSlotBytes].CopyTo(_page);
+        source._page[^cellBytes..].CopyTo(_page[^cellBytes..]);
     }
 
     /// <summary>Appends cells of another node, whose keys are above all keys of this one. The page must have enough free space.</summary>
@@ -190,7 +195,7 @@ internal readonly ref struct Node
         if (Count > FirstSearched)
         {
             // The keys are sorted, so all of them share the common prefix of the first and the last.
-            SharePrefix(Key(FirstSearched).CommonPrefixLength(LastKey));
+            SetPrefixLength(Key(FirstSearched).CommonPrefixLength(LastKey));
         }
     }
 
@@ -202,7 +207,7 @@ internal readonly ref struct Node
             var slot = Slots[i];
             var key = Key(i);
             TreeShape.Require(slot == Slot.For(key, _header.Shared.Length, slot.Distance), "a slot has a wrong head");
-            TreeShape.Require(SideOf(key) == 0, "a key does not begin with the shared prefix");
+            TreeShape.Require(CompareWithPrefix(key) == 0, "a key does not begin with the shared prefix");
             TreeShape.Require(slot.Distance <= _header.CellBytes && CellAt(i).Length <= slot.Distance, "a cell lies outside its area");
             TreeShape.Require(i == 0 || Key(i - 1).SequenceCompareTo(key) < 0, "keys are out of order");
         }
@@ -230,7 +235,10 @@ internal readonly ref struct Node
             }
 
             // Unless several slots have this head, only the slot at low can still match.
-            high = low + 1 < high && slots[low + 1].Head > head ? low + 1 : high;
+            if (low + 1 < high && slots[low + 1].Head > head)
+            {
+                high = low + 1;
+            }
         }
 
         while (low < high)
@@ -257,14 +265,16 @@ internal readonly ref struct Node
         return low;
     }
 
-    // Compares a key with the shared prefix. A key here is read only if the prefix is long.
-    private int SideOf(ReadOnlySpan<byte> key)
+    // Returns 0 if a key begins with the shared prefix, and otherwise whether it sorts before or after the prefix. The header has only the
+    // first eight bytes of the prefix, so a longer prefix is read from one of the node's keys.
+    private int CompareWithPrefix(ReadOnlySpan<byte> key)
     {
-        var side = _header.Shared.AgainstHead(key);
-        return side == 0 && !_header.Shared.IsShort ? _header.Shared.Against(key, LastKey) : side;
+        var prefixOrder = _header.Shared.AgainstHead(key);
+        return prefixOrder == 0 && !_header.Shared.IsShort ? _header.Shared.Against(key, LastKey) : prefixOrder;
     }
 
-    private void SharePrefix(int length)
+    // Changes the length of the shared prefix. Heads start after the prefix, so all slots are computed again.
+    private void SetPrefixLength(int length)
     {
         _header.Shared = new SharedPrefix(LastKey, length);
         foreach (ref var slot in Slots)

@@ -6,13 +6,13 @@ namespace Flotilla.Data.Tree;
 /// </summary>
 internal readonly struct SharedPrefix
 {
-    private readonly ulong _head;
+    private readonly ulong _firstBytes; // The first eight bytes as a big-endian number, padded with zeros.
 
     /// <summary>The first <paramref name="length"/> bytes of <paramref name="key"/>.</summary>
     public SharedPrefix(ReadOnlySpan<byte> key, int length)
     {
         Length = length;
-        _head = KeyOrder.Head(key[..length], 0);
+        _firstBytes = KeyOrder.Head(key[..length], 0);
     }
 
     /// <summary>The length of the prefix in bytes.</summary>
@@ -32,20 +32,20 @@ internal readonly struct SharedPrefix
             return 0;
         }
 
-        var head = KeyOrder.Head(key, 0) & Mask;
-        if (head != _head)
+        var firstBytesOfKey = KeyOrder.Head(key, 0) & Mask;
+        if (firstBytesOfKey != _firstBytes)
         {
-            return head < _head ? -1 : 1;
+            return firstBytesOfKey < _firstBytes ? -1 : 1;
         }
 
-        // A key that is shorter than the prefix has the same head only if the prefix continues with zeros. The key is then below
-        // it.
+        // A short key is padded with zeros, so it can equal a longer prefix that continues with zeros. Such a key sorts first.
         return key.Length < Math.Min(Length, sizeof(ulong)) ? -1 : 0;
     }
 
-    /// <summary>Compares a key with the whole prefix. <paramref name="member"/> is any key that starts with the prefix.</summary>
-    public int Against(ReadOnlySpan<byte> key, ReadOnlySpan<byte> member) =>
-        key.StartsWith(member[..Length]) ? 0 : key.SequenceCompareTo(member[..Length]);
+    /// <summary>Compares a key with the whole prefix. <paramref name="keyWithPrefix"/> is any key that starts with the prefix.</summary>
+    public int Against(ReadOnlySpan<byte> key, ReadOnlySpan<byte> keyWithPrefix) =>
+        key.StartsWith(keyWithPrefix[..Length]) ? 0 : key.SequenceCompareTo(keyWithPrefix[..Length]);
 
+    // Keeps as many leading bytes of a big-endian number as the prefix has.
     private ulong Mask => Length >= sizeof(ulong) ? ulong.MaxValue : ~(ulong.MaxValue >> (8 * Length));
 }

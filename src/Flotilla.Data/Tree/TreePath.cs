@@ -63,6 +63,7 @@ internal sealed class TreePath(PageStore pages, TreeLimits limits)
         for (var level = _steps.Count - 1; level > 0; level--)
         {
             var node = Read(_steps[level].Page);
+            // A split or a merge changes the parent, so the loop then continues one level up. A merged node may need a split too.
             var isTooEmpty = node.Count < node.LeastCount || node.UsedBytes < limits.MinNodeBytes;
             if (isTooEmpty)
             {
@@ -91,13 +92,14 @@ internal sealed class TreePath(PageStore pages, TreeLimits limits)
         var leftBytes = node.BytesOf(0, count);
         for (; count < node.Count - node.LeastCount; count++)
         {
-            var bytes = node.BytesOf(count, count + 1);
-            if ((2 * leftBytes) + bytes > node.UsedBytes)
+            var cellBytes = node.BytesOf(count, count + 1);
+            var isMostlyInRightHalf = (2 * leftBytes) + cellBytes > node.UsedBytes;
+            if (isMostlyInRightHalf)
             {
                 break;
             }
 
-            leftBytes += bytes;
+            leftBytes += cellBytes;
         }
 
         return count;
@@ -144,7 +146,8 @@ internal sealed class TreePath(PageStore pages, TreeLimits limits)
         Replace(level, left);
     }
 
-    // The merged node takes the place in the path. If it is too full, its split leaves two even neighbours.
+    // Merges a node with its left neighbour, or with its right neighbour if it is the first child. The merged node replaces it in the path.
+    // If the merged node is too full, the caller splits it into two even halves.
     private void MergeWithNeighbour(int level)
     {
         var parent = Edit(_steps[level - 1].Page);

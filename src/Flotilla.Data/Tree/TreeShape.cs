@@ -49,6 +49,7 @@ internal sealed class TreeShape
         }
     }
 
+    // Checks a subtree, whose keys must be at least `low` and below `high` (null for no upper bound). The root is at level 1.
     private void Check(PageId page, int level, ReadOnlySpan<byte> low, byte[]? high)
     {
         Require(_reached.Add(page), "a node has two parents");
@@ -69,7 +70,8 @@ internal sealed class TreeShape
         Require(node.Key(0).SequenceEqual(low), "an inner node does not begin with its separator");
         for (var i = 0; i < node.Count; i++)
         {
-            Check(node.Child(i), level + 1, node.Key(i), i == node.Count - 1 ? high : node.Key(i + 1).ToArray());
+            var childHigh = i == node.Count - 1 ? high : node.Key(i + 1).ToArray();
+            Check(node.Child(i), level + 1, node.Key(i), childHigh);
         }
     }
 
@@ -78,12 +80,21 @@ internal sealed class TreeShape
         Require(Depth == 0 || Depth == level, "leaves are at different depths");
         Depth = level;
         Leaves++;
-        SmallLeaves += level > 1 && leaf.UsedBytes < _limits.MinNodeBytes ? 1 : 0;
+        var isRoot = level == 1;
+        if (!isRoot && leaf.UsedBytes < _limits.MinNodeBytes)
+        {
+            SmallLeaves++;
+        }
+
         Records += leaf.Count;
         for (var i = 0; i < leaf.Count; i++)
         {
             var cell = leaf.CellAt(i);
-            Require(!cell.IsOutside || _reached.Add(cell.Page), "a value has two records");
+            if (cell.IsOutside)
+            {
+                Require(_reached.Add(cell.Page), "a value has two records");
+            }
+
             RecordBytes += cell.Key.Length + cell.ValueIn(_pages).Length;
         }
     }

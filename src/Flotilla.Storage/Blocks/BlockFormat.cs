@@ -26,6 +26,11 @@ internal static class BlockFormat
 
     private const int ChecksumBytes = sizeof(uint);
 
+    // The offsets of the footer's fields.
+    private const int LastChecksumOffset = 4;
+    private const int BlockCountOffset = 8;
+    private const int FileBytesOffset = 16;
+
     /// <summary>Writes the length and checksum of a block, and returns the checksum.</summary>
     public static uint WriteBlockHead(Span<byte> to, ReadOnlySpan<byte> block, uint previous)
     {
@@ -44,15 +49,15 @@ internal static class BlockFormat
     {
         to = to[..FooterBytes];
         to.Clear();
-        BinaryPrimitives.WriteUInt32LittleEndian(to[4..], previous);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[8..], blocks);
-        BinaryPrimitives.WriteUInt64LittleEndian(to[16..], (ulong)totalBytes);
+        BinaryPrimitives.WriteUInt32LittleEndian(to[LastChecksumOffset..], previous);
+        BinaryPrimitives.WriteUInt64LittleEndian(to[BlockCountOffset..], blocks);
+        BinaryPrimitives.WriteUInt64LittleEndian(to[FileBytesOffset..], (ulong)totalBytes);
         _ = WriteChecksum(to, previous);
     }
 
     /// <summary>
     /// Reads and checks a footer of a file of <paramref name="totalBytes"/>. <paramref name="previous"/> receives the checksum
-    /// that it continues.
+    /// of the last block, with which the footer's own checksum is seeded.
     /// </summary>
     public static bool TryReadFooter(ReadOnlySpan<byte> from, long totalBytes, out ulong blocks, out uint previous)
     {
@@ -64,11 +69,11 @@ internal static class BlockFormat
         }
 
         from = from[..FooterBytes];
-        previous = BinaryPrimitives.ReadUInt32LittleEndian(from[4..]);
-        blocks = BinaryPrimitives.ReadUInt64LittleEndian(from[8..]);
-        return BinaryPrimitives.ReadUInt32LittleEndian(from) == 0
-            && BinaryPrimitives.ReadUInt64LittleEndian(from[16..]) == (ulong)totalBytes
-            && Verify(from, previous, out _);
+        previous = BinaryPrimitives.ReadUInt32LittleEndian(from[LastChecksumOffset..]);
+        blocks = BinaryPrimitives.ReadUInt64LittleEndian(from[BlockCountOffset..]);
+        var startsWithZeroLength = BinaryPrimitives.ReadUInt32LittleEndian(from) == 0;
+        var namesFileLength = BinaryPrimitives.ReadUInt64LittleEndian(from[FileBytesOffset..]) == (ulong)totalBytes;
+        return startsWithZeroLength && namesFileLength && Verify(from, previous, out _);
     }
 
     /// <summary>Whether a file ends with a valid footer. The content before it is verified when it is read.</summary>

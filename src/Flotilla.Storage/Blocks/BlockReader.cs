@@ -16,7 +16,7 @@ internal sealed class BlockReader(
     Func<long, string, IOException> damaged) : IDisposable
 {
     private byte[] _buffer = [];
-    private ulong _blocks;
+    private ulong _blocksRead;
     private uint _checksum = headerChecksum;
     private bool _ended;
 
@@ -47,21 +47,22 @@ internal sealed class BlockReader(
             return false;
         }
 
-        if (length > BlockFormat.MaxBlockBytes || length > file.Length - Offset - BlockFormat.BlockHeadBytes)
+        if (length > BlockFormat.MaxBlockBytes || Offset + BlockFormat.BlockHeadBytes + length > file.Length)
         {
             throw damaged(Offset, $"a block of {length} bytes can't be here");
         }
 
-        var bytes = Buffer((int)length);
-        var read = file.Read(Offset + BlockFormat.BlockHeadBytes, bytes);
+        var bytes = BufferOfLength((int)length);
+        var bytesRead = file.Read(Offset + BlockFormat.BlockHeadBytes, bytes);
         var checksum = BlockFormat.BlockChecksum(head, bytes, _checksum);
-        if (read < bytes.Length || checksum != BinaryPrimitives.ReadUInt32LittleEndian(head[4..]))
+        var storedChecksum = BinaryPrimitives.ReadUInt32LittleEndian(head[sizeof(uint)..]);
+        if (bytesRead < bytes.Length || checksum != storedChecksum)
         {
             throw damaged(Offset, $"the block of {length} bytes here does not match its checksum");
         }
 
         _checksum = checksum;
-        _blocks++;
+        _blocksRead++;
         Offset += BlockFormat.BlockHeadBytes + length;
         block = bytes;
         return true;
@@ -81,7 +82,8 @@ internal sealed class BlockReader(
     {
         Span<byte> footer = stackalloc byte[BlockFormat.FooterBytes];
         footer = footer[..file.Read(Offset, footer)];
-        if (!BlockFormat.TryReadFooter(footer, file.Length, out var blocks, out var previous) || previous != _checksum || blocks != _blocks)
+        var isFooterValid = BlockFormat.TryReadFooter(footer, file.Length, out var blockCount, out var lastChecksum);
+        if (!isFooterValid || lastChecksum != _checksum || blockCount != _blocksRead)
         {
             throw damaged(Offset, "its footer is damaged");
         }
@@ -95,7 +97,7 @@ internal sealed class BlockReader(
         _ended = true;
     }
 
-    private Span<byte> Buffer(int bytes)
+    private Span<byte> BufferOfLength(int bytes)
     {
         if (_buffer.Length < bytes)
         {

@@ -18,10 +18,10 @@ internal sealed class BlockWriter : IDisposable
     private readonly IDiskFile _file;
     private readonly Action _abandon;
     private byte[]? _buffer;
-    private int _filled;
-    private long _written;
-    private long _synced;
-    private ulong _blocks;
+    private int _bufferedBytes;
+    private long _writtenBytes;
+    private long _syncedBytes;
+    private ulong _blockCount;
     private uint _checksum;
 
     /// <summary>Starts a file.</summary>
@@ -36,11 +36,11 @@ internal sealed class BlockWriter : IDisposable
         _checksum = checksum;
         _buffer = ArrayPool<byte>.Shared.Rent(BufferBytes);
         header.CopyTo(_buffer);
-        _filled = header.Length;
+        _bufferedBytes = header.Length;
     }
 
     /// <summary>The size of the file so far, in bytes.</summary>
-    public long Bytes => _written + _filled;
+    public long Bytes => _writtenBytes + _bufferedBytes;
 
     /// <summary>
     /// Adds a block of 1 byte to <see cref="BlockFormat.MaxBlockBytes"/>. The caller may reuse the memory after the call.
@@ -52,17 +52,17 @@ internal sealed class BlockWriter : IDisposable
         var buffer = Buffer;
         try
         {
-            if (_filled + BlockFormat.BlockHeadBytes + block.Length > buffer.Length)
+            if (_bufferedBytes + BlockFormat.BlockHeadBytes + block.Length > buffer.Length)
             {
                 Flush(buffer);
             }
 
-            _checksum = BlockFormat.WriteBlockHead(buffer.AsSpan(_filled), block, _checksum);
-            _filled += BlockFormat.BlockHeadBytes;
-            if (_filled + block.Length <= buffer.Length)
+            _checksum = BlockFormat.WriteBlockHead(buffer.AsSpan(_bufferedBytes), block, _checksum);
+            _bufferedBytes += BlockFormat.BlockHeadBytes;
+            if (_bufferedBytes + block.Length <= buffer.Length)
             {
-                block.CopyTo(buffer.AsSpan(_filled));
-                _filled += block.Length;
+                block.CopyTo(buffer.AsSpan(_bufferedBytes));
+                _bufferedBytes += block.Length;
             }
             else
             {
@@ -76,7 +76,7 @@ internal sealed class BlockWriter : IDisposable
             throw;
         }
 
-        _blocks++;
+        _blockCount++;
     }
 
     /// <summary>Writes the footer, makes the file durable, and closes it. Returns its size in bytes.</summary>
@@ -85,14 +85,14 @@ internal sealed class BlockWriter : IDisposable
         var buffer = Buffer;
         try
         {
-            if (_filled + BlockFormat.FooterBytes > buffer.Length)
+            if (_bufferedBytes + BlockFormat.FooterBytes > buffer.Length)
             {
                 Flush(buffer);
             }
 
             var bytes = Bytes + BlockFormat.FooterBytes;
-            BlockFormat.WriteFooter(buffer.AsSpan(_filled), _blocks, bytes, _checksum);
-            _filled += BlockFormat.FooterBytes;
+            BlockFormat.WriteFooter(buffer.AsSpan(_bufferedBytes), _blockCount, bytes, _checksum);
+            _bufferedBytes += BlockFormat.FooterBytes;
             Flush(buffer);
             _file.Sync();
             Close();
@@ -134,19 +134,19 @@ internal sealed class BlockWriter : IDisposable
 
     private void Flush(byte[] buffer)
     {
-        var filled = _filled;
-        _filled = 0;
-        Write(buffer.AsSpan(0, filled));
+        var bufferedBytes = _bufferedBytes;
+        _bufferedBytes = 0;
+        Write(buffer.AsSpan(0, bufferedBytes));
     }
 
     private void Write(ReadOnlySpan<byte> bytes)
     {
-        _file.Write(_written, bytes);
-        _written += bytes.Length;
-        if (_written - _synced >= SyncBytes)
+        _file.Write(_writtenBytes, bytes);
+        _writtenBytes += bytes.Length;
+        if (_writtenBytes - _syncedBytes >= SyncBytes)
         {
             _file.Sync();
-            _synced = _written;
+            _syncedBytes = _writtenBytes;
         }
     }
 }

@@ -61,6 +61,8 @@ internal static class CheckpointFormat
             BinaryPrimitives.ReadUInt64LittleEndian(from[24..]),
             BinaryPrimitives.ReadUInt64LittleEndian(from[32..]),
             bytes);
+
+        // The caller reports an unknown version. In the known version, a checkpoint includes at least one record.
         return version != Version || info.Through > 0;
     }
 }

@@ -36,12 +36,10 @@ public sealed record CheckpointInfo(GroupId Group, ulong Through, ulong Id, long
     /// <summary>The group of the checkpoint with this name. Returns false if the name is not that of a checkpoint.</summary>
     internal static bool TryParse(string name, out GroupId group)
     {
-        var ok = ulong.TryParse(
-            name.AsSpan(0, Math.Min(16, name.Length)),
-            NumberStyles.AllowHexSpecifier,
-            CultureInfo.InvariantCulture,
-            out var value);
+        const int groupDigits = 16;
+        var digits = name.AsSpan(0, Math.Min(groupDigits, name.Length));
+        var startsWithGroup = ulong.TryParse(digits, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var value);
         group = new GroupId(value);
-        return ok && name == NameOf(group);
+        return startsWithGroup && name == NameOf(group);
     }
 }

@@ -79,7 +79,8 @@ public sealed class CheckpointStore
         foreach (var name in disk.List())
         {
             var isCheckpoint = CheckpointInfo.TryParse(name, out var group);
-            if (CheckpointInfo.IsUnfinished(name) || (isCheckpoint && retired?.Contains(group) == true))
+            var isOfRetiredGroup = isCheckpoint && retired?.Contains(group) == true;
+            if (CheckpointInfo.IsUnfinished(name) || isOfRetiredGroup)
             {
                 disk.Delete(name);
             }
@@ -168,13 +169,10 @@ public sealed class CheckpointStore
         var file = _disk.Open(info.FileName);
         try
         {
-            return new CheckpointReader(
-                file,
-                new BlockReader(
-                    file,
-                    CheckpointFormat.HeaderBytes,
-                    ReadHeader(file, group, out _),
-                    (offset, what) => Corrupt(group, offset, what)));
+            var headerChecksum = ReadHeader(file, group, out _);
+            var blocks = new BlockReader(
+                file, CheckpointFormat.HeaderBytes, headerChecksum, (offset, what) => Corrupt(group, offset, what));
+            return new CheckpointReader(file, blocks);
         }
         catch (IOException)
         {
@@ -236,6 +234,7 @@ public sealed class CheckpointStore
             : throw Corrupt(group, at, "it does not end in a valid footer: it was truncated or extended");
     }
 
+    // Verifies the header, and returns its checksum, which seeds the checksum of the first block.
     private uint ReadHeader(IDiskFile file, GroupId group, out CheckpointInfo info)
     {
         Span<byte> header = stackalloc byte[CheckpointFormat.HeaderBytes];

@@ -32,9 +32,10 @@ public static class RegisterDisk
         }
 
         var recovery = info is null ? new RegisterRecovery() : Read(checkpoints, info);
+        var lastInCheckpoint = info?.Through ?? 0;
         foreach (var (number, bytes) in wal.RecoveredRegisters(group))
         {
-            if (number > (info?.Through ?? 0))
+            if (number > lastInCheckpoint)
             {
                 Apply(recovery, group, number, bytes);
             }
@@ -50,7 +51,7 @@ public static class RegisterDisk
     /// <param name="checkpoints">The files.</param>
     /// <param name="group">The group.</param>
     /// <param name="through">
-    /// The result of <see cref="Wal.AppendRegisters"/> for the last persist in the checkpoint, which must be durable in the log.
+    /// The result of <see cref="Wal.AppendRegisters"/> for the last record that the checkpoint includes. That record must be durable.
     /// </param>
     /// <param name="checkpoint">The replica's state.</param>
     /// <param name="throttle">

@@ -22,14 +22,15 @@ public static class IdentityFile
     public const string Name = "identity.json";
 
     private const string TemporaryName = Name + ".tmp";
-    private const int Format = 2;
 
-    // This format names the format level of the data. It is used once the level is above the first. Earlier releases then refuse
-    // the directory.
+    // The formats of this file. The first has no nonce, and does not say whether the node joined an existing cluster.
+    private const int FirstFormat = 1;
+    private const int FormatWithoutLevel = 2;
+
+    // This format also names the format level, which is the version of the directory's other data. It is used once the level is above the
+    // first, so that earlier releases refuse the directory.
     private const int FormatWithLevel = 3;
 
-    // This format has no nonce, and does not say whether the node joined an existing cluster.
-    private const int FirstFormat = 1;
     private const int MaxBytes = 1 << 20;
     private const int ChecksumDigits = 8;
 
@@ -74,10 +75,15 @@ public static class IdentityFile
             }
 
             var identity = Parse(root, format);
-            return identity.Level <= FormatLevel.Newest ? identity : throw new DataDirectoryException(
-                $"{path} says that the data are at format level {identity.Level}; "
-                + $"this program reads levels {FormatLevel.Oldest} to {FormatLevel.Newest}. "
-                + "Nothing was changed. Start the node with the release that ran before, or a later one.");
+            if (identity.Level > FormatLevel.Newest)
+            {
+                throw new DataDirectoryException(
+                    $"{path} says that the data are at format level {identity.Level}; "
+                    + $"this program reads levels {FormatLevel.Oldest} to {FormatLevel.Newest}. "
+                    + "Nothing was changed. Start the node with the release that ran before, or a later one.");
+            }
+
+            return identity;
         }
         catch (Exception e)
             when (e is JsonException or KeyNotFoundException or FormatException or InvalidOperationException or OverflowException)
@@ -128,7 +134,7 @@ public static class IdentityFile
         using (var json = new Utf8JsonWriter(buffer))
         {
             json.WriteStartObject();
-            json.WriteNumber("format", identity.Level > FormatLevel.First ? FormatWithLevel : Format);
+            json.WriteNumber("format", identity.Level > FormatLevel.First ? FormatWithLevel : FormatWithoutLevel);
             if (identity.Level > FormatLevel.First)
             {
                 json.WriteNumber("formatLevel", identity.Level);
@@ -140,28 +146,7 @@ public static class IdentityFile
             json.WriteNumber("bootNumber", identity.BootNumber);
             json.WriteBoolean("hasLog", identity.HasLog);
             json.WriteBoolean("hasEntered", identity.HasEntered);
-            json.WriteStartObject("genesis");
-            WriteNodes(json, "initialCluster", identity.Genesis.Members);
-            json.WriteNumber("shards", identity.Genesis.Shards);
-            json.WriteNumber("replicas", identity.Genesis.Replicas);
-            json.WriteString("nonce", Hex(identity.Genesis.Nonce));
-            if (identity.Genesis.Mode != ShardMode.Raft)
-            {
-                json.WriteString("mode", ShardModes.NameOf(identity.Genesis.Mode));
-            }
-
-            if (identity.Genesis.Ring != Ring.First)
-            {
-                json.WriteNumber("ring", identity.Genesis.Ring);
-            }
-
-            if (identity.Genesis.Level > FormatLevel.Ring)
-            {
-                json.WriteNumber("level", identity.Genesis.Level);
-            }
-
-            WriteBootstrap(json, identity.Genesis.Bootstrap);
-            json.WriteEndObject();
+            WriteGenesis(json, identity.Genesis);
             if (identity.AssignedBootstrapId != 0)
             {
                 json.WriteString("assignedBootstrapId", Hex(identity.AssignedBootstrapId));
@@ -172,35 +157,8 @@ public static class IdentityFile
                 WriteNodes(json, "knownNodes", identity.Known);
             }
 
-            if (identity.LateShards.Count > 0)
-            {
-                json.WriteStartArray("lateShards");
-                foreach (var late in identity.LateShards)
-                {
-                    json.WriteStartObject();
-                    json.WriteNumber("shard", late.Shard.Value);
-                    json.WriteString("group", Hex(late.Group.Value));
-                    json.WriteBoolean("bornHere", late.CreatedHere);
-                    json.WriteEndObject();
-                }
-
-                json.WriteEndArray();
-            }
-
-            if (identity.Retired.Count > 0)
-            {
-                json.WriteStartArray("retired");
-                foreach (var retired in identity.Retired)
-                {
-                    json.WriteStartObject();
-                    json.WriteNumber("shard", retired.Shard.Value);
-                    json.WriteString("group", Hex(retired.Group.Value));
-                    json.WriteEndObject();
-                }
-
-                json.WriteEndArray();
-            }
-
+            WriteLateShards(json, identity.LateShards);
+            WriteRetired(json, identity.Retired);
             WriteDeleted(json, identity.Deleted);
             json.WriteEndObject();
         }
@@ -208,6 +166,73 @@ public static class IdentityFile
         // The closing brace comes after the checksum, which covers everything before it.
         var body = buffer.WrittenSpan[..^1];
         return [.. body, .. ChecksumStart, .. Encoding.ASCII.GetBytes(Checksum(body)), .. ChecksumEnd];
+    }
+
+    private static void WriteGenesis(Utf8JsonWriter json, GenesisFlags genesis)
+    {
+        json.WriteStartObject("genesis");
+        WriteNodes(json, "initialCluster", genesis.Members);
+        json.WriteNumber("shards", genesis.Shards);
+        json.WriteNumber("replicas", genesis.Replicas);
+        json.WriteString("nonce", Hex(genesis.Nonce));
+
+        // The following properties are optional, because earlier releases did not write them.
+        if (genesis.Mode != ShardMode.Raft)
+        {
+            json.WriteString("mode", ShardModes.NameOf(genesis.Mode));
+        }
+
+        if (genesis.Ring != Ring.First)
+        {
+            json.WriteNumber("ring", genesis.Ring);
+        }
+
+        if (genesis.Level > FormatLevel.Ring)
+        {
+            json.WriteNumber("level", genesis.Level);
+        }
+
+        WriteBootstrap(json, genesis.Bootstrap);
+        json.WriteEndObject();
+    }
+
+    private static void WriteLateShards(Utf8JsonWriter json, IReadOnlyList<LateShard> shards)
+    {
+        if (shards.Count == 0)
+        {
+            return;
+        }
+
+        json.WriteStartArray("lateShards");
+        foreach (var late in shards)
+        {
+            json.WriteStartObject();
+            json.WriteNumber("shard", late.Shard.Value);
+            json.WriteString("group", Hex(late.Group.Value));
+            json.WriteBoolean("bornHere", late.CreatedHere);
+            json.WriteEndObject();
+        }
+
+        json.WriteEndArray();
+    }
+
+    private static void WriteRetired(Utf8JsonWriter json, IReadOnlyList<RetiredShard> shards)
+    {
+        if (shards.Count == 0)
+        {
+            return;
+        }
+
+        json.WriteStartArray("retired");
+        foreach (var retired in shards)
+        {
+            json.WriteStartObject();
+            json.WriteNumber("shard", retired.Shard.Value);
+            json.WriteString("group", Hex(retired.Group.Value));
+            json.WriteEndObject();
+        }
+
+        json.WriteEndArray();
     }
 
     private static void WriteNodes(Utf8JsonWriter json, string name, IReadOnlyList<ClusterMember> nodes)
@@ -301,42 +326,38 @@ public static class IdentityFile
             ReadHex(root, "clusterId"),
             root.GetProperty("bootNumber").GetUInt64(),
             root.GetProperty("hasLog").GetBoolean(),
-            new GenesisFlags(members, genesis.GetProperty("shards").GetInt32(), genesis.GetProperty("replicas").GetInt32())
-            {
-                Nonce = format == FirstFormat ? 0 : ReadHex(genesis, "nonce"),
-                Mode = ModeOf(genesis),
-                Ring = genesis.TryGetProperty("ring", out var ring) ? ring.GetInt32() : Ring.First,
-                Level = genesis.TryGetProperty("level", out var level) ? level.GetInt32() : FormatLevel.First,
-                Bootstrap = genesis.TryGetProperty("bootstrap", out var bootstrap) ? ReadBootstrap(bootstrap) : null,
-            })
+            ReadGenesis(genesis, members, format))
         {
             AssignedBootstrapId = root.TryGetProperty("assignedBootstrapId", out _) ? ReadHex(root, "assignedBootstrapId") : 0,
             Known = known,
             Level = format < FormatWithLevel ? FormatLevel.First : root.GetProperty("formatLevel").GetInt32(),
 
-            // A node that joined an existing cluster knows at least one other node.
+            // The first format lacks this property. There, a node has joined an existing cluster if it knows any other node.
             HasEntered = format == FirstFormat ? known.Length > 0 : root.GetProperty("hasEntered").GetBoolean(),
 
-            LateShards = root.TryGetProperty("lateShards", out var late)
-                ? [
-                    .. late.EnumerateArray().Select(static e => new LateShard(
-                        new ShardId(e.GetProperty("shard").GetInt32()),
-                        new GroupId(ReadHex(e, "group")),
-                        e.GetProperty("bornHere").GetBoolean()))
-                ]
-                : [],
-
-            Retired = root.TryGetProperty("retired", out var retired)
-                ? [
-                    .. retired.EnumerateArray().Select(static e => new RetiredShard(
-                        new ShardId(e.GetProperty("shard").GetInt32()),
-                        new GroupId(ReadHex(e, "group"))))
-                ]
-                : [],
-
+            LateShards = root.TryGetProperty("lateShards", out var late) ? [.. late.EnumerateArray().Select(ReadLateShard)] : [],
+            Retired = root.TryGetProperty("retired", out var retired) ? [.. retired.EnumerateArray().Select(ReadRetired)] : [],
             Deleted = root.TryGetProperty("deleted", out var deleted) ? [.. deleted.EnumerateArray().Select(ReadDeleted)] : [],
         };
     }
+
+    private static GenesisFlags ReadGenesis(JsonElement genesis, ClusterMember[] members, int format) =>
+        new(members, genesis.GetProperty("shards").GetInt32(), genesis.GetProperty("replicas").GetInt32())
+        {
+            Nonce = format == FirstFormat ? 0 : ReadHex(genesis, "nonce"),
+            Mode = ModeOf(genesis),
+            Ring = genesis.TryGetProperty("ring", out var ring) ? ring.GetInt32() : Ring.First,
+            Level = genesis.TryGetProperty("level", out var level) ? level.GetInt32() : FormatLevel.First,
+            Bootstrap = genesis.TryGetProperty("bootstrap", out var bootstrap) ? ReadBootstrap(bootstrap) : null,
+        };
+
+    private static LateShard ReadLateShard(JsonElement shard) => new(
+        new ShardId(shard.GetProperty("shard").GetInt32()),
+        new GroupId(ReadHex(shard, "group")),
+        shard.GetProperty("bornHere").GetBoolean());
+
+    private static RetiredShard ReadRetired(JsonElement shard) =>
+        new(new ShardId(shard.GetProperty("shard").GetInt32()), new GroupId(ReadHex(shard, "group")));
 
     // Clusters that started in mode raft, including all early ones, name no mode.
     private static ShardMode ModeOf(JsonElement genesis)

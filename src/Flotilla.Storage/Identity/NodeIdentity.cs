@@ -19,18 +19,18 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
     public static GenesisFlags Unknown { get; } = new([], 0, 0);
 
     /// <summary>
-    /// Makes clusters with equal flags different. A node that starts a cluster alone draws it at its first start, so a new data
-    /// directory starts a new cluster. For several initial nodes it is derived from their token, or 0.
+    /// Gives clusters with equal flags different ids. A node that starts a cluster alone draws a random nonce at its first start, so a new
+    /// data directory starts a new cluster. Several initial nodes derive it from <c>--initial-cluster-token</c>, or use 0 without one.
     /// </summary>
     public ulong Nonce { get; init; }
 
     /// <summary>The initial replication mode of the shards (<c>--mode</c>).</summary>
     public ShardMode Mode { get; init; } = ShardMode.Raft;
 
-    /// <summary>The version of the ring that assigned the first slots.</summary>
+    /// <summary>The version of the hash ring that assigned the slots to the initial shards.</summary>
     public int Ring { get; init; } = Topology.Ring.First;
 
-    /// <summary>The initial format level of the logs.</summary>
+    /// <summary>The initial format level (version of the data formats). The getter adjusts it to what the ring's version implies.</summary>
     public int Level
     {
         get => Genesis.LevelOf(Ring, field);
@@ -61,22 +61,23 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
         return token is null ? this : this with { Nonce = Genesis.NonceOf(token) };
     }
 
-    /// <summary>The flags as on a command line, one per line. For a token, its hash.</summary>
+    /// <summary>The flags as on a command line, one per line. The token is not stored, so its hash is shown instead.</summary>
     public string ToLines()
     {
         var token = Members.Count > 1 && Nonce != 0 ? $"\n--initial-cluster-token (a text with the hash {Nonce:x16})" : "";
         return $"--initial-cluster {Describe(Members)}\n--shards {Shards}\n--replicas {Replicas}\n--mode {ShardModes.NameOf(Mode)}{token}";
     }
 
-    /// <summary>Describes the differences of <paramref name="later"/> to these flags, which have no effect. One sentence per
-    /// flag.</summary>
+    /// <summary>Returns one warning for each flag that has another value in <paramref name="later"/>, where it has no effect.</summary>
     public IReadOnlyList<string> Differences(GenesisFlags later)
     {
         ArgumentNullException.ThrowIfNull(later);
         var differences = new List<string>();
-        if (!Members.Select(static m => m.Node).ToHashSet().SetEquals(later.Members.Select(static m => m.Node)))
+
+        // Compare only the node ids, because new addresses for the same nodes do have an effect.
+        var initialNodes = Members.Select(static member => member.Node).ToHashSet();
+        if (!initialNodes.SetEquals(later.Members.Select(static member => member.Node)))
         {
-            // New addresses for the same nodes do have an effect.
             differences.Add(
                 $"--initial-cluster was \"{Describe(Members)}\" at the first start, and that list still applies; "
                 + $"\"{Describe(later.Members)}\" only says where nodes are now.");
@@ -94,7 +95,8 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
             differences.Add($"--replicas was {Replicas} at the first start and still applies; {later.Replicas} has no effect.");
         }
 
-        if (later.Members.Count > 1 && later.Nonce != 0 && later.Nonce != Nonce)
+        var laterHasToken = later.Members.Count > 1 && later.Nonce != 0;
+        if (laterHasToken && later.Nonce != Nonce)
         {
             differences.Add(
                 "--initial-cluster-token has no effect: it applies at the first start only, "
@@ -134,7 +136,7 @@ public sealed record NodeIdentity(
     /// <summary>Other nodes of the cluster and their addresses, as the node learned them when it joined.</summary>
     public IReadOnlyList<ClusterMember> Known { get; init; } = [];
 
-    /// <summary>The node joined an existing cluster. It then never starts a group by itself, whatever its name is.</summary>
+    /// <summary>The node joined an existing cluster. It then never starts a Raft group by itself, whatever its node id is.</summary>
     public bool HasEntered { get; init; }
 
     /// <summary>
@@ -152,7 +154,10 @@ public sealed record NodeIdentity(
     /// The groups whose remaining data must be deleted on startup: retired shards, and replicas whose deletion is unfinished.
     /// </summary>
     public HashSet<GroupId> Doomed =>
-        [.. Retired.Select(static shard => shard.Group), .. Deleted.Where(static one => !one.IsErased).Select(static one => one.Group)];
+    [
+        .. Retired.Select(static shard => shard.Group),
+        .. Deleted.Where(static replica => !replica.IsErased).Select(static replica => replica.Group),
+    ];
 
     /// <summary>The bootstrap id that a cluster of an earlier release got when its upgrade was finished; else 0.</summary>
     public ulong AssignedBootstrapId { get; init; }

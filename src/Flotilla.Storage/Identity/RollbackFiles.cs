@@ -48,6 +48,8 @@ public sealed class RollbackFiles
     /// <summary>Why the directory can't be used, as the rest of a sentence: "was rolled back …"; null if it can be used.</summary>
     public string? Reason { get; private set; }
 
+    private string IncarnationHex => Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture);
+
     /// <summary>Marks this directory durably as unusable.</summary>
     /// <param name="reason">As in <see cref="Reason"/>.</param>
     /// <param name="hasLeft">
@@ -56,8 +58,8 @@ public sealed class RollbackFiles
     /// <exception cref="IOException">Writing failed, and the mark may or may not be durable.</exception>
     public void MarkUnfit(string reason, bool hasLeft)
     {
-        _mark.Write(Encoding.UTF8.GetBytes(
-            $"{(hasLeft ? HasLeftWord : FoundWord)} {Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture)}\n{reason}\n"));
+        var state = hasLeft ? HasLeftWord : FoundWord;
+        _mark.Write(Encoding.UTF8.GetBytes($"{state} {IncarnationHex}\n{reason}\n"));
         Reason = reason;
     }
 
@@ -69,7 +71,7 @@ public sealed class RollbackFiles
         Reason = null;
     }
 
-    /// <summary>The stored reports of other nodes to the replicas here. Empty if the file is missing or damaged.</summary>
+    /// <summary>For each group, what its other members have reported as durable. Empty if the file is missing or damaged.</summary>
     /// <exception cref="IOException">Reading failed.</exception>
     public IReadOnlyDictionary<GroupId, IReadOnlyList<KnownPromise>> ReadPromises()
     {
@@ -88,13 +90,12 @@ public sealed class RollbackFiles
             var members = new KnownPromise[reader.ReadInt32()];
             for (var i = 0; i < members.Length; i++)
             {
-                members[i] = new KnownPromise(
-                    new NodeId(reader.ReadString()),
-                    new Promise(
-                        new Incarnation(reader.ReadUInt64()),
-                        new Term(reader.ReadUInt64()),
-                        new LogIndex(reader.ReadUInt64()),
-                        hasRegisters ? reader.ReadUInt64() : 0));
+                var member = new NodeId(reader.ReadString());
+                var incarnation = new Incarnation(reader.ReadUInt64());
+                var term = new Term(reader.ReadUInt64());
+                var index = new LogIndex(reader.ReadUInt64());
+                var registers = hasRegisters ? reader.ReadUInt64() : 0;
+                members[i] = new KnownPromise(member, new Promise(incarnation, term, index, registers));
             }
 
             found.Add(group, members);
@@ -103,7 +104,7 @@ public sealed class RollbackFiles
         return found;
     }
 
-    /// <summary>Stores the reports of other nodes to the replicas here. Without a sync, so a loss of power may undo it.</summary>
+    /// <summary>Stores what <see cref="ReadPromises"/> returns. The file is not synced, so a loss of power may undo the write.</summary>
     /// <exception cref="IOException">Writing failed, and the old file stays.</exception>
     public void WritePromises(IReadOnlyCollection<KeyValuePair<GroupId, IReadOnlyList<KnownPromise>>> promises)
     {
@@ -154,21 +155,23 @@ public sealed class RollbackFiles
         var aside = $"{AsideName}-{mark.Incarnation}";
         if (files.IsOwnMark())
         {
-            var kept = disk.Folder(aside);
+            var asideFolder = disk.Folder(aside);
             foreach (var folder in folders)
             {
                 disk.MoveFolder(folder, aside);
             }
 
-            IdentityFile.Write(kept, identity);
+            IdentityFile.Write(asideFolder, identity);
             disk.SyncDirectory();
             var genesis = identity.Genesis;
             var incarnation = new Incarnation(Machine.Current.UniqueNumber());
-            IdentityFile.Write(disk, new NodeIdentity(identity.Node, incarnation, identity.ClusterId, 0, false, genesis)
+            IdentityFile.Write(disk, new NodeIdentity(identity.Node, incarnation, identity.ClusterId, BootNumber: 0, HasLog: false, genesis)
             {
                 Known = identity.Known,
                 HasEntered = true,
                 AssignedBootstrapId = identity.AssignedBootstrapId,
+
+                // The emptied directory starts at the cluster's initial format level. An assigned bootstrap id needs a higher one.
                 Level = identity.AssignedBootstrapId == 0 ? genesis.Level : identity.Level,
             });
         }
@@ -185,7 +188,7 @@ public sealed class RollbackFiles
         && Crc32C.Compute(0, file[..^ChecksumBytes]) == BinaryPrimitives.ReadUInt32LittleEndian(file[^ChecksumBytes..]);
 
     // False if the mark names another incarnation, as after a crash between writing the new identity and deleting the mark.
-    private bool IsOwnMark() => ReadMark().Incarnation == Incarnation.Value.ToString("x16", CultureInfo.InvariantCulture);
+    private bool IsOwnMark() => ReadMark().Incarnation == IncarnationHex;
 
     // Reads the mark from the disk. Its first line has two words: "left" if the node has left all its shards or else "found", and the
     // incarnation. Its second line is the reason. Without a valid mark, Reason is null.

@@ -29,6 +29,7 @@ internal static class RecordFormat
     /// <summary>The store number that is reserved for the catalog.</summary>
     public const uint Catalog = 0;
 
+    /// <summary>The length of the store number and the key space, which precede a record's own key.</summary>
     public const int PrefixBytes = sizeof(uint) + 1;
 
     private const byte Format = 1;
@@ -130,7 +131,10 @@ internal static class RecordFormat
         var sizes = new List<SpaceSize>();
         while (!bytes.IsEmpty)
         {
-            sizes.Add(new SpaceSize((KeySpace)ReadVarint(ref bytes), (long)ReadVarint(ref bytes), (long)ReadVarint(ref bytes)));
+            var space = (KeySpace)ReadVarint(ref bytes);
+            var count = (long)ReadVarint(ref bytes);
+            var totalBytes = (long)ReadVarint(ref bytes);
+            sizes.Add(new SpaceSize(space, count, totalBytes));
         }
 
         return sizes;
@@ -138,11 +142,11 @@ internal static class RecordFormat
 
     private static void Write(ArrayBufferWriter<byte> to, ReadOnlySpan<ulong> numbers)
     {
-        var space = to.GetSpan(numbers.Length * Encoded.MaxVarintBytes);
+        var destination = to.GetSpan(numbers.Length * Encoded.MaxVarintBytes);
         var length = 0;
         foreach (var number in numbers)
         {
-            length = Encoded.WriteVarint(space, length, number);
+            length = Encoded.WriteVarint(destination, length, number);
         }
 
         to.Advance(length);

@@ -30,15 +30,25 @@ public sealed class RecordStores
     /// <summary>An upper bound of the disk overhead per key, in addition to the bytes of key and value.</summary>
     private const int BytesBesideKey = 32;
 
-    private readonly Lock _gate = new(); // serializes commits
+    private readonly Lock _commitLock = new();
     private readonly Incarnation _owner;
+
+    // The catalog, as it is on disk.
     private readonly ConcurrentDictionary<GroupId, StoredState> _states = [];
-    private readonly ConcurrentDictionary<uint, (IReadOnlyList<SpaceSize> Sizes, long HeadBytes)> _stores = []; // all that are not dropped
-    private readonly SortedSet<uint> _abandoned = []; // dropped with the next commit, since a full disk must not prevent a start
-    private readonly HashSet<GroupId> _removed = []; // groups whose state the next commit deletes
-    private readonly ConcurrentDictionary<uint, bool> _dropped = []; // used as a set
-    private readonly Dictionary<uint, StoredSections> _sections = []; // by store
-    private readonly Func<uint, bool> _isDropped;
+
+    // The sizes of all stores that are in use, including those of imports, which the catalog does not name yet.
+    private readonly ConcurrentDictionary<uint, (IReadOnlyList<SpaceSize> Sizes, long HeadBytes)> _stores = [];
+
+    // What the next commit must delete. Deleting waits for a commit, because a full disk must not prevent a start.
+    private readonly SortedSet<uint> _storesToDrop = [];
+    private readonly HashSet<GroupId> _groupsToRemove = [];
+
+    // The stores that a commit has begun to drop. The dictionary is used as a set.
+    private readonly ConcurrentDictionary<uint, bool> _droppedStores = [];
+
+    // For each store, the sections on disk: the pieces of its head that are rewritten only when they change.
+    private readonly Dictionary<uint, StoredSections> _sections = [];
+    private readonly Func<uint, bool> _isDropped; // IsDropped as a delegate, allocated only once.
     private uint _lastStore;
 
     /// <summary>Finds the states on a disk. It reads no records, and writes nothing.</summary>
@@ -46,25 +56,33 @@ public sealed class RecordStores
     public RecordStores(IRecordDisk disk, Incarnation owner = default)
     {
         ArgumentNullException.ThrowIfNull(disk);
-        (Disk, _owner, _isDropped) = (disk, owner, IsDropped);
+        Disk = disk;
+        _owner = owner;
+        _isDropped = IsDropped;
 
         // Load the catalog. The callback returns true to read on.
         disk.Read(RecordFormat.Key(RecordFormat.Catalog), RecordFormat.Key(RecordFormat.Catalog + 1), (key, value) =>
         {
             var state = RecordFormat.ReadState(key, value);
-            (_states[state.Group], _stores[state.Store]) = (state, (state.Sizes, 0));
-            return state.Owner == owner ? true
-                : throw new DamagedRecordsException("The folder 'records' belongs to another data directory.");
+            if (state.Owner != owner)
+            {
+                throw new DamagedRecordsException("The folder 'records' belongs to another data directory.");
+            }
+
+            _states[state.Group] = state;
+            _stores[state.Store] = (state.Sizes, HeadBytes: 0);
+            return true;
         });
 
         // Find all stores on the disk. Those that the catalog does not name are left from unfinished imports, and are abandoned.
         // _lastStore ends as the highest store number in use, so that Create never reuses a number.
         while (StoreAfter(_lastStore) is { } store)
         {
-            _abandoned.Add(_lastStore = store);
+            _storesToDrop.Add(store);
+            _lastStore = store;
         }
 
-        _abandoned.ExceptWith(_stores.Keys);
+        _storesToDrop.ExceptWith(_stores.Keys);
         _lastStore = _stores.Keys.Append(_lastStore).Max();
     }
 
@@ -97,12 +115,19 @@ public sealed class RecordStores
 
     /// <summary>The state from which a group's log continues; null if it has none, and needs none.</summary>
     /// <exception cref="DamagedRecordsException">The log has released entries that the state lacks.</exception>
-    public StoredState? Recover(GroupId group, LogIndex logBase) =>
-        (StateOf(group)?.Index ?? LogIndex.Zero) is var index && index >= logBase
-            ? StateOf(group)
-            : throw new DamagedRecordsException(
+    public StoredState? Recover(GroupId group, LogIndex logBase)
+    {
+        var state = StateOf(group);
+        var index = state?.Index ?? LogIndex.Zero;
+        if (index < logBase)
+        {
+            throw new DamagedRecordsException(
                 $"The log of group {group} begins after entry {logBase}, but its records end at entry {index}. "
                 + "The folder 'records' was replaced, or its file MANIFEST was truncated, or a snapshot is missing.");
+        }
+
+        return state;
+    }
 
     /// <summary>
     /// Reads the head of a state, one value at a time. Call it before the group's next checkpoint, which overwrites the head.
@@ -133,11 +158,14 @@ public sealed class RecordStores
     public StoredRecords RecordsOf(RecordCache cache, IDiskView? view = null)
     {
         var store = cache?.Store?.Number ?? throw new ArgumentException("The cache belongs to no store.", nameof(cache));
-        return new(view ?? Disk, store, cache.Space, view is null || IsDropped(store) ? _isDropped : null);
+
+        // A view that was taken before the store was dropped keeps its records, so reads of that view need no check.
+        var isSafeFromDrop = view is not null && !IsDropped(store);
+        return new(view ?? Disk, store, cache.Space, isSafeFromDrop ? null : _isDropped);
     }
 
     /// <summary>Whether a commit has begun to drop a store.</summary>
-    public bool IsDropped(uint store) => _dropped.ContainsKey(store);
+    public bool IsDropped(uint store) => _droppedStores.ContainsKey(store);
 
     /// <summary>A new and empty store. It does not block.</summary>
     public CachedStore Create()
@@ -153,11 +181,17 @@ public sealed class RecordStores
     /// </summary>
     public void Abandon(uint store)
     {
-        lock (_gate)
+        lock (_commitLock)
         {
-            if (_states.Values.All(state => state.Store != store) && _stores.TryRemove(store, out _))
+            var isInCatalog = _states.Values.Any(state => state.Store == store);
+            if (isInCatalog)
             {
-                _abandoned.Add(store);
+                return;
+            }
+
+            if (_stores.TryRemove(store, out _))
+            {
+                _storesToDrop.Add(store);
             }
         }
     }
@@ -169,11 +203,11 @@ public sealed class RecordStores
     /// <summary>The next commit deletes the state of a group. The group must not return before that.</summary>
     public void Remove(GroupId group)
     {
-        lock (_gate)
+        lock (_commitLock)
         {
             if (_states.TryRemove(group, out var state))
             {
-                _removed.Add(group);
+                _groupsToRemove.Add(group);
                 Abandon(state.Store);
             }
         }
@@ -182,12 +216,14 @@ public sealed class RecordStores
     /// <summary>Makes the checkpoints of some groups durable, all or none.</summary>
     public void Commit(params IReadOnlyList<ReplicaCheckpoint> checkpoints)
     {
-        lock (_gate)
+        lock (_commitLock)
         {
             // A checkpoint with a head becomes its group's new state. A checkpoint without a head only adds records to an import.
-            var states = checkpoints.Where(static next => next.Head is not null).ToDictionary(
-                static next => next.Group, next => new StoredState(next.Group, _owner, next.Store, next.Index, next.Term, next.Sizes));
-            var dropped = _abandoned.Concat(checkpoints.Select(ReplacedBy).OfType<uint>()).ToList();
+            var states = checkpoints
+                .Where(static next => next.Head is not null)
+                .Select(next => new StoredState(next.Group, _owner, next.Store, next.Index, next.Term, next.Sizes))
+                .ToDictionary(static state => state.Group);
+            var dropped = _storesToDrop.Concat(checkpoints.Select(StoreReplacedBy).OfType<uint>()).ToList();
             var headBytes = new Dictionary<uint, long>();
             var sections = new Dictionary<uint, StoredSections>();
             Disk.Commit(batch =>
@@ -196,8 +232,10 @@ public sealed class RecordStores
                 foreach (var next in checkpoints.OrderBy(static next => next.Store))
                 {
                     headBytes[next.Store] = WriteHead(batch, next);
-                    _sections.Remove(next.Store, out var last); // A commit that fails may have changed them.
-                    sections[next.Store] = StoredSections.Write(Disk, batch, next.Store, next.Sections, last);
+
+                    // Forget the store's sections until this commit succeeds. After a failure it is unknown which ones the disk has.
+                    _sections.Remove(next.Store, out var previousSections);
+                    sections[next.Store] = StoredSections.Write(Disk, batch, next.Store, next.Sections, previousSections);
                     WriteChanges(batch, next);
                 }
             });
@@ -209,11 +247,19 @@ public sealed class RecordStores
                 _sections[next.Store] = sections[next.Store];
             }
 
-            states.Values.ToList().ForEach(state => _states[state.Group] = state);
-            dropped.ForEach(store => _stores.TryRemove(store, out _));
-            dropped.ForEach(store => _sections.Remove(store));
-            _abandoned.Clear();
-            _removed.Clear();
+            foreach (var state in states.Values)
+            {
+                _states[state.Group] = state;
+            }
+
+            foreach (var store in dropped)
+            {
+                _stores.TryRemove(store, out _);
+                _sections.Remove(store);
+            }
+
+            _storesToDrop.Clear();
+            _groupsToRemove.Clear();
         }
     }
 
@@ -222,15 +268,20 @@ public sealed class RecordStores
     /// </summary>
     public byte[]? Check(byte[] from, long bytes)
     {
-        byte[]? next = null;
+        var bytesLeft = bytes;
+        byte[]? nextKey = null;
         Disk.Read(from, RecordFormat.Key(uint.MaxValue), (key, value) =>
         {
-            // Once the bytes are used up, remember this key for the next call, and stop reading.
-            next = bytes > 0 ? null : key.ToArray();
-            bytes -= key.Length + value.Length + BytesBesideKey;
-            return next is null;
+            if (bytesLeft <= 0)
+            {
+                nextKey = key.ToArray();
+                return false;
+            }
+
+            bytesLeft -= key.Length + value.Length + BytesBesideKey;
+            return true;
         });
-        return next;
+        return nextKey;
     }
 
     [MethodImpl(MethodImplOptions.AggressiveOptimization)] // Called too rarely for the JIT to treat it as hot.
@@ -256,24 +307,25 @@ public sealed class RecordStores
     }
 
     // If a checkpoint gives its group a new store, returns the group's old store, which the commit must drop. Otherwise returns null.
-    private uint? ReplacedBy(ReplicaCheckpoint next)
+    private uint? StoreReplacedBy(ReplicaCheckpoint next)
     {
         var old = StateOf(next.Group);
         Invariant.Require(_stores.ContainsKey(next.Store), "a dropped store never returns");
         Invariant.Require(next.Head is not null || old?.Store != next.Store, "only a store without a head changes without one");
         Invariant.Require(next.Head is null || old is null || old.Index <= next.Index, "checkpoints are written in their order");
-        return next.Head is not null && old?.Store != next.Store ? old?.Store : null;
+        var changesStore = next.Head is not null && old?.Store != next.Store;
+        return changesStore ? old?.Store : null;
     }
 
     private void WriteCatalog(IDiskBatch batch, Dictionary<GroupId, StoredState> states, List<uint> dropped)
     {
         foreach (var store in dropped)
         {
-            _dropped[store] = true;
+            _droppedStores[store] = true;
             batch.DeleteRange(RecordFormat.Key(store), RecordFormat.Key(store + 1));
         }
 
-        foreach (var group in states.Keys.Union(_removed).OrderBy(static group => group.Value))
+        foreach (var group in states.Keys.Union(_groupsToRemove).OrderBy(static group => group.Value))
         {
             if (states.TryGetValue(group, out var state))
             {
@@ -288,17 +340,20 @@ public sealed class RecordStores
 
     private long WriteHead(IDiskBatch batch, ReplicaCheckpoint next)
     {
-        var (parts, bytes) = (0, 0L);
+        var partNumber = 0;
+        var bytes = 0L;
         foreach (var part in next.Head ?? [])
         {
-            batch.Put(RecordFormat.HeadKey(next.Store, parts++), part.Span);
+            batch.Put(RecordFormat.HeadKey(next.Store, partNumber), part.Span);
+            partNumber++;
             bytes += part.Length;
         }
 
         // The previous head may have had more parts than this one. Delete the surplus.
-        for (; Disk.Find(RecordFormat.HeadKey(next.Store, parts)) is not null; parts++)
+        while (Disk.Find(RecordFormat.HeadKey(next.Store, partNumber)) is not null)
         {
-            batch.Delete(RecordFormat.HeadKey(next.Store, parts));
+            batch.Delete(RecordFormat.HeadKey(next.Store, partNumber));
+            partNumber++;
         }
 
         return bytes;
@@ -306,12 +361,13 @@ public sealed class RecordStores
 
     private void WriteChanges(IDiskBatch batch, ReplicaCheckpoint next)
     {
-        foreach (var (cache, changes) in next.Changes.Spaces)
+        foreach (var (cache, records) in next.Changes.Spaces)
         {
             var prefix = RecordFormat.Key(next.Store, cache.Space);
-            if (changes.Count > 0)
+            var spaceHasRecords = records.Count > 0; // This counts all records of the key space, not only the changed ones.
+            if (spaceHasRecords)
             {
-                Write(batch, prefix, changes);
+                Write(batch, prefix, records);
             }
             else if (_stores[next.Store].Sizes.Any(size => size.Space == cache.Space && size.Count > 0))
             {
@@ -324,12 +380,12 @@ public sealed class RecordStores
     // The lowest store number above the given one that has any key on the disk; null if there is none.
     private uint? StoreAfter(uint store)
     {
-        uint? next = null;
+        uint? laterStore = null;
         Disk.Read(RecordFormat.Key(store + 1), RecordFormat.Key(uint.MaxValue), (key, _) =>
         {
-            next = RecordFormat.StoreOf(key);
+            laterStore = RecordFormat.StoreOf(key);
             return false;
         });
-        return next;
+        return laterStore;
     }
 }

@@ -13,10 +13,15 @@ public sealed class StoredRecords : IStoredRecords
     private readonly IDiskView _disk;
     private readonly uint _store;
     private readonly KeySpace _space;
-    private readonly Func<uint, bool>? _isDropped;
+    private readonly Func<uint, bool>? _isDropped; // Null if _disk is a snapshot that keeps the records even if the store is dropped.
 
-    internal StoredRecords(IDiskView disk, uint store, KeySpace space, Func<uint, bool>? isDropped) =>
-        (_disk, _store, _space, _isDropped) = (disk, store, space, isDropped);
+    internal StoredRecords(IDiskView disk, uint store, KeySpace space, Func<uint, bool>? isDropped)
+    {
+        _disk = disk;
+        _store = store;
+        _space = space;
+        _isDropped = isDropped;
+    }
 
     /// <inheritdoc/>
     public bool TryGet(ReadOnlySpan<byte> key, out Record record)
@@ -28,6 +33,7 @@ public sealed class StoredRecords : IStoredRecords
             return false;
         }
 
+        // The version and the expiry time come first. ReadStamp moves the span past them, so that only the value remains.
         ReadOnlySpan<byte> value = bytes;
         var (version, expiresAtMs) = RecordFormat.ReadStamp(ref value);
         record = new Record(key.ToArray(), bytes.AsMemory(^value.Length), version, expiresAtMs);
@@ -40,9 +46,11 @@ public sealed class StoredRecords : IStoredRecords
     {
         // A lambda cannot capture a ref parameter, so the visitor is copied here, and copied back at the end.
         var copy = visitor;
+        var startKey = RecordFormat.Key(_store, _space, from);
+        var endKey = end is null ? RecordFormat.Key(_store, _space + 1) : RecordFormat.Key(_store, _space, end);
         _disk.Read(
-            RecordFormat.Key(_store, _space, from),
-            end is null ? RecordFormat.Key(_store, _space + 1) : RecordFormat.Key(_store, _space, end),
+            startKey,
+            endKey,
             (key, value) =>
             {
                 var (version, expiresAtMs) = RecordFormat.ReadStamp(ref value);

@@ -28,32 +28,33 @@ internal sealed class StoredSections
         disk.Find(RecordFormat.SectionKey(store, number)) ?? throw new DamagedRecordsException("A part of a checkpoint is missing."));
 
     /// <summary>
-    /// Replaces the sections of a store. <paramref name="last"/> is the result of the store's previous commit, or null if that is unknown.
+    /// Replaces the sections of a store. <paramref name="previous"/> is the result of the store's last commit, or null if that is unknown.
     /// The sections that it has are not written again.
     /// </summary>
     public static StoredSections Write(
-        IRecordDisk disk, IDiskBatch batch, uint store, IReadOnlyList<HeadSection> sections, StoredSections? last)
+        IRecordDisk disk, IDiskBatch batch, uint store, IReadOnlyList<HeadSection> sections, StoredSections? previous)
     {
         var next = new StoredSections();
 
         // Keep the sections that are already on disk.
         foreach (var section in sections)
         {
-            if (last is not null && last._sections.TryGetValue(section.Id, out var kept))
+            if (previous is not null && previous._sections.TryGetValue(section.Id, out var kept))
             {
                 next._sections.Add(section.Id, kept);
             }
         }
 
         // Delete all other parts.
-        var stored = NumbersOf(disk, store);
-        foreach (var gone in stored.Except(next._sections.Values.SelectMany(static kept => kept.Numbers)).Order())
+        var storedNumbers = NumbersOf(disk, store);
+        var keptNumbers = next._sections.Values.SelectMany(static section => section.Numbers);
+        foreach (var obsoleteNumber in storedNumbers.Except(keptNumbers).Order())
         {
-            batch.Delete(RecordFormat.SectionKey(store, gone));
+            batch.Delete(RecordFormat.SectionKey(store, obsoleteNumber));
         }
 
         // Write the new sections, under part numbers that are not in use.
-        var lastNumber = stored.DefaultIfEmpty().Max();
+        var lastNumber = storedNumbers.DefaultIfEmpty().Max();
         foreach (var section in sections.Where(section => !next._sections.ContainsKey(section.Id)))
         {
             var numbers = new List<ulong>(1);
@@ -75,7 +76,7 @@ internal sealed class StoredSections
             ulong[] order = [.. sections.SelectMany(section => next._sections[section.Id].Numbers)];
             batch.Put(RecordFormat.SectionListKey(store), RecordFormat.Encode(order));
         }
-        else if (stored.Count > 0)
+        else if (storedNumbers.Count > 0)
         {
             batch.Delete(RecordFormat.SectionListKey(store));
         }

@@ -34,7 +34,7 @@ public sealed record ReplicaCheckpoint(
     internal uint Store => Changes.Store.Number;
 
     internal SpaceSize[] Sizes =>
-        [.. Changes.Spaces.Select(static one => new SpaceSize(one.Cache.Space, one.Checkpoint.Count, one.Checkpoint.Bytes))];
+        [.. Changes.Spaces.Select(static space => new SpaceSize(space.Cache.Space, space.Checkpoint.Count, space.Checkpoint.Bytes))];
 
     /// <summary>Creates the checkpoint of a replica's state. The head is encoded in the buffer while it is written.</summary>
     public static ReplicaCheckpoint Of(GroupId group, StateCheckpoint state, ArrayBufferWriter<byte> buffer)

@@ -16,10 +16,10 @@ internal sealed class CopiedEntries
     private readonly BatchWriter _batch = new();
     private readonly ArrayBufferWriter<byte> _recordHeads = new();
     private readonly List<PendingChange> _changes = [];
-    private long _end;
+    private long _end; // The offset in the file after the last copied record.
 
     /// <summary>An empty copy.</summary>
-    /// <param name="log">The log of their group.</param>
+    /// <param name="log">The index of the group whose entries are copied.</param>
     /// <param name="file">The file, which contains zeros up to <paramref name="begin"/>.</param>
     /// <param name="begin">The offset of the second batch.</param>
     internal CopiedEntries(GroupLog log, SegmentFile file, int begin)
@@ -30,13 +30,13 @@ internal sealed class CopiedEntries
         _end = begin + BatchHeader.Bytes;
     }
 
-    /// <summary>The log of their group.</summary>
+    /// <summary>The index of the group whose entries are copied.</summary>
     public GroupLog Log { get; }
 
-    /// <summary>The file that holds them.</summary>
+    /// <summary>The file that holds the copy.</summary>
     public SegmentFile File { get; }
 
-    /// <summary>The offset of their batch.</summary>
+    /// <summary>The offset in the file of the batch with the copied entries.</summary>
     public int Begin { get; }
 
     /// <summary>The size of that batch in bytes.</summary>
@@ -67,9 +67,10 @@ internal sealed class CopiedEntries
         }
 
         // Only the records are written now. The batch header depends on the segment, so Head computes it later from the record heads.
-        var records = _batch.Complete(BatchKind.Data, 0, 0, 0, out _)[BatchHeader.Bytes..];
-        File.File.Write(_end, records);
-        File.File.Sync();
+        var batchWithDummyHeader = _batch.Complete(BatchKind.Data, 0, 0, 0, out _);
+        var records = batchWithDummyHeader[BatchHeader.Bytes..];
+        File.Handle.Write(_end, records);
+        File.Handle.Sync();
         _end += records.Length;
         while (RecordHead.TryTake(ref records, out var record))
         {
@@ -77,14 +78,14 @@ internal sealed class CopiedEntries
         }
     }
 
-    /// <summary>Completes the copy, and reserves space for the segment's seal after it.</summary>
+    /// <summary>Completes the copy, and reserves space after it for the seal: the batch that will end the segment.</summary>
     public void Complete()
     {
-        File.File.Write(_end, new byte[SegmentChain.SealBytes]);
-        File.File.Sync();
+        File.Handle.Write(_end, new byte[SegmentChain.SealBytes]);
+        File.Handle.Sync();
     }
 
-    /// <summary>The head of their batch.</summary>
+    /// <summary>Computes the header of the batch with the copied entries.</summary>
     /// <param name="generation">The segment's generation.</param>
     /// <param name="previous">The checksum of the segment's first batch.</param>
     public BatchHeader Head(ulong generation, uint previous)

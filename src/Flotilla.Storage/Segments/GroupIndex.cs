@@ -147,10 +147,10 @@ internal sealed partial class GroupIndex
     {
         // Read one run at a time: find it under the lock, pin its segment against recycling, and read it without the lock.
         var next = from;
-        long budget = Math.Max(1, maxBytes);
+        long bytesLeft = Math.Max(1, maxBytes);
         var initialCount = into.Count;
         int? changesAtFirstRun = null;
-        while (next <= through && budget > 0)
+        while (next <= through && bytesLeft > 0)
         {
             Run run;
             lock (_lock)
@@ -173,7 +173,7 @@ internal sealed partial class GroupIndex
             try
             {
                 using var reader = new RunReader(_disk, group, run);
-                next = reader.Read(next, through, ref budget, into, initialCount);
+                next = reader.Read(next, through, ref bytesLeft, into, initialCount);
             }
             finally
             {
@@ -194,31 +194,7 @@ internal sealed partial class GroupIndex
         {
             foreach (var change in changes)
             {
-                switch (change.Kind)
-                {
-                    case PendingKind.Registers:
-                        change.Log.Registers.Publish(change.Number, segment, offset + change.Offset, change.Bytes);
-                        continue;
-                    case PendingKind.ReleaseRegisters:
-                        change.Log.Registers.Release(change.Number);
-                        continue;
-                    case PendingKind.Release:
-                        change.Log.Release(new LogBase(change.Index, change.Term));
-                        break;
-                    case PendingKind.Reset:
-                        change.Log.Reset(new LogBase(change.Index, change.Term));
-                        break;
-                    case PendingKind.Forget:
-                        change.Log.Forget();
-                        _beingRemoved.Remove(change.Log);
-                        break;
-                    default:
-                        change.Log.Publish(change.Index, change.Count, change.Term, segment, offset + change.Offset, change.Bytes);
-                        break;
-                }
-
-                // The group's entries have changed, so what recovery noted about them is out of date. Register changes skip this line.
-                change.Log.Replayed = null;
+                Apply(change, segment, offset + change.Offset);
             }
 
             foreach (var log in dirty)
@@ -242,7 +218,7 @@ internal sealed partial class GroupIndex
     }
 
     /// <summary>Sets the current segment.</summary>
-    public void Begun(ulong sequence)
+    public void SetCurrentSegment(ulong sequence)
     {
         lock (_lock)
         {
@@ -259,26 +235,29 @@ internal sealed partial class GroupIndex
             var oldest = ulong.MaxValue;
             foreach (var log in _groups.Values)
             {
-                // Collect the groups that need the oldest segment seen so far, and start over whenever a group needs an older one.
-                var first = Earlier(log.FirstRun?.Segment, log.Registers.FirstRun?.Segment);
-                if (first is null || first.Sequence > oldest || first.Sequence == _currentSegment)
+                var firstNeeded = Earlier(log.FirstRun?.Segment, log.Registers.FirstRun?.Segment);
+                if (firstNeeded is null || firstNeeded.Sequence == _currentSegment)
                 {
                     continue;
                 }
 
-                if (first.Sequence < oldest)
+                // Collect the groups that need the oldest segment seen so far, and start over whenever a group needs an older one.
+                if (firstNeeded.Sequence < oldest)
                 {
-                    oldest = first.Sequence;
+                    oldest = firstNeeded.Sequence;
                     pins.Clear();
                 }
 
-                pins.Add(new SegmentPin(
-                    log.Id,
-                    log.LastUpTo(first.Sequence),
-                    (int)(_currentSegment - oldest),
-                    log.Registers.LastIn(first),
-                    log.BytesAfter(default),
-                    oldest));
+                if (firstNeeded.Sequence == oldest)
+                {
+                    pins.Add(new SegmentPin(
+                        log.Id,
+                        Through: log.LastUpTo(oldest),
+                        SegmentsBehind: (int)(_currentSegment - oldest),
+                        Registers: log.Registers.LastIn(firstNeeded),
+                        Bytes: log.BytesAfter(LogIndex.Zero),
+                        Segment: oldest));
+                }
             }
 
             pins.Sort(static (a, b) => a.Group.Value.CompareTo(b.Group.Value));
@@ -343,6 +322,39 @@ internal sealed partial class GroupIndex
         }
 
         return null;
+    }
+
+    private void Apply(in PendingChange change, Segment segment, long recordOffset)
+    {
+        var log = change.Log;
+        switch (change.Kind)
+        {
+            case PendingKind.Registers:
+                log.Registers.Publish(change.Number, segment, recordOffset, change.Bytes);
+                break;
+            case PendingKind.ReleaseRegisters:
+                log.Registers.Release(change.Number);
+                break;
+            case PendingKind.Release:
+                log.Release(new LogBase(change.Index, change.Term));
+                break;
+            case PendingKind.Reset:
+                log.Reset(new LogBase(change.Index, change.Term));
+                break;
+            case PendingKind.Forget:
+                log.Forget();
+                _beingRemoved.Remove(log);
+                break;
+            default:
+                log.Publish(change.Index, change.Count, change.Term, segment, recordOffset, change.Bytes);
+                break;
+        }
+
+        var changesEntries = change.Kind is not (PendingKind.Registers or PendingKind.ReleaseRegisters);
+        if (changesEntries)
+        {
+            log.Replayed = null; // What recovery noted about the group's entries is now out of date.
+        }
     }
 
     private static Segment? Earlier(Segment? a, Segment? b)

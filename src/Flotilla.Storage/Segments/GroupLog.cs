@@ -18,7 +18,7 @@ internal sealed class GroupLog(GroupId id)
 
     private readonly List<Run> _runs = [];
     private readonly List<(LogIndex First, Term Term)> _terms = [];
-    private long _bytes; // The size of all records that were added. The BytesBefore of a run is an earlier value of this sum.
+    private long _addedBytes; // The size of all records that were added. The BytesBefore of a run is an earlier value of this sum.
 
     /// <summary>The group.</summary>
     public GroupId Id { get; } = id;
@@ -49,7 +49,7 @@ internal sealed class GroupLog(GroupId id)
     /// <summary>The first run, in the oldest segment that the group needs; null if it needs none.</summary>
     public Run? FirstRun => _runs.Count > 0 ? _runs[0] : null;
 
-    /// <summary>The positions of its register records, which have their own numbers.</summary>
+    /// <summary>The positions of the group's register records: its writes in the modes <c>quorum</c> and <c>async</c>.</summary>
     public RegisterLog Registers { get; } = new();
 
     /// <summary>
@@ -86,10 +86,11 @@ internal sealed class GroupLog(GroupId id)
     public void Publish(LogIndex first, int count, Term term, Segment segment, long offset, int bytes)
     {
         var last = first + (ulong)(count - 1);
-        if (first <= Last)
+        var replacesEntries = first <= Last;
+        if (replacesEntries)
         {
             Truncate(first);
-            Add(new Run(first, last, segment, offset, _bytes));
+            Add(new Run(first, last, segment, offset, _addedBytes));
         }
         else if (CanExtendLastRun(first, segment, offset))
         {
@@ -97,10 +98,10 @@ internal sealed class GroupLog(GroupId id)
         }
         else
         {
-            Add(new Run(first, last, segment, offset, _bytes));
+            Add(new Run(first, last, segment, offset, _addedBytes));
         }
 
-        _bytes += bytes;
+        _addedBytes += bytes;
         if (_terms.Count == 0 || _terms[^1].Term != term)
         {
             _terms.Add((first, term));
@@ -112,8 +113,13 @@ internal sealed class GroupLog(GroupId id)
     /// <summary>The term of a durable entry; 0 if unknown.</summary>
     public Term TermAt(LogIndex index)
     {
+        if (index > Last)
+        {
+            return Term.Zero;
+        }
+
         var term = Term.Zero;
-        for (var i = 0; i < _terms.Count && _terms[i].First <= index && index <= Last; i++)
+        for (var i = 0; i < _terms.Count && _terms[i].First <= index; i++)
         {
             term = _terms[i].Term;
         }
@@ -169,7 +175,8 @@ internal sealed class GroupLog(GroupId id)
     /// <summary>Throws unless a reset and entries continue what has been appended.</summary>
     public void CheckFits(LogBase? resetTo, IReadOnlyList<Entry> entries)
     {
-        var (last, released) = (Pending.Last, Pending.Released);
+        var last = Pending.Last;
+        var released = Pending.Released;
         if (resetTo is { } to)
         {
             if (to.Index < released)
@@ -177,7 +184,8 @@ internal sealed class GroupLog(GroupId id)
                 throw new ArgumentException($"Group {Id} can't be reset to {to}: it is released up to {released}.", nameof(resetTo));
             }
 
-            last = released = to.Index;
+            last = to.Index;
+            released = to.Index;
         }
 
         if (entries.Count == 0)
@@ -213,8 +221,8 @@ internal sealed class GroupLog(GroupId id)
     public long BytesAfter(LogIndex after)
     {
         after = LogIndex.Max(after, Released);
-        var at = FirstRunReaching(after.Next);
-        return at == _runs.Count ? 0 : _bytes - BytesUpTo(at, after);
+        var runIndex = FirstRunReaching(after.Next);
+        return runIndex == _runs.Count ? 0 : _addedBytes - BytesUpTo(runIndex, after);
     }
 
     /// <summary>The last entry in the segments up to <paramref name="sequence"/>; 0 if there is none.</summary>
@@ -248,13 +256,13 @@ internal sealed class GroupLog(GroupId id)
             return false;
         }
 
-        var at = FirstRunReaching(index);
-        if (at == _runs.Count || _runs[at].First > index)
+        var runIndex = FirstRunReaching(index);
+        if (runIndex == _runs.Count || _runs[runIndex].First > index)
         {
             return false;
         }
 
-        run = _runs[at];
+        run = _runs[runIndex];
         return true;
     }
 
@@ -290,18 +298,21 @@ internal sealed class GroupLog(GroupId id)
         return low;
     }
 
-    // Estimates the bytes of the group's records up to an entry in _runs[at], assuming that all entries of a run have the same size.
-    private long BytesUpTo(int at, LogIndex through)
+    // Estimates the bytes of the group's records up to an entry in the given run, assuming that all its entries have the same size.
+    private long BytesUpTo(int runIndex, LogIndex through)
     {
-        var run = _runs[at];
+        var run = _runs[runIndex];
         if (through < run.First)
         {
             return run.BytesBefore;
         }
 
-        var end = at + 1 < _runs.Count ? _runs[at + 1].BytesBefore : _bytes;
-        var fraction = (double)(through - run.First + 1) / (run.Last - run.First + 1);
-        return run.BytesBefore + (long)((end - run.BytesBefore) * fraction);
+        var bytesBeforeNextRun = runIndex + 1 < _runs.Count ? _runs[runIndex + 1].BytesBefore : _addedBytes;
+        var runBytes = bytesBeforeNextRun - run.BytesBefore;
+        var includedEntries = through - run.First + 1;
+        var allEntries = run.Last - run.First + 1;
+        var fraction = (double)includedEntries / allEntries;
+        return run.BytesBefore + (long)(runBytes * fraction);
     }
 
     private void DropRuns(LogIndex through)
@@ -330,17 +341,17 @@ internal sealed class GroupLog(GroupId id)
         Changes++;
 
         // If all remaining entries are released, every run is removed, so that no run keeps its segment from being recycled.
-        var isRestReleased = first.Previous <= Released;
-        while (_runs.Count > 0 && (_runs[^1].First >= first || isRestReleased))
+        var areRemainingReleased = first.Previous <= Released;
+        while (_runs.Count > 0 && (_runs[^1].First >= first || areRemainingReleased))
         {
             _runs[^1].Segment.LiveRuns--;
-            _bytes = _runs[^1].BytesBefore;
+            _addedBytes = _runs[^1].BytesBefore;
             _runs.RemoveAt(_runs.Count - 1);
         }
 
         if (_runs.Count > 0 && _runs[^1].Last >= first)
         {
-            _bytes = BytesUpTo(_runs.Count - 1, first.Previous);
+            _addedBytes = BytesUpTo(_runs.Count - 1, first.Previous);
             _runs[^1] = _runs[^1] with { Last = first.Previous };
         }
 

@@ -31,15 +31,15 @@ internal sealed class LogReplay
     public string? Apply(Segment segment, long offset, in BatchHeader header, ReadOnlySpan<byte> records)
     {
         SealedTo = 0;
-        var at = offset + BatchHeader.Bytes;
+        var recordOffset = offset + BatchHeader.Bytes;
         while (RecordHead.TryTake(ref records, out var record))
         {
-            if (ApplyRecord(segment, at, header.Kind, record) is { } wrong)
+            if (ApplyRecord(segment, recordOffset, header.Kind, record) is { } problem)
             {
-                return $"{wrong} (record at offset {at})";
+                return $"{problem} (record at offset {recordOffset})";
             }
 
-            at += record.Length;
+            recordOffset += record.Length;
         }
 
         _isPastFirstBatch = true;
@@ -71,6 +71,7 @@ internal sealed class LogReplay
 
     private string? ApplyRecord(Segment segment, long at, BatchKind kind, ReadOnlySpan<byte> record)
     {
+        // A record that is malformed, or in a kind of batch where it does not belong, fails its guard and reaches the default case.
         var reader = new RecordReader(record);
         switch (reader.Kind)
         {
@@ -78,24 +79,24 @@ internal sealed class LogReplay
                 return ApplyEntries(segment, at, reader, record.Length);
 
             case RecordKind.HardState when reader.TryReadHardState(out var group, out var state):
-                Group(group).HardState = state;
+                GroupOf(group).HardState = state;
                 Replayed(group).Commit(state.Commit);
                 return null;
 
             case RecordKind.Identity when reader.TryReadIdentity(out var group, out var identity):
-                Group(group).Identity = identity;
+                GroupOf(group).Identity = identity;
                 return null;
 
             case RecordKind.Released when reader.TryReadReleased(out var group, out var through):
-                Group(group).Release(through);
+                GroupOf(group).Release(through);
                 Replayed(group).Release(through.Index);
                 return null;
 
             case RecordKind.Reset when kind == BatchKind.Data && reader.TryReadReset(out var group, out var to):
-                return ApplyReset(Group(group), to);
+                return ApplyReset(GroupOf(group), to);
 
             case RecordKind.Forgotten when kind == BatchKind.Data && reader.TryReadForgotten(out var group):
-                Group(group).Forget();
+                GroupOf(group).Forget();
                 _groups.Remove(group);
                 return null;
 
@@ -103,10 +104,10 @@ internal sealed class LogReplay
                 return ApplyRegisters(segment, at, reader, record.Length);
 
             case RecordKind.RegistersReleased when reader.TryReadRegistersReleased(out var group, out var through, out var last):
-                return ApplyRegistersReleased(Group(group), through, last);
+                return ApplyRegistersReleased(GroupOf(group), through, last);
 
             case RecordKind.Last when kind == BatchKind.Head && reader.TryReadLast(out var group, out var index, out var term):
-                return ApplyLast(Group(group), index, term);
+                return ApplyLast(GroupOf(group), index, term);
 
             case RecordKind.Oldest when reader.TryReadOldest(out var sequence):
                 Oldest = Math.Max(Oldest, sequence);
@@ -128,7 +129,7 @@ internal sealed class LogReplay
             return "a record of entries has a malformed head";
         }
 
-        var group = Group(id);
+        var group = GroupOf(id);
         if (first > group.Last.Next || first <= group.Released)
         {
             return $"entries {first} to {first + (ulong)(count - 1)} of group {id} don't continue its log, "
@@ -174,9 +175,13 @@ internal sealed class LogReplay
             return null;
         }
 
-        return group.Last == index && group.LastTerm == term ? null
-            : $"the log of group {group.Id} ends at {group.Last}/{group.LastTerm}, "
+        if (group.Last != index || group.LastTerm != term)
+        {
+            return $"the log of group {group.Id} ends at {group.Last}/{group.LastTerm}, "
                 + $"but this segment was begun when it ended at {index}/{term}";
+        }
+
+        return null;
     }
 
     private string? ApplyRegisters(Segment segment, long at, RecordReader reader, int bytes)
@@ -186,7 +191,7 @@ internal sealed class LogReplay
             return "a register record is malformed";
         }
 
-        var registers = Group(id).Registers;
+        var registers = GroupOf(id).Registers;
         if (number != registers.Last + 1)
         {
             return $"register record {number} of group {id} does not follow its last one, {registers.Last}";
@@ -214,9 +219,9 @@ internal sealed class LogReplay
         return null;
     }
 
-    private RecoveredEntries Replayed(GroupId id) => Group(id).Replayed!;
+    private RecoveredEntries Replayed(GroupId id) => GroupOf(id).Replayed!;
 
-    private GroupLog Group(GroupId id)
+    private GroupLog GroupOf(GroupId id)
     {
         if (!_groups.TryGetValue(id, out var group))
         {

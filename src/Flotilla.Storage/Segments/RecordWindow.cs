@@ -8,8 +8,8 @@ internal sealed class RecordWindow : IDisposable
 {
     private IDiskFile _file;
     private byte[] _chunk;
-    private long _start;
-    private int _filled;
+    private long _chunkOffset;
+    private int _filledBytes;
 
     /// <summary>A window over a file.</summary>
     /// <param name="file">The file.</param>
@@ -24,13 +24,14 @@ internal sealed class RecordWindow : IDisposable
     public void Use(IDiskFile file)
     {
         _file = file;
-        _filled = 0;
+        _filledBytes = 0;
     }
 
     /// <summary>Returns the bytes at an offset, valid until the next call. There are fewer only at the end of the file.</summary>
     public ReadOnlySpan<byte> Read(long offset, int bytes)
     {
-        if (offset < _start || offset + bytes > _start + _filled)
+        var isInChunk = offset >= _chunkOffset && offset + bytes <= _chunkOffset + _filledBytes;
+        if (!isInChunk)
         {
             if (bytes > _chunk.Length)
             {
@@ -38,12 +39,12 @@ internal sealed class RecordWindow : IDisposable
                 _chunk = ArrayPool<byte>.Shared.Rent(bytes);
             }
 
-            _start = offset;
-            _filled = _file.Read(offset, _chunk);
+            _chunkOffset = offset;
+            _filledBytes = _file.Read(offset, _chunk);
         }
 
-        var skip = (int)(offset - _start);
-        return _chunk.AsSpan(skip, Math.Min(bytes, _filled - skip));
+        var offsetInChunk = (int)(offset - _chunkOffset);
+        return _chunk.AsSpan(offsetInChunk, Math.Min(bytes, _filledBytes - offsetInChunk));
     }
 
     /// <summary>Returns the buffer to the pool. Call it only once.</summary>

@@ -11,6 +11,9 @@ namespace Flotilla.Storage.Segments;
 /// </summary>
 internal sealed class RecoveredEntries
 {
+    private const int MinUnusedForCompaction = 1024;
+
+    // The cost of an entry without a payload.
     private static readonly int FixedCost = default(Entry).Cost;
 
     private readonly List<Entry> _configurations = [];
@@ -46,7 +49,8 @@ internal sealed class RecoveredEntries
     /// <summary>Adds an entry. If it does not follow the previous one, the collection starts again.</summary>
     public void Add(LogIndex index, Term term, EntryKind kind, ReadOnlySpan<byte> payload)
     {
-        if (index != _indexBeforeQueue + (ulong)(QueueLength + 1))
+        var expectedIndex = _indexBeforeQueue + (ulong)(QueueLength + 1);
+        if (index != expectedIndex)
         {
             RestartQueueAfter(index.Previous);
         }
@@ -68,8 +72,9 @@ internal sealed class RecoveredEntries
         }
         else
         {
-            var keep = (int)Math.Min((ulong)QueueLength, first - _indexBeforeQueue - 1);
-            _costs.RemoveRange(_queueStart + keep, QueueLength - keep);
+            var entriesBeforeFirst = first - _indexBeforeQueue - 1;
+            var keptCount = (int)Math.Min((ulong)QueueLength, entriesBeforeFirst);
+            _costs.RemoveRange(_queueStart + keptCount, QueueLength - keptCount);
         }
     }
 
@@ -86,7 +91,7 @@ internal sealed class RecoveredEntries
         _indexBeforeQueue += (ulong)committed;
 
         // The list is compacted when half of it is unused, so each cost moves at most once on average.
-        if (_queueStart > 1024 && _queueStart * 2 > _costs.Count)
+        if (_queueStart > MinUnusedForCompaction && _queueStart * 2 > _costs.Count)
         {
             _costs.RemoveRange(0, _queueStart);
             _queueStart = 0;

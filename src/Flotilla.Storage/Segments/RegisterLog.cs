@@ -14,7 +14,7 @@ internal readonly record struct RegisterRun(ulong First, ulong Last, Segment Seg
 internal sealed class RegisterLog
 {
     private readonly List<RegisterRun> _runs = [];
-    private long _bytes;
+    private long _addedBytes; // The size of all records that were added. The BytesBefore of a run is an earlier value of this sum.
 
     /// <summary>The number of the last record; 0 if there never was one.</summary>
     public ulong Last { get; private set; }
@@ -23,7 +23,7 @@ internal sealed class RegisterLog
     public ulong Released { get; private set; }
 
     /// <summary>The approximate size of the records that are still needed, accurate to one run.</summary>
-    public long Bytes => _runs.Count > 0 ? _bytes - _runs[0].BytesBefore : 0;
+    public long Bytes => _runs.Count > 0 ? _addedBytes - _runs[0].BytesBefore : 0;
 
     /// <summary>The first run, in the oldest segment that is needed; null if there is none.</summary>
     public RegisterRun? FirstRun => _runs.Count > 0 ? _runs[0] : null;
@@ -40,17 +40,17 @@ internal sealed class RegisterLog
     /// <summary>Adds the next record after <see cref="Last"/>, which is durable now.</summary>
     public void Publish(ulong number, Segment segment, long offset, int bytes)
     {
-        if (_runs.Count > 0 && _runs[^1] is var run && run.Segment == segment && offset - run.Offset < GroupLog.RunBytes)
+        if (CanExtendLastRun(segment, offset))
         {
-            _runs[^1] = run with { Last = number };
+            _runs[^1] = _runs[^1] with { Last = number };
         }
         else
         {
-            _runs.Add(new RegisterRun(number, number, segment, offset, _bytes));
+            _runs.Add(new RegisterRun(number, number, segment, offset, _addedBytes));
             segment.LiveRuns++;
         }
 
-        _bytes += bytes;
+        _addedBytes += bytes;
         Last = number;
     }
 
@@ -58,14 +58,14 @@ internal sealed class RegisterLog
     public void Release(ulong through)
     {
         Released = Math.Max(Released, through);
-        var gone = 0;
-        while (gone < _runs.Count && _runs[gone].Last <= Released)
+        var releasedRuns = 0;
+        while (releasedRuns < _runs.Count && _runs[releasedRuns].Last <= Released)
         {
-            _runs[gone].Segment.LiveRuns--;
-            gone++;
+            _runs[releasedRuns].Segment.LiveRuns--;
+            releasedRuns++;
         }
 
-        _runs.RemoveRange(0, gone);
+        _runs.RemoveRange(0, releasedRuns);
     }
 
     /// <summary>Removes everything, so that the group needs no segment any more.</summary>
@@ -76,5 +76,8 @@ internal sealed class RegisterLog
     }
 
     /// <summary>The last record in <paramref name="segment"/>; 0 if there is none.</summary>
-    public ulong LastIn(Segment segment) => _runs.FindLast(r => r.Segment == segment).Last;
+    public ulong LastIn(Segment segment) => _runs.FindLast(run => run.Segment == segment).Last;
+
+    private bool CanExtendLastRun(Segment segment, long offset) =>
+        _runs.Count > 0 && _runs[^1].Segment == segment && offset - _runs[^1].Offset < GroupLog.RunBytes;
 }

@@ -16,6 +16,7 @@ public readonly record struct RegisterBlob(ulong Number, ReadOnlyMemory<byte> By
 /// </summary>
 internal static class RegisterReader
 {
+    // The first bytes of a record, which say its length, kind, group and number.
     private const int HeadBytes = 32;
 
     /// <summary>The records of a run after <paramref name="after"/>, one at a time. The segment must be pinned until the
@@ -23,14 +24,15 @@ internal static class RegisterReader
     /// <exception cref="WalCorruptException">A record is damaged.</exception>
     public static IEnumerable<RegisterBlob> Read(IDisk disk, GroupId group, RegisterRun run, ulong after)
     {
-        using var window = new RecordWindow(run.Segment.Slot.File);
+        using var window = new RecordWindow(run.Segment.File.Handle);
         var offset = run.Offset;
-        for (var next = run.First; next <= run.Last;)
+        var next = run.First;
+        while (next <= run.Last)
         {
             if (ReadRecord(window, group, offset, next, after) is not { } record)
             {
                 throw new WalCorruptException(
-                    $"The log is damaged: {disk.PathOf(run.Segment.Slot.Name)}, offset {offset}: "
+                    $"The log is damaged: {disk.PathOf(run.Segment.File.Name)}, offset {offset}: "
                     + $"register records {run.First} to {run.Last} of group {group} don't read back as they were written. "
                     + $"{Rebuilding.Advice}");
             }
@@ -77,7 +79,8 @@ internal static class RegisterReader
         }
 
         var record = window.Read(offset, length);
-        if (record.Length < length || !RecordHead.Verify(record) || !new RecordReader(record).TryReadRegisters(out var content))
+        var isIntact = record.Length >= length && RecordHead.Verify(record);
+        if (!isIntact || !new RecordReader(record).TryReadRegisters(out var content))
         {
             return null;
         }

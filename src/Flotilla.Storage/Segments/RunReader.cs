@@ -27,7 +27,7 @@ internal readonly ref struct RunReader
         _disk = disk;
         _group = group;
         _run = run;
-        _window = new RecordWindow(run.Segment.Slot.File);
+        _window = new RecordWindow(run.Segment.File.Handle);
     }
 
     /// <summary>
@@ -51,36 +51,39 @@ internal readonly ref struct RunReader
             }
 
             var reader = new RecordReader(head);
-            if (reader.Kind == RecordKind.Entries
-                && reader.TryReadEntriesHead(out var group, out var first, out var term, out var count)
-                && group == _group)
+            if (reader.Kind != RecordKind.Entries
+                || !reader.TryReadEntriesHead(out var group, out var first, out var term, out var count)
+                || group != _group)
             {
-                if (first != expectedFirst)
+                offset += length; // The record is of another kind or group.
+                continue;
+            }
+
+            if (first != expectedFirst)
+            {
+                throw Damaged(offset);
+            }
+
+            var afterRecord = first + (ulong)count;
+            var hasRequestedEntries = afterRecord > from;
+            if (hasRequestedEntries)
+            {
+                var record = _window.Read(offset, length);
+                if (record.Length < length || !RecordHead.Verify(record))
                 {
                     throw Damaged(offset);
                 }
 
-                expectedFirst = first + (ulong)count;
-
-                // Records that end before "from" are skipped without being read.
-                if (expectedFirst > from)
+                var nextUnread = CopyEntries(record, first, term, from, through, ref budget, into, initialCount);
+                if (nextUnread < LogIndex.Min(afterRecord, through.Next))
                 {
-                    var record = _window.Read(offset, length);
-                    if (record.Length < length || !RecordHead.Verify(record))
-                    {
-                        throw Damaged(offset);
-                    }
-
-                    var nextUnread = CopyEntries(record, first, term, from, through, ref budget, into, initialCount);
-                    if (nextUnread < LogIndex.Min(expectedFirst, through.Next))
-                    {
-                        return nextUnread; // The budget ran out within this record.
-                    }
-
-                    from = nextUnread;
+                    return nextUnread; // The budget ran out within this record.
                 }
+
+                from = nextUnread;
             }
 
+            expectedFirst = afterRecord;
             offset += length;
         }
 
@@ -117,8 +120,8 @@ internal readonly ref struct RunReader
         while (index + (ulong)taken <= through && lookahead.TryNext())
         {
             long cost = default(Entry).Cost + lookahead.Payload.Length;
-            var hasEntry = into.Count + taken > initialCount;
-            if (cost > budget && hasEntry)
+            var isFirstOfRead = into.Count + taken <= initialCount;
+            if (cost > budget && !isFirstOfRead)
             {
                 budget = 0;
                 break;
@@ -131,12 +134,13 @@ internal readonly ref struct RunReader
 
         // Copy the bytes of these entries once. Their payloads are slices of this copy.
         var copy = record[(RecordPeekBytes + begin)..(RecordPeekBytes + end)].ToArray();
-        var at = 0;
-        for (; taken > 0; taken--)
+        var offsetInCopy = 0;
+        for (var i = 0; i < taken; i++)
         {
             _ = cursor.TryNext();
-            into.Add(new Entry(index, term, cursor.Kind, copy.AsMemory(at + EntryHeadBytes, cursor.Payload.Length)));
-            at += EntryHeadBytes + cursor.Payload.Length;
+            var payload = copy.AsMemory(offsetInCopy + EntryHeadBytes, cursor.Payload.Length);
+            into.Add(new Entry(index, term, cursor.Kind, payload));
+            offsetInCopy += EntryHeadBytes + payload.Length;
             index = index.Next;
         }
 
@@ -144,7 +148,7 @@ internal readonly ref struct RunReader
     }
 
     private WalCorruptException Damaged(long offset) =>
-        new($"The log is damaged: {_disk.PathOf(_run.Segment.Slot.Name)}, offset {offset}: "
+        new($"The log is damaged: {_disk.PathOf(_run.Segment.File.Name)}, offset {offset}: "
             + $"entries {_run.First} to {_run.Last} of group {_group} don't read back as they were written. "
             + Rebuilding.Advice);
 }

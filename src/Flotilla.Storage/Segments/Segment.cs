@@ -8,18 +8,24 @@ namespace Flotilla.Storage.Segments;
 /// A file of the write-ahead log. Files are reused for later segments, so the number in the name says nothing about the position in the
 /// log. Only the file's header does.
 /// </summary>
-internal sealed record SegmentFile(string Name, IDiskFile File)
+internal sealed record SegmentFile(string Name, IDiskFile Handle)
 {
     private const string Extension = ".wal";
+    private const int Digits = 8;
 
     /// <summary>The name of the file with this number.</summary>
     public static string NameOf(int number) => $"{number:00000000}{Extension}";
 
     /// <summary>The number in a file's name; 0 if it is not the name of a segment file.</summary>
-    public static int NumberOf(string name) =>
-        name.Length == 8 + Extension.Length && name.EndsWith(Extension, StringComparison.Ordinal)
-        && int.TryParse(name.AsSpan(0, 8), System.Globalization.NumberStyles.None, null, out var number)
-            ? number : 0;
+    public static int NumberOf(string name)
+    {
+        if (name.Length != Digits + Extension.Length || !name.EndsWith(Extension, StringComparison.Ordinal))
+        {
+            return 0;
+        }
+
+        return int.TryParse(name.AsSpan(0, Digits), System.Globalization.NumberStyles.None, null, out var number) ? number : 0;
+    }
 }
 
 /// <summary>
@@ -32,7 +38,7 @@ internal sealed class Segment(SegmentFile file, SegmentHeader header)
     private int _pins;
 
     /// <summary>The file that holds it.</summary>
-    public SegmentFile Slot { get; } = file;
+    public SegmentFile File { get; } = file;
 
     /// <summary>The segment's header.</summary>
     public SegmentHeader Header { get; } = header;

@@ -26,8 +26,8 @@ internal sealed class SegmentChain : IDisposable
     private readonly ulong _generationSeed;
     private readonly ulong _owner;
     private readonly List<Segment> _segments;
-    private readonly List<Segment> _retiring = [];
-    private readonly BatchWriter _scratch = new();
+    private readonly List<Segment> _awaitingRecycling = [];
+    private readonly BatchWriter _sealBatch = new();
     private LogEnd? _end;
     private bool _isHalfWritten;
 
@@ -50,22 +50,41 @@ internal sealed class SegmentChain : IDisposable
     /// <summary>The sequence number of the next segment.</summary>
     public ulong NextSequence => _end is { } end ? end.Segment.Sequence + 1 : 1;
 
+    /// <summary>The bytes from the start of the oldest segment to the end of the log.</summary>
+    public long LengthBytes
+    {
+        get
+        {
+            var end = End;
+            var bytes = end.Offset;
+            foreach (var segment in _segments)
+            {
+                if (segment != end.Segment)
+                {
+                    bytes += segment.File.Handle.Length;
+                }
+            }
+
+            return bytes;
+        }
+    }
+
     /// <summary>Half of the current segment is written. Thread-safe.</summary>
     public bool IsHalfWritten => Volatile.Read(ref _isHalfWritten);
 
     /// <summary>Whether a batch of this size fits into the current segment, with the seal after it.</summary>
-    public bool Fits(int bytes) => End.Offset + bytes + SealBytes <= End.Segment.Slot.File.Length;
+    public bool Fits(int bytes) => End.Offset + bytes + SealBytes <= End.Segment.File.Handle.Length;
 
     /// <summary>
     /// Writes a batch with one write and makes it durable. Returns its offset in the current segment. The batch must fit.
     /// </summary>
     public long Write(BatchWriter batch, BatchKind kind)
     {
-        Volatile.Write(ref _isHalfWritten, End.Offset > End.Segment.Slot.File.Length / 2);
+        Volatile.Write(ref _isHalfWritten, End.Offset > End.Segment.File.Handle.Length / 2);
         var end = End;
         var bytes = batch.Complete(kind, end.Segment.Header.Generation, (ulong)end.Offset, end.Checksum, out var checksum);
-        end.Segment.Slot.File.Write(end.Offset, bytes);
-        end.Segment.Slot.File.Sync();
+        end.Segment.File.Handle.Write(end.Offset, bytes);
+        end.Segment.File.Handle.Sync();
         _end = end with { Offset = end.Offset + bytes.Length, Checksum = checksum };
         return end.Offset;
     }
@@ -84,26 +103,31 @@ internal sealed class SegmentChain : IDisposable
         var file = prepared ?? TakeFile(head, spaceBytes);
         var sequence = NextSequence;
         var header = new SegmentHeader(
-            GenerationOf(sequence), sequence, (ulong)file.File.Length,
-            (ulong)(predecessor?.Offset ?? 0), predecessor?.Segment.Header.Generation ?? 0, predecessor?.Checksum ?? 0, _owner);
+            GenerationOf(sequence),
+            sequence,
+            SegmentBytes: (ulong)file.Handle.Length,
+            PredecessorEnd: (ulong)(predecessor?.Offset ?? 0),
+            PredecessorGeneration: predecessor?.Segment.Header.Generation ?? 0,
+            PredecessorChecksum: predecessor?.Checksum ?? 0,
+            _owner);
 
-        var first = new byte[SegmentHeader.Bytes + head.Length];
-        var seed = header.Write(first);
-        head.Complete(BatchKind.Head, header.Generation, SegmentHeader.Bytes, seed, out var checksum)
-            .CopyTo(first.AsSpan(SegmentHeader.Bytes));
-        file.File.Write(0, first);
-        file.File.Sync();
+        var headerAndBatch = new byte[SegmentHeader.Bytes + head.Length];
+        var headerChecksum = header.Write(headerAndBatch);
+        var firstBatch = head.Complete(BatchKind.Head, header.Generation, SegmentHeader.Bytes, headerChecksum, out var checksum);
+        firstBatch.CopyTo(headerAndBatch.AsSpan(SegmentHeader.Bytes));
+        file.Handle.Write(0, headerAndBatch);
+        file.Handle.Sync();
 
         if (predecessor is not null)
         {
-            _scratch.Clear();
-            _scratch.AddContinues(header.Sequence, header.Generation);
-            _ = Write(_scratch, BatchKind.Seal);
+            _sealBatch.Clear();
+            _sealBatch.AddContinues(header.Sequence, header.Generation);
+            _ = Write(_sealBatch, BatchKind.Seal);
         }
 
         var segment = new Segment(file, header);
         _segments.Add(segment);
-        _end = new LogEnd(segment, first.Length, checksum);
+        _end = new LogEnd(segment, headerAndBatch.Length, checksum);
         Volatile.Write(ref _isHalfWritten, false);
     }
 
@@ -117,18 +141,25 @@ internal sealed class SegmentChain : IDisposable
         var head = copy.Head(end.Segment.Header.Generation, end.Checksum);
         var bytes = new byte[BatchHeader.Bytes];
         head.Write(bytes);
-        end.Segment.Slot.File.Write(end.Offset, bytes);
-        end.Segment.Slot.File.Sync();
+        end.Segment.File.Handle.Write(end.Offset, bytes);
+        end.Segment.File.Handle.Sync();
         _end = end with { Offset = end.Offset + copy.BatchBytes, Checksum = head.Checksum };
     }
 
-    /// <summary>A file from the pool for a segment with this first batch, and with space for one of this size in bytes.</summary>
+    /// <summary>Takes a file from the pool that has space for a segment's first batch, and for a second batch of the given size.</summary>
     public SegmentFile TakeFile(BatchWriter head, int spaceBytes)
     {
         var needed = SegmentHeader.Bytes + (long)head.Length + spaceBytes + SealBytes;
 
-        // A batch that is larger than a segment gets a file of its own size, rounded up to 4 KiB.
-        return _pool.Take(needed <= _segmentBytes ? _segmentBytes : (needed + 4095) / 4096 * 4096);
+        if (needed <= _segmentBytes)
+        {
+            return _pool.Take(_segmentBytes);
+        }
+
+        // A batch that is larger than a segment gets a file of its own size, rounded up to whole pages.
+        const int pageBytes = 4096;
+        var pages = (needed + pageBytes - 1) / pageBytes;
+        return _pool.Take(pages * pageBytes);
     }
 
     /// <summary>
@@ -138,22 +169,22 @@ internal sealed class SegmentChain : IDisposable
     public void Retire(ulong oldest)
     {
         // Take the unneeded segments out of the chain. The current segment always stays.
-        var gone = 0;
-        while (gone < _segments.Count - 1 && _segments[gone].Sequence < oldest)
+        var unneededCount = 0;
+        while (unneededCount < _segments.Count - 1 && _segments[unneededCount].Sequence < oldest)
         {
-            _retiring.Add(_segments[gone]);
-            gone++;
+            _awaitingRecycling.Add(_segments[unneededCount]);
+            unneededCount++;
         }
 
-        _segments.RemoveRange(0, gone);
+        _segments.RemoveRange(0, unneededCount);
 
         // Give their files back to the pool. A segment that a reader has pinned waits for a later call.
-        for (var i = _retiring.Count - 1; i >= 0; i--)
+        for (var i = _awaitingRecycling.Count - 1; i >= 0; i--)
         {
-            if (!_retiring[i].IsPinned)
+            if (!_awaitingRecycling[i].IsPinned)
             {
-                _pool.Free(_retiring[i].Slot);
-                _retiring.RemoveAt(i);
+                _pool.Free(_awaitingRecycling[i].File);
+                _awaitingRecycling.RemoveAt(i);
             }
         }
     }
@@ -163,12 +194,12 @@ internal sealed class SegmentChain : IDisposable
     {
         foreach (var segment in _segments)
         {
-            segment.Slot.File.Dispose();
+            segment.File.Handle.Dispose();
         }
 
-        foreach (var segment in _retiring)
+        foreach (var segment in _awaitingRecycling)
         {
-            segment.Slot.File.Dispose();
+            segment.File.Handle.Dispose();
         }
     }
 

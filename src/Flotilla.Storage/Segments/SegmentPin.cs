@@ -9,15 +9,15 @@ namespace Flotilla.Storage.Segments;
 /// </summary>
 /// <param name="Group">The group.</param>
 /// <param name="Through">
-/// Its last entry in that segment. After a release up to here, its entries no longer need the segment. 0 if it has none there.
+/// The group's last entry in the oldest segment; 0 if it has none there. The group must release its entries up to here.
 /// </param>
 /// <param name="SegmentsBehind">The number of later segments, including the current one; at least 1.</param>
 /// <param name="Registers">
-/// The number of its last register record in that segment. After a release up to here, its records no longer need the segment. 0
-/// if it has none there.
+/// The number of the group's last register record in the oldest segment; 0 if it has none there. The group must release its register
+/// records up to here.
 /// </param>
 /// <param name="Bytes">The approximate size of all entries that the group keeps, in all segments.</param>
-/// <param name="Segment">The sequence number of that segment.</param>
+/// <param name="Segment">The sequence number of the oldest segment.</param>
 public readonly record struct SegmentPin(
     GroupId Group,
     LogIndex Through,

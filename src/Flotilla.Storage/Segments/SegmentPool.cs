@@ -23,11 +23,11 @@ internal sealed class SegmentPool : IDisposable
 
     private readonly IDisk _disk;
     private readonly long _segmentBytes;
-    private readonly Lock _preparing = new(); // Held during slow disk work, so that one file is prepared at a time.
-    private readonly Lock _state = new(); // Guards _free, _spare and _disposed. Never held while a file is written.
+    private readonly Lock _preparationLock = new(); // Held during slow disk work, so that one file is prepared at a time.
+    private readonly Lock _stateLock = new(); // Guards _free, _spare and _disposed. Never held while a file is written.
     private readonly Queue<SegmentFile> _free;
     private SegmentFile? _spare;
-    private int _lastNumber;
+    private int _lastNumber; // The highest number in a file's name.
     private bool _disposed;
 
     internal SegmentPool(IDisk disk, long segmentBytes, IEnumerable<SegmentFile> free, int lastNumber)
@@ -43,7 +43,7 @@ internal sealed class SegmentPool : IDisposable
     {
         get
         {
-            lock (_state)
+            lock (_stateLock)
             {
                 return !_disposed && (_spare is null || _free.Count > FreeFilesKept);
             }
@@ -58,17 +58,17 @@ internal sealed class SegmentPool : IDisposable
     {
         get
         {
-            lock (_state)
+            lock (_stateLock)
             {
                 return _free.Count + (_spare is null ? 0 : 1);
             }
         }
     }
 
-    /// <summary>A new file that starts with this many zeros and will grow. The caller owns it until it returns it.</summary>
-    public SegmentFile Begin(int bytes)
+    /// <summary>Creates a file of this many zeros, which the caller will extend. The caller owns the file.</summary>
+    public SegmentFile CreateForCopy(int bytes)
     {
-        lock (_preparing)
+        lock (_preparationLock)
         {
             return Create(bytes);
         }
@@ -77,7 +77,7 @@ internal sealed class SegmentPool : IDisposable
     /// <summary>Returns the file of a segment that is no longer needed. Never waits for a preparation.</summary>
     public void Free(SegmentFile file)
     {
-        lock (_state)
+        lock (_stateLock)
         {
             _free.Enqueue(file);
         }
@@ -91,7 +91,7 @@ internal sealed class SegmentPool : IDisposable
     {
         if (bytes > _segmentBytes)
         {
-            lock (_preparing)
+            lock (_preparationLock)
             {
                 return Create(bytes);
             }
@@ -103,7 +103,7 @@ internal sealed class SegmentPool : IDisposable
         }
 
         // There is no prepared file, or another thread is preparing it. In that case it is ready once this thread has the lock.
-        lock (_preparing)
+        lock (_preparationLock)
         {
             return TakeSpare() ?? MakeReady();
         }
@@ -112,9 +112,9 @@ internal sealed class SegmentPool : IDisposable
     /// <summary>Prepares a file if there is none, and deletes superfluous ones. Blocks until all zeros are written.</summary>
     public void Prepare()
     {
-        lock (_preparing)
+        lock (_preparationLock)
         {
-            lock (_state)
+            lock (_stateLock)
             {
                 if (_disposed)
                 {
@@ -125,7 +125,7 @@ internal sealed class SegmentPool : IDisposable
             if (!HasSpare())
             {
                 var spare = MakeReady();
-                lock (_state)
+                lock (_stateLock)
                 {
                     _spare = spare;
                 }
@@ -141,16 +141,16 @@ internal sealed class SegmentPool : IDisposable
     /// <inheritdoc/>
     public void Dispose()
     {
-        lock (_preparing)
+        lock (_preparationLock)
         {
-            lock (_state)
+            lock (_stateLock)
             {
                 _disposed = true;
-                _spare?.File.Dispose();
+                _spare?.Handle.Dispose();
                 _spare = null;
                 while (_free.TryDequeue(out var file))
                 {
-                    file.File.Dispose();
+                    file.Handle.Dispose();
                 }
             }
         }
@@ -158,7 +158,7 @@ internal sealed class SegmentPool : IDisposable
 
     private bool HasSpare()
     {
-        lock (_state)
+        lock (_stateLock)
         {
             return _spare is not null;
         }
@@ -166,7 +166,7 @@ internal sealed class SegmentPool : IDisposable
 
     private SegmentFile? TakeSpare()
     {
-        lock (_state)
+        lock (_stateLock)
         {
             var spare = _spare;
             _spare = null;
@@ -177,7 +177,7 @@ internal sealed class SegmentPool : IDisposable
     // Takes a free file, unless that would leave fewer than "keep" of them.
     private SegmentFile? TakeFree(int keep)
     {
-        lock (_state)
+        lock (_stateLock)
         {
             return _free.Count > keep ? _free.Dequeue() : null;
         }
@@ -186,9 +186,9 @@ internal sealed class SegmentPool : IDisposable
     // Prepares a file for a segment: a free one if possible, or else a new one.
     private SegmentFile MakeReady()
     {
-        while (TakeFree(0) is { } file)
+        while (TakeFree(keep: 0) is { } file)
         {
-            if (file.File.Length > _segmentBytes)
+            if (file.Handle.Length > _segmentBytes)
             {
                 // The file held a batch larger than a segment, or the segment size was larger before.
                 Delete(file);
@@ -196,7 +196,7 @@ internal sealed class SegmentPool : IDisposable
             }
 
             WipeHeader(file);
-            Fill(file, _segmentBytes);
+            ExtendWithZeros(file, _segmentBytes);
             return file;
         }
 
@@ -205,9 +205,10 @@ internal sealed class SegmentPool : IDisposable
 
     private SegmentFile Create(long bytes)
     {
-        var name = SegmentFile.NameOf(++_lastNumber);
+        _lastNumber++;
+        var name = SegmentFile.NameOf(_lastNumber);
         var file = new SegmentFile(name, _disk.Open(name));
-        Fill(file, bytes);
+        ExtendWithZeros(file, bytes);
         try
         {
             _disk.SyncDirectory();
@@ -227,8 +228,8 @@ internal sealed class SegmentPool : IDisposable
         zeros.Clear();
         try
         {
-            file.File.Write(0, zeros);
-            file.File.Sync();
+            file.Handle.Write(0, zeros);
+            file.Handle.Sync();
         }
         catch (IOException)
         {
@@ -237,10 +238,9 @@ internal sealed class SegmentPool : IDisposable
         }
     }
 
-    // Extends the file with zeros to the given length.
-    private void Fill(SegmentFile file, long bytes)
+    private void ExtendWithZeros(SegmentFile file, long bytes)
     {
-        var from = file.File.Length;
+        var from = file.Handle.Length;
         if (from >= bytes)
         {
             return;
@@ -250,15 +250,15 @@ internal sealed class SegmentPool : IDisposable
         zeros.AsSpan().Clear();
         try
         {
-            file.File.Preallocate(bytes);
+            file.Handle.Preallocate(bytes);
             while (from < bytes)
             {
                 var count = (int)Math.Min(zeros.Length, bytes - from);
-                file.File.Write(from, zeros.AsSpan(0, count));
+                file.Handle.Write(from, zeros.AsSpan(0, count));
                 from += count;
                 if (from % ZeroSyncBytes == 0 || from == bytes)
                 {
-                    file.File.Sync();
+                    file.Handle.Sync();
                 }
             }
         }
@@ -291,7 +291,7 @@ internal sealed class SegmentPool : IDisposable
 
     private void Delete(SegmentFile file)
     {
-        file.File.Dispose();
+        file.Handle.Dispose();
         _disk.Delete(file.Name);
     }
 }

@@ -36,9 +36,13 @@ internal sealed class SegmentReader : IDisposable
     public bool TryReadBatch(long offset, ulong generation, uint previous, out BatchHeader header, out ReadOnlySpan<byte> records)
     {
         records = default;
-        if (!BatchHeader.TryRead(_window.Read(offset, BatchHeader.Bytes), out header)
-            || header.Generation != generation || header.Previous != previous
-            || header.Durable > (ulong)offset || header.BatchBytes > _file.Length - offset || header.BatchBytes > Array.MaxLength)
+        if (!BatchHeader.TryRead(_window.Read(offset, BatchHeader.Bytes), out header))
+        {
+            return false;
+        }
+
+        var continuesChain = header.Generation == generation && header.Previous == previous;
+        if (!continuesChain || !IsPossibleAt(offset, header))
         {
             return false;
         }
@@ -54,7 +58,7 @@ internal sealed class SegmentReader : IDisposable
     }
 
     /// <summary>
-    /// Searches after <paramref name="end"/> for the head of a batch of this generation that names a higher durable offset. If
+    /// Searches after <paramref name="end"/> for the header of a batch of this generation that names a higher durable offset. If
     /// there is one, the batch at <paramref name="end"/> is damaged. Otherwise it was written incompletely.
     /// </summary>
     /// <param name="end">The offset of the first invalid batch.</param>
@@ -70,28 +74,30 @@ internal sealed class SegmentReader : IDisposable
         // around each hit. A window is not searched while only zeros have been seen.
         Span<byte> pattern = stackalloc byte[sizeof(ulong)];
         System.Buffers.Binary.BinaryPrimitives.WriteUInt64LittleEndian(pattern, generation);
-        var at = end;
-        while (at < _file.Length)
+        var windowStart = end;
+        while (windowStart < _file.Length)
         {
-            var window = _window.Read(at, WindowBytes);
+            var window = _window.Read(windowStart, WindowBytes);
             clean = clean && window.IndexOfAnyExcept((byte)0) < 0;
-            for (var from = 0; !clean && from < window.Length;)
+            var searchFrom = 0;
+            while (!clean && searchFrom < window.Length)
             {
-                var hit = window[from..].IndexOf(pattern);
-                if (hit < 0)
+                var distance = window[searchFrom..].IndexOf(pattern);
+                if (distance < 0)
                 {
                     break;
                 }
 
-                var head = from + hit - BatchHeader.GenerationOffset;
-                if (head >= 0 && BatchHeader.TryRead(window[head..], out var header) && header.Durable > (ulong)end)
+                var patternStart = searchFrom + distance;
+                var headerStart = patternStart - BatchHeader.GenerationOffset;
+                if (headerStart >= 0 && BatchHeader.TryRead(window[headerStart..], out var header) && header.Durable > (ulong)end)
                 {
-                    witness = at + head;
+                    witness = windowStart + headerStart;
                     durable = header.Durable;
                     return true;
                 }
 
-                from += hit + 1;
+                searchFrom = patternStart + 1;
             }
 
             if (window.Length < WindowBytes)
@@ -99,8 +105,8 @@ internal sealed class SegmentReader : IDisposable
                 break;
             }
 
-            // The windows overlap by the size of a head, so that no head is missed.
-            at += WindowBytes - BatchHeader.Bytes;
+            // The windows overlap by the size of a header, so that no header is missed.
+            windowStart += WindowBytes - BatchHeader.Bytes;
         }
 
         witness = 0;
@@ -110,4 +116,8 @@ internal sealed class SegmentReader : IDisposable
 
     /// <inheritdoc/>
     public void Dispose() => _window.Dispose();
+
+    // A batch can call only the bytes before itself durable, and must fit into the file and into an array.
+    private bool IsPossibleAt(long offset, in BatchHeader header) =>
+        header.Durable <= (ulong)offset && header.BatchBytes <= _file.Length - offset && header.BatchBytes <= Array.MaxLength;
 }

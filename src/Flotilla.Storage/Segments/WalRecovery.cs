@@ -15,11 +15,11 @@ namespace Flotilla.Storage.Segments;
 /// Why no durable data is lost, and no other data appears:
 /// <list type="number">
 /// <item><b>One batch at a time.</b> A batch is written only after the previous one is synced. So all bytes before a batch were
-/// durable when it was written, and its head says so. The same order holds for a new segment's header and first batch, and for
+/// durable when it was written, and its header says so. The same order holds for a new segment's header and first batch, and for
 /// the seal of the old segment.</item>
 /// <item><b>Old segments must be complete.</b> The header of the next segment names the end and the last checksum of the previous
 /// one. A segment that ends earlier is damaged.</item>
-/// <item><b>The newest segment ends at the first invalid batch.</b> Recovery searches all later bytes for batch heads of the same
+/// <item><b>The newest segment ends at the first invalid batch.</b> Recovery searches all later bytes for batch headers of the same
 /// generation. If one names a higher durable offset, the invalid batch was durable, so the log is damaged. Otherwise it is an
 /// incomplete write.</item>
 /// <item><b>Old bytes are never mistaken for new ones.</b> A batch is valid only with the segment's generation and with a
@@ -32,11 +32,13 @@ namespace Flotilla.Storage.Segments;
 /// <item><b>Sectors are atomic.</b> After a crash, each aligned sector of 512 bytes is old or new. Headers depend on this, and so
 /// does the sector in which one batch ends and the next one starts: its old bytes are written again unchanged.</item>
 /// </list>
-/// The one gap: damage to the last synced batch, and to all heads after it, looks like an incomplete write. A log that was closed
-/// normally ends with a batch that closes this gap.
+/// One case goes undetected: damage to the last synced batch, and to all headers after it, looks like an incomplete write. So a graceful
+/// shutdown appends one more batch, as a witness for the last one.
 /// </remarks>
 internal sealed class WalRecovery : IDisposable
 {
+    private const long Unbounded = long.MaxValue;
+
     private readonly IDisk _disk;
     private readonly WalOptions _options;
     private readonly List<SegmentFile> _free = []; // Files that hold no needed segment.
@@ -45,7 +47,7 @@ internal sealed class WalRecovery : IDisposable
     private readonly List<(Segment Segment, uint Seed)> _found = []; // Seed is the header's checksum, which the first batch continues.
     private readonly LogReplay _replay = new();
     private Segment? _unfinished; // The newest segment, if a crash left it without its first batch.
-    private long _lastBatch; // The offset of the last valid batch in its segment.
+    private long _lastBatchOffset; // The offset of the last valid batch in its segment.
     private int _lastNumber; // The highest number in a file's name.
     private bool _succeeded;
 
@@ -88,27 +90,44 @@ internal sealed class WalRecovery : IDisposable
         {
             foreach (var file in _opened)
             {
-                file.File.Dispose();
+                file.Handle.Dispose();
             }
         }
     }
 
     private Result Run()
     {
-        var damaged = Classify();
+        var damaged = ClassifyFiles();
         if (_found.Count == 0)
         {
             return RecoverNothing(damaged);
         }
 
         _found.Sort(static (a, b) => a.Segment.Sequence.CompareTo(b.Segment.Sequence));
-        var owner = _options.Owner ?? _found[^1].Segment.Header.Owner;
-        if (_found.FindIndex(f => f.Segment.Header.Owner != owner) is >= 0 and var foreign)
-        {
-            var segment = _found[foreign].Segment;
-            throw Corrupt(segment, 0, $"it belongs to the log of another data directory (owner {segment.Header.Owner:x}, not {owner:x})");
-        }
+        RequireOneOwner();
+        RequireDistinctSequences();
+        FreeSegmentsBeforeGap();
 
+        using var reader = new SegmentReader(_found[0].Segment.File.Handle);
+        DropUnfinishedSegment(reader);
+        return _found.Count == 0 ? RecoverNothing(damaged: null) : ReadAll(reader);
+    }
+
+    private void RequireOneOwner()
+    {
+        var owner = _options.Owner ?? _found[^1].Segment.Header.Owner;
+        foreach (var (segment, _) in _found)
+        {
+            if (segment.Header.Owner != owner)
+            {
+                throw Corrupt(
+                    segment, 0, $"it belongs to the log of another data directory (owner {segment.Header.Owner:x}, not {owner:x})");
+            }
+        }
+    }
+
+    private void RequireDistinctSequences()
+    {
         for (var i = 1; i < _found.Count; i++)
         {
             if (_found[i].Segment.Sequence == _found[i - 1].Segment.Sequence)
@@ -117,31 +136,26 @@ internal sealed class WalRecovery : IDisposable
                     _found[i].Segment,
                     0,
                     $"it says that it is segment {_found[i].Segment.Sequence}, "
-                    + $"and so does {_disk.PathOf(_found[i - 1].Segment.Slot.Name)}: a file was added or copied");
+                    + $"and so does {_disk.PathOf(_found[i - 1].Segment.File.Name)}: a file was added or copied");
             }
         }
+    }
 
-        // Older segments may or may not exist. Only the unbroken sequence up to the newest one is needed.
-        var begin = _found.Count - 1;
-        while (begin > 0 && _found[begin - 1].Segment.Sequence + 1 == _found[begin].Segment.Sequence)
+    // Segments that were released may still exist, with gaps between them. Only the unbroken sequence up to the newest one is needed.
+    private void FreeSegmentsBeforeGap()
+    {
+        var firstNeeded = _found.Count - 1;
+        while (firstNeeded > 0 && _found[firstNeeded - 1].Segment.Sequence + 1 == _found[firstNeeded].Segment.Sequence)
         {
-            begin--;
+            firstNeeded--;
         }
 
-        _free.AddRange(_found.Take(begin).Select(static f => f.Segment.Slot));
-        _found.RemoveRange(0, begin);
-
-        using var reader = new SegmentReader(_found[0].Segment.Slot.File);
-        if (DropUnfinished(reader))
-        {
-            return RecoverNothing(null);
-        }
-
-        return ReadAll(reader);
+        _free.AddRange(_found.Take(firstNeeded).Select(static found => found.Segment.File));
+        _found.RemoveRange(0, firstNeeded);
     }
 
     // Reads the header of each file, and sorts the files into _found, _free and _blank. Returns a file with a damaged header, if any.
-    private SegmentFile? Classify()
+    private SegmentFile? ClassifyFiles()
     {
         SegmentFile? damaged = null;
         var sector = new byte[SegmentHeader.Bytes];
@@ -156,13 +170,13 @@ internal sealed class WalRecovery : IDisposable
             _lastNumber = Math.Max(_lastNumber, number);
             var file = new SegmentFile(name, _disk.Open(name));
             _opened.Add(file);
-            var read = file.File.Read(0, sector);
+            var read = file.Handle.Read(0, sector);
             switch (SegmentHeader.Read(sector.AsSpan(0, read), out var header, out var seed, out var version))
             {
-                case SegmentHeaderState.Valid when file.File.Length < (long)header.SegmentBytes:
+                case SegmentHeaderState.Valid when file.Handle.Length < (long)header.SegmentBytes:
                     throw Corrupt(
                         file,
-                        file.File.Length,
+                        file.Handle.Length,
                         $"it ends here, but had {header.SegmentBytes} bytes when segment {header.Sequence} was begun in it");
                 case SegmentHeaderState.Valid:
                     _found.Add((new Segment(file, header), seed));
@@ -201,20 +215,20 @@ internal sealed class WalRecovery : IDisposable
         // These files are used next. If the previous process died, their names may not be durable yet.
         _disk.SyncDirectory();
         WipeBlank();
-        return new Result([], [], _free, _lastNumber, 1, null, MustBegin: true);
+        return new Result([], [], _free, _lastNumber, Oldest: 1, End: null, MustBegin: true);
     }
 
     /// <summary>
-    /// A crash at the start of the newest segment can leave its header without its first batch. Nothing was written to it then,
-    /// and the previous segment still exists, so it is dropped. Returns true if there is no segment left.
+    /// Drops the newest segment if a crash has left its header without its first batch. No entries were written to such a segment, and
+    /// the previous segment still exists.
     /// </summary>
-    private bool DropUnfinished(SegmentReader reader)
+    private void DropUnfinishedSegment(SegmentReader reader)
     {
         var (segment, seed) = _found[^1];
-        reader.Use(segment.Slot.File);
+        reader.Use(segment.File.Handle);
         if (reader.TryReadBatch(SegmentHeader.Bytes, segment.Header.Generation, seed, out var head, out _) && head.Kind == BatchKind.Head)
         {
-            return false;
+            return;
         }
 
         if (reader.TryFindWitness(SegmentHeader.Bytes, segment.Header.Generation, out var witness, out var durable, out _))
@@ -232,7 +246,6 @@ internal sealed class WalRecovery : IDisposable
 
         _unfinished = segment;
         _found.RemoveAt(_found.Count - 1);
-        return _found.Count == 0;
     }
 
     /// <summary>
@@ -244,57 +257,90 @@ internal sealed class WalRecovery : IDisposable
     {
         if (_unfinished is not null)
         {
-            _blank.Add(_unfinished.Slot);
-            _free.Add(_unfinished.Slot);
+            _blank.Add(_unfinished.File);
+            _free.Add(_unfinished.File);
         }
 
         var zeros = new byte[SegmentHeader.Bytes];
         foreach (var file in _blank)
         {
-            file.File.Write(0, zeros);
-            file.File.Sync();
+            file.Handle.Write(0, zeros);
+            file.Handle.Sync();
         }
     }
 
     // Replays all segments, checks that nothing durable is missing, and makes the end of the log durable.
     private Result ReadAll(SegmentReader reader)
     {
+        var (end, checksum) = ReplaySegments(reader);
+        var last = _found[^1].Segment;
+        RequireNoDurableBatchAfter(reader, last, end, out var hasOnlyZerosAfterEnd);
+        RequireNothingMissing(last, end);
+
+        // If only the process died and not the machine, the last batch may be in the page cache only. It is made durable before the
+        // log depends on it.
+        RewriteLastBatch(last.File.Handle, end);
+        last.File.Handle.Sync();
+        _disk.SyncDirectory();
+        WipeBlank();
+        return new Result(
+            _replay.Groups,
+            [.. _found.Select(static found => found.Segment)],
+            _free,
+            _lastNumber,
+            _replay.Oldest,
+            new LogEnd(last, end, checksum),
+            MustBegin: !hasOnlyZerosAfterEnd);
+    }
+
+    // Returns the offset at which the valid batches of the newest segment end, and the checksum of the last batch.
+    private (long End, uint Checksum) ReplaySegments(SegmentReader reader)
+    {
         long end = 0;
         uint checksum = 0;
         for (var i = 0; i < _found.Count; i++)
         {
             var (segment, seed) = _found[i];
-            var header = segment.Header;
-            if (i > 0
-                && (header.PredecessorGeneration != _found[i - 1].Segment.Header.Generation || header.PredecessorChecksum != checksum))
+            if (i > 0)
             {
-                throw Corrupt(
-                    segment,
-                    0,
-                    $"it does not continue {_disk.PathOf(_found[i - 1].Segment.Slot.Name)}: a file of another log, or of another time");
+                RequireContinues(segment, _found[i - 1].Segment, checksum);
             }
 
             // The next segment's header says where this segment ends. The newest segment has no such bound.
-            var stop = i + 1 < _found.Count ? (long)_found[i + 1].Segment.Header.PredecessorEnd : long.MaxValue;
-            (end, checksum) = ReadSegment(reader, segment, seed, stop);
-            if (stop == long.MaxValue)
+            var expectedEnd = i + 1 < _found.Count ? (long)_found[i + 1].Segment.Header.PredecessorEnd : Unbounded;
+            (end, checksum) = ReadSegment(reader, segment, seed, expectedEnd);
+            if (expectedEnd == Unbounded)
             {
                 break;
             }
 
-            if (end != stop)
+            if (end != expectedEnd)
             {
                 throw Corrupt(
                     segment,
                     end,
-                    $"the batch here is damaged: the next segment, {_disk.PathOf(_found[i + 1].Segment.Slot.Name)}, "
-                    + $"says that this one was durable up to offset {stop}");
+                    $"the batch here is damaged: the next segment, {_disk.PathOf(_found[i + 1].Segment.File.Name)}, "
+                    + $"says that this one was durable up to offset {expectedEnd}");
             }
         }
 
-        // The newest segment ends at its first invalid batch. Look for evidence that the log once went further.
-        var last = _found[^1].Segment;
-        if (reader.TryFindWitness(end, last.Header.Generation, out var witness, out var durable, out var clean))
+        return (end, checksum);
+    }
+
+    private void RequireContinues(Segment segment, Segment previous, uint previousChecksum)
+    {
+        var header = segment.Header;
+        if (header.PredecessorGeneration != previous.Header.Generation || header.PredecessorChecksum != previousChecksum)
+        {
+            throw Corrupt(
+                segment, 0, $"it does not continue {_disk.PathOf(previous.File.Name)}: a file of another log, or of another time");
+        }
+    }
+
+    // The newest segment ends at its first invalid batch. Throws if there is evidence that the log once went further.
+    private void RequireNoDurableBatchAfter(SegmentReader reader, Segment last, long end, out bool hasOnlyZerosAfterEnd)
+    {
+        if (reader.TryFindWitness(end, last.Header.Generation, out var witness, out var durable, out hasOnlyZerosAfterEnd))
         {
             throw Corrupt(
                 last,
@@ -307,7 +353,7 @@ internal sealed class WalRecovery : IDisposable
             throw Corrupt(
                 last,
                 end,
-                $"the batch here is damaged: {_disk.PathOf(_unfinished.Slot.Name)}, which was about to follow, "
+                $"the batch here is damaged: {_disk.PathOf(_unfinished.File.Name)}, which was about to follow, "
                 + $"says that this segment was durable up to offset {_unfinished.Header.PredecessorEnd}");
         }
 
@@ -315,7 +361,11 @@ internal sealed class WalRecovery : IDisposable
         {
             throw Corrupt(last, end, $"it says that segment {_replay.SealedTo} follows, but no file has a valid header for it");
         }
+    }
 
+    // Throws unless the replayed segments hold everything that the groups still need.
+    private void RequireNothingMissing(Segment last, long end)
+    {
         if (_replay.Oldest < _found[0].Segment.Sequence)
         {
             throw Corrupt(
@@ -330,60 +380,51 @@ internal sealed class WalRecovery : IDisposable
             throw Corrupt(last, end, missing);
         }
 
-        if (_found.FindIndex(f => f.Segment.LiveRuns > 0 && f.Segment.Sequence < _replay.Oldest) is >= 0 and var needed)
+        foreach (var (segment, _) in _found)
         {
-            throw Corrupt(
-                _found[needed].Segment,
-                0,
-                $"it holds entries that are needed, though the log says that it is needed from segment {_replay.Oldest} on only");
+            var holdsNeededEntries = segment.LiveRuns > 0;
+            if (holdsNeededEntries && segment.Sequence < _replay.Oldest)
+            {
+                throw Corrupt(
+                    segment,
+                    0,
+                    $"it holds entries that are needed, though the log says that it is needed from segment {_replay.Oldest} on only");
+            }
         }
-
-        // If only the process died and not the machine, some of these bytes may be in the page cache only. They are made durable
-        // before the log depends on them.
-        WriteAgain(last.Slot.File, end);
-        last.Slot.File.Sync();
-        _disk.SyncDirectory();
-        WipeBlank();
-        return new Result(
-            _replay.Groups,
-            [.. _found.Select(static f => f.Segment)],
-            _free,
-            _lastNumber,
-            _replay.Oldest,
-            new LogEnd(last, end, checksum),
-            MustBegin: !clean);
     }
 
     // Only the last batch can be missing on the disk, because each batch says that all earlier ones were durable. If its sync
     // failed and the process exited, the kernel may have marked the pages as clean. Another sync would then succeed without
     // writing (fsyncgate, hazard 9). So the same bytes are written again first. A crash in between changes nothing.
-    private void WriteAgain(IDiskFile file, long end)
+    private void RewriteLastBatch(IDiskFile file, long end)
     {
-        var from = _lastBatch == SegmentHeader.Bytes ? 0 : _lastBatch; // The first batch was written together with the header.
+        var from = _lastBatchOffset == SegmentHeader.Bytes ? 0 : _lastBatchOffset; // The first batch was written together with the header.
         var bytes = new byte[end - from];
         var read = file.Read(from, bytes);
         file.Write(from, bytes.AsSpan(0, read));
     }
 
-    private (long End, uint Checksum) ReadSegment(SegmentReader reader, Segment segment, uint seed, long stop)
+    private (long End, uint Checksum) ReadSegment(SegmentReader reader, Segment segment, uint seed, long expectedEnd)
     {
-        reader.Use(segment.Slot.File);
+        reader.Use(segment.File.Handle);
         long offset = SegmentHeader.Bytes;
         var checksum = seed;
-        while (offset < stop && reader.TryReadBatch(offset, segment.Header.Generation, checksum, out var header, out var records))
+        while (offset < expectedEnd && reader.TryReadBatch(offset, segment.Header.Generation, checksum, out var header, out var records))
         {
             // The first batch of a segment must be of kind Head, and no other batch may be.
-            if ((header.Kind == BatchKind.Head) != (offset == SegmentHeader.Bytes))
+            var isFirstBatch = offset == SegmentHeader.Bytes;
+            var isHeadBatch = header.Kind == BatchKind.Head;
+            if (isFirstBatch != isHeadBatch)
             {
                 throw Corrupt(segment, offset, $"a batch of kind {header.Kind} stands in the wrong place");
             }
 
-            if (_replay.Apply(segment, offset, header, records) is { } wrong)
+            if (_replay.Apply(segment, offset, header, records) is { } problem)
             {
-                throw Corrupt(segment, offset, wrong);
+                throw Corrupt(segment, offset, problem);
             }
 
-            _lastBatch = offset;
+            _lastBatchOffset = offset;
             offset += header.BatchBytes;
             checksum = header.Checksum;
         }
@@ -391,7 +432,7 @@ internal sealed class WalRecovery : IDisposable
         return (offset, checksum);
     }
 
-    private WalCorruptException Corrupt(Segment segment, long offset, string what) => Corrupt(segment.Slot, offset, what);
+    private WalCorruptException Corrupt(Segment segment, long offset, string what) => Corrupt(segment.File, offset, what);
 
     private WalCorruptException Corrupt(SegmentFile file, long offset, string what) =>
         new($"The log is damaged: {_disk.PathOf(file.Name)}, offset {offset}: {what}. A crash can't cause this. {Rebuilding.Advice}");

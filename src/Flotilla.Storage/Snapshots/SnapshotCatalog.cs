@@ -37,7 +37,8 @@ internal static class SnapshotCatalog
 
                 if (!byGroup.TryGetValue(info.Group.Value, out var found))
                 {
-                    byGroup.Add(info.Group.Value, found = []);
+                    found = [];
+                    byGroup.Add(info.Group.Value, found);
                 }
 
                 found.Add(info);
@@ -69,39 +70,42 @@ internal static class SnapshotCatalog
     }
 
     private static bool IsUnfinished(string name) =>
-        (name.EndsWith(UnfinishedExtension, StringComparison.Ordinal) && SnapshotInfo.TryParse(name[..^UnfinishedExtension.Length], out _))
-        || (name.EndsWith(ReceivedExtension, StringComparison.Ordinal) && SnapshotInfo.TryParse(name[..^ReceivedExtension.Length], out _));
+        IsSnapshotNameWith(UnfinishedExtension, name) || IsSnapshotNameWith(ReceivedExtension, name);
 
-    private static (long Bytes, IOException? Damage) Inspect(IDisk disk, SnapshotInfo named)
+    private static bool IsSnapshotNameWith(string suffix, string name) =>
+        name.EndsWith(suffix, StringComparison.Ordinal) && SnapshotInfo.TryParse(name[..^suffix.Length], out _);
+
+    // Checks a file's header and footer. Returns the file's length, and the exception that describes its damage, if there is any.
+    private static (long Bytes, IOException? Damage) Inspect(IDisk disk, SnapshotInfo infoFromName)
     {
-        using var file = disk.Open(named.FileName);
+        using var file = disk.Open(infoFromName.FileName);
         var bytes = file.Length;
         Span<byte> header = stackalloc byte[SnapshotFormat.HeaderBytes];
         header = header[..file.Read(0, header)];
         if (!SnapshotFormat.TryReadHeader(header, bytes, out var info, out _))
         {
-            if (SnapshotFormat.TryReadVersion(header, out var version)
-                && version != SnapshotFormat.Version
-                && SnapshotFormat.HasSoundHeader(header))
+            var hasOtherVersion = SnapshotFormat.TryReadVersion(header, out var version) && version != SnapshotFormat.Version;
+            if (hasOtherVersion && SnapshotFormat.HasSoundHeader(header))
             {
                 return (bytes, new SnapshotFormatException(
-                    $"{disk.PathOf(named.FileName)} is of snapshot format {version}; "
+                    $"{disk.PathOf(infoFromName.FileName)} is of snapshot format {version}; "
                     + $"this program reads format {SnapshotFormat.Version}. "
                     + "Nothing was changed. Start the node with the version that wrote it."));
             }
 
-            return (bytes, SnapshotFit.Corrupt(disk, named.FileName, 0, "its header is damaged"));
+            return (bytes, SnapshotFit.Corrupt(disk, infoFromName.FileName, 0, "its header is damaged"));
         }
 
-        if (info != named with { Bytes = bytes })
+        if (info != infoFromName with { Bytes = bytes })
         {
-            return (bytes, SnapshotFit.Corrupt(disk, named.FileName, 0, $"it says that it is {info}, which is not what its name says"));
+            var mismatch = $"it says that it is {info}, which is not what its name says";
+            return (bytes, SnapshotFit.Corrupt(disk, infoFromName.FileName, 0, mismatch));
         }
 
         if (!BlockFormat.HasFooter(file, SnapshotFormat.HeaderBytes, out var at))
         {
             const string what = "it does not end in a valid footer: it was truncated or extended";
-            return (bytes, SnapshotFit.Corrupt(disk, named.FileName, at, what));
+            return (bytes, SnapshotFit.Corrupt(disk, infoFromName.FileName, at, what));
         }
 
         return (bytes, null);

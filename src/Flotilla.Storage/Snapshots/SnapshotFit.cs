@@ -19,6 +19,7 @@ internal static class SnapshotFit
             throw Missing(disk, group, latest, begin);
         }
 
+        // If the log begins right after the snapshot, both must name the same term for that entry. Term 0 means that the log has none.
         if (latest?.Index == begin.Index && begin.Term != Term.Zero && begin.Term != latest.Term)
         {
             throw Corrupt(

@@ -44,9 +44,9 @@ internal static class SnapshotFormat
     /// <summary>Whether the bytes start like a snapshot of any version. Returns the version.</summary>
     public static bool TryReadVersion(ReadOnlySpan<byte> from, out uint version)
     {
-        var ok = from.Length >= 12 && from[..8].SequenceEqual(Magic);
-        version = ok ? BinaryPrimitives.ReadUInt32LittleEndian(from[8..]) : 0;
-        return ok;
+        var hasMagicAndVersion = from.Length >= Magic.Length + sizeof(uint) && from.StartsWith(Magic);
+        version = hasMagicAndVersion ? BinaryPrimitives.ReadUInt32LittleEndian(from[Magic.Length..]) : 0;
+        return hasMagicAndVersion;
     }
 
     /// <summary>
@@ -60,10 +60,8 @@ internal static class SnapshotFormat
     {
         info = new SnapshotInfo(default, default, default, 0, bytes);
         checksum = 0;
-        if (from.Length < HeaderBytes
-            || !TryReadVersion(from, out var version)
-            || version != Version
-            || !BlockFormat.Verify(from[..HeaderBytes], 0, out checksum))
+        var isOfKnownVersion = from.Length >= HeaderBytes && TryReadVersion(from, out var version) && version == Version;
+        if (!isOfKnownVersion || !BlockFormat.Verify(from[..HeaderBytes], seed: 0, out checksum))
         {
             return false;
         }

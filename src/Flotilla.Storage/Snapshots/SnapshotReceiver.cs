@@ -75,10 +75,10 @@ public sealed class SnapshotReceiver : IDisposable
         {
             _file.Write(offset, bytes);
             _partial.NextOffset += bytes.Length;
-            if (_partial.NextOffset - _partial.Synced >= BlockWriter.SyncBytes)
+            if (_partial.NextOffset - _partial.SyncedBytes >= BlockWriter.SyncBytes)
             {
                 _file.Sync();
-                _partial.Synced = _partial.NextOffset;
+                _partial.SyncedBytes = _partial.NextOffset;
             }
         }
         catch (IOException)
@@ -137,8 +137,8 @@ public sealed class SnapshotReceiver : IDisposable
 
     /// <summary>
     /// If <see cref="Complete"/> was not called, closes the file and keeps the received bytes. A
-    /// <see cref="SnapshotStore.BeginReceive"/> of the same snapshot continues with them. One of another snapshot deletes them,
-    /// and so does the next start.
+    /// <see cref="SnapshotStore.BeginReceive"/> of the same snapshot continues with these bytes. They are deleted if
+    /// another snapshot of the group is received, and at the next start.
     /// </summary>
     public void Dispose()
     {
@@ -175,7 +175,7 @@ internal sealed class PartialSnapshot(SnapshotInfo info, string name)
 
     public long NextOffset { get; set; }
 
-    public long Synced { get; set; }
+    public long SyncedBytes { get; set; }
 
     /// <summary>A receiver uses it. Protected by the lock of the store.</summary>
     public bool IsInUse { get; set; } = true;

@@ -37,7 +37,8 @@ public sealed class SnapshotStore
 
     private SnapshotStore(IDisk disk, SnapshotOptions options)
     {
-        (_disk, _checkpointOf) = (disk, options.CheckpointOf);
+        _disk = disk;
+        _checkpointOf = options.CheckpointOf;
         _leftovers = new Leftovers(disk);
         _ids = new SplitMix64(options.IdSeed ?? Machine.Current.UniqueNumber());
     }
@@ -49,7 +50,7 @@ public sealed class SnapshotStore
         {
             lock (_lock)
             {
-                return [.. _files.Where(static f => f.Value.Exists(static s => !s.IsRetired)).Select(static f => new GroupId(f.Key))];
+                return [.. _files.Keys.Select(static id => new GroupId(id)).Where(group => LatestFile(group) is not null)];
             }
         }
     }
@@ -65,7 +66,7 @@ public sealed class SnapshotStore
             // If another thread holds the lock, return the previous result.
             if (_lock.TryEnter())
             {
-                field = _files.Values.Sum(static files => files.Sum(static f => f.Info.Bytes));
+                field = _files.Values.Sum(static files => files.Sum(static file => file.Info.Bytes));
                 _lock.Exit();
             }
 
@@ -103,7 +104,7 @@ public sealed class SnapshotStore
     {
         lock (_lock)
         {
-            return FilesOf(group).Find(f => f.Info.Id == id && !f.IsRetired)?.Info;
+            return FilesOf(group).Find(file => file.Info.Id == id && !file.IsRetired)?.Info;
         }
     }
 
@@ -156,10 +157,10 @@ public sealed class SnapshotStore
                 $"No snapshot can be {info}: a file has at least {SnapshotFormat.MinFileBytes} bytes, and includes one entry at least.");
         }
 
-        var (partial, other) = Claim(info);
-        if (other is not null)
+        var (partial, displaced) = Claim(info);
+        if (displaced is not null)
         {
-            Abandon(other.Name);
+            Abandon(displaced.Name);
         }
 
         try
@@ -181,10 +182,9 @@ public sealed class SnapshotStore
     /// </summary>
     public void Retire(GroupId group)
     {
-        var latest = default(SnapshotFile);
         lock (_lock)
         {
-            latest = LatestFile(group);
+            var latest = LatestFile(group);
             foreach (var file in FilesOf(group))
             {
                 file.IsRetired |= file != latest;
@@ -207,21 +207,16 @@ public sealed class SnapshotStore
         PartialSnapshot? parked;
         lock (_lock)
         {
-            var files = FilesOf(info.Group);
-
-            // The snapshot may go if it was never used, or if a checkpoint or another snapshot is at least as new.
-            if (files.Find(f => f.Info == info) is { } file
-                && (isUnused || info.Index <= _checkpointOf(info.Group)
-                    || files.Exists(f => f != file && !f.IsRetired && f.Info.Index >= info.Index)))
+            var file = FileOf(info);
+            if (file is not null && (isUnused || IsSuperseded(file)))
             {
                 file.IsRetired = true;
             }
 
-            parked = _partials.GetValueOrDefault(info.Group);
-            parked = parked is { IsInUse: false } && parked.Info == info ? parked : null;
+            parked = ParkedOf(info.Group);
         }
 
-        if (parked is not null)
+        if (parked is not null && parked.Info == info)
         {
             Forget(parked);
             Abandon(parked.Name);
@@ -244,8 +239,7 @@ public sealed class SnapshotStore
                 file.IsRetired = true;
             }
 
-            parked = _partials.GetValueOrDefault(group);
-            parked = parked is { IsInUse: false } ? parked : null;
+            parked = ParkedOf(group);
         }
 
         if (parked is not null)
@@ -280,10 +274,10 @@ public sealed class SnapshotStore
     /// </summary>
     internal SnapshotInfo Publish(string name, SnapshotInfo info)
     {
-        if (FindAgain(info) is { } same)
+        if (ReviveExisting(info) is { } existing)
         {
             Abandon(name);
-            return same;
+            return existing;
         }
 
         try
@@ -311,7 +305,8 @@ public sealed class SnapshotStore
         {
             if (!_files.TryGetValue(info.Group.Value, out var files))
             {
-                _files.Add(info.Group.Value, files = []);
+                files = [];
+                _files.Add(info.Group.Value, files);
             }
 
             files.Add(new SnapshotFile(info));
@@ -399,18 +394,18 @@ public sealed class SnapshotStore
         }
     }
 
-    // Finds a snapshot that was received again. The existing file stays, because a file of the same name must not replace it.
-    private SnapshotInfo? FindAgain(SnapshotInfo info)
+    // If the store has this snapshot already, cancels its retirement and returns it. A second copy must not replace the existing file.
+    private SnapshotInfo? ReviveExisting(SnapshotInfo info)
     {
         lock (_lock)
         {
-            var same = FilesOf(info.Group).Find(f => f.Info == info);
-            if (same is not null)
+            var existing = FileOf(info);
+            if (existing is not null)
             {
-                same.IsRetired = false;
+                existing.IsRetired = false;
             }
 
-            return same?.Info;
+            return existing?.Info;
         }
     }
 
@@ -419,8 +414,7 @@ public sealed class SnapshotStore
         lock (_lock)
         {
             // A replaced snapshot may still be read while it exists.
-            var file = FilesOf(info.Group).Find(f => f.Info == info)
-                ?? throw new IOException($"The snapshot {info} is not here: it was superseded by a newer one.");
+            var file = FileOf(info) ?? throw new IOException($"The snapshot {info} is not here: it was superseded by a newer one.");
             file.Pins++;
             return file;
         }
@@ -454,25 +448,24 @@ public sealed class SnapshotStore
     {
         lock (_lock)
         {
-            _ = FilesOf(group).RemoveAll(file =>
-            {
-                if (!file.IsRetired || file.Pins > 0)
-                {
-                    return false;
-                }
-
-                try
-                {
-                    _disk.Delete(file.Info.FileName);
-                    return true;
-                }
-                catch (IOException)
-                {
-                    return false;
-                }
-            });
+            _ = FilesOf(group).RemoveAll(TryDeleteRetired);
         }
     }
+
+    // Deletes a file if it is retired and not pinned. Returns true if the file is gone.
+    private bool TryDeleteRetired(SnapshotFile file) => file.IsRetired && file.Pins == 0 && _leftovers.TryDelete(file.Info.FileName);
+
+    // Whether the group's checkpoint in RocksDB, or another of its snapshots, is at least as new as this snapshot.
+    private bool IsSuperseded(SnapshotFile file)
+    {
+        var info = file.Info;
+        return info.Index <= _checkpointOf(info.Group)
+            || FilesOf(info.Group).Exists(other => other != file && !other.IsRetired && other.Info.Index >= info.Index);
+    }
+
+    private PartialSnapshot? ParkedOf(GroupId group) => _partials.GetValueOrDefault(group) is { IsInUse: false } parked ? parked : null;
+
+    private SnapshotFile? FileOf(SnapshotInfo info) => FilesOf(info.Group).Find(file => file.Info == info);
 
     private List<SnapshotFile> FilesOf(GroupId group) => _files.TryGetValue(group.Value, out var files) ? files : [];
 

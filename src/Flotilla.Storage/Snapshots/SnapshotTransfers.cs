@@ -28,7 +28,9 @@ public sealed class SnapshotTransfers(SnapshotStore store)
             source.Dispose();
         }
 
-        return _sources[(group, to)] = store.OpenSource(SnapshotInfo.Of(group, snapshot));
+        source = store.OpenSource(SnapshotInfo.Of(group, snapshot));
+        _sources[(group, to)] = source;
+        return source;
     }
 
     /// <summary>The receiver for the chunks of an incoming snapshot.</summary>
@@ -50,7 +52,9 @@ public sealed class SnapshotTransfers(SnapshotStore store)
         }
 
         beginning?.Invoke(snapshot.Bytes);
-        return _receivers[group] = store.BeginReceive(group, snapshot.Index, snapshot.Term, snapshot.Id, snapshot.Bytes);
+        receiver = store.BeginReceive(group, snapshot.Index, snapshot.Term, snapshot.Id, snapshot.Bytes);
+        _receivers[group] = receiver;
+        return receiver;
     }
 
     /// <summary>Whether this is the current receiver of the group.</summary>
@@ -94,16 +98,18 @@ public sealed class SnapshotTransfers(SnapshotStore store)
     // Ends the group's transfers of one snapshot, or of all snapshots if the id is null.
     private void EndTransfers(GroupId group, ulong? snapshotId)
     {
-        if (_receivers.TryGetValue(group, out var receiver) && (snapshotId is null || receiver.Info.Id == snapshotId))
+        if (_receivers.TryGetValue(group, out var receiver) && IsSelected(receiver.Info))
         {
             Forget(group)!.Abandon();
         }
 
-        var ended = _sources.Where(s => s.Key.Group == group && (snapshotId is null || s.Value.Info.Id == snapshotId)).ToArray();
+        var ended = _sources.Where(transfer => transfer.Key.Group == group && IsSelected(transfer.Value.Info)).ToArray();
         foreach (var (key, source) in ended)
         {
             _sources.Remove(key);
             source.Dispose();
         }
+
+        bool IsSelected(SnapshotInfo info) => snapshotId is null || info.Id == snapshotId;
     }
 }

@@ -3,8 +3,8 @@ using System.Threading.Tasks.Sources;
 namespace Flotilla.Node;
 
 /// <summary>
-/// Wakes one waiting task. Any thread may call <see cref="Set"/>, and one task awaits <see cref="WaitAsync"/>. A set without a
-/// waiter is kept for the next wait; several count as one. Allocates no memory.
+/// Wakes one waiting task. Any thread may call <see cref="Set"/>, and one task awaits <see cref="WaitAsync"/>. If no task
+/// waits, the signal stays set until the next wait, and further calls of Set change nothing. Allocates no memory.
 /// </summary>
 internal sealed class AsyncSignal : IValueTaskSource
 {
@@ -15,23 +15,23 @@ internal sealed class AsyncSignal : IValueTaskSource
     private ManualResetValueTaskSourceCore<bool> _core = new() { RunContinuationsAsynchronously = true };
     private int _state;
 
-    /// <summary>Completes at the next set, or at once if a set is kept.</summary>
+    /// <summary>Completes at the next <see cref="Set"/>, or at once if the signal is already set.</summary>
     public ValueTask WaitAsync()
     {
-        if (Interlocked.CompareExchange(ref _state, Idle, IsSet) == IsSet)
+        if (TryChangeState(from: IsSet, to: Idle))
         {
             return default;
         }
 
-        // No thread completes _core before the state is Waiting.
+        // Resetting is safe here, because Set touches _core only while the state is Waiting.
         _core.Reset();
         var task = new ValueTask(this, _core.Version);
-        if (Interlocked.CompareExchange(ref _state, Waiting, Idle) == Idle)
+        if (TryChangeState(from: Idle, to: Waiting))
         {
             return task;
         }
 
-        // A Set came between the two exchanges, so consume it.
+        // A Set came between the two attempts above, so consume it.
         Volatile.Write(ref _state, Idle);
         return default;
     }
@@ -40,6 +40,7 @@ internal sealed class AsyncSignal : IValueTaskSource
     /// <param name="here">Run it on this thread instead of the thread pool, which saves waking another thread.</param>
     public void Set(bool here = false)
     {
+        // Repeat if another thread changes the state in between.
         while (true)
         {
             switch (Volatile.Read(ref _state))
@@ -47,7 +48,7 @@ internal sealed class AsyncSignal : IValueTaskSource
                 case IsSet:
                     return;
                 case Waiting:
-                    if (Interlocked.CompareExchange(ref _state, Idle, Waiting) == Waiting)
+                    if (TryChangeState(from: Waiting, to: Idle))
                     {
                         _core.RunContinuationsAsynchronously = !here;
                         _core.SetResult(true);
@@ -56,7 +57,7 @@ internal sealed class AsyncSignal : IValueTaskSource
 
                     break;
                 default:
-                    if (Interlocked.CompareExchange(ref _state, IsSet, Idle) == Idle)
+                    if (TryChangeState(from: Idle, to: IsSet))
                     {
                         return;
                     }
@@ -72,4 +73,6 @@ internal sealed class AsyncSignal : IValueTaskSource
 
     void IValueTaskSource.OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags) =>
         _core.OnCompleted(continuation, state, token, flags);
+
+    private bool TryChangeState(int from, int to) => Interlocked.CompareExchange(ref _state, to, from) == from;
 }

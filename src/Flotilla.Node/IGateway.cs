@@ -25,18 +25,19 @@ namespace Flotilla.Node;
 public interface IGateway
 {
     /// <summary>
-    /// Executes a write, with an idempotency key (<see cref="WriteIdentity.ByKey"/>) or without. Of the settings that come with such a key,
-    /// only a shorter lifetime is honoured. With <see cref="WriteIdentity.NameWanted"/> nothing is written: the call only issues an
-    /// idempotency key for the write, as the result's value. An issued key stays valid until the shard switches between a mode with a log
-    /// (raft, sync, chain) and a mode with registers (quorum, async).
+    /// Executes a write, with an idempotency key (<see cref="WriteIdentity.ByKey"/>) or without. The caller may shorten the key's
+    /// lifetime. Any other setting that comes with the key is ignored.
+    /// <para>With <see cref="WriteIdentity.NameWanted"/> nothing is written: the call only issues an idempotency key for the write, as the
+    /// result's value. An issued key stays valid until the shard switches between a mode with a log (raft, sync, chain) and a mode with
+    /// registers (quorum, async).</para>
     /// </summary>
     ValueTask<Answer> ExecuteAsync(Command command, CallOptions options);
 
     /// <summary>
     /// Executes 1 to <see cref="MaxBatch"/> commands, gets (<see cref="CommandKind.Get"/>) among them. Each has its own outcome,
-    /// and each write its own idempotency key or none. Commands of one key take effect in their order, as long as their shard keeps
-    /// its leader and their slot its shard. Others take effect in any order. A get sees the writes to its key that precede it in
-    /// the batch.
+    /// and each write its own idempotency key or none. Commands of one key take effect in their order, unless the shard's leader
+    /// changes or the key's slot moves to another shard meanwhile. Commands of different keys take effect in any order. A get sees the
+    /// writes to its key that precede it in the batch.
     /// </summary>
     /// <returns>An answer for each, in their order.</returns>
     Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options);
@@ -94,7 +95,7 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     public bool FailsFast { get; init; }
 
     /// <summary>Forward, linearizable, default time.</summary>
-    public static CallOptions Default => new(true, false, 0);
+    public static CallOptions Default => new(Forward: true, Stale: false, TimeoutMs: 0);
 }
 
 /// <summary>The answer to a write or a get.</summary>
@@ -229,7 +230,8 @@ public sealed record MemoryStatus(long Used, long Budget)
         {
             var stored = OnDisk + Unwritten;
             var capacity = stored + UsableSpace;
-            return stored > 0 && (double)stored / capacity > (double)Used / Budget ? (stored, capacity) : (Used, Budget);
+            var isDiskFuller = stored > 0 && (double)stored / capacity > (double)Used / Budget;
+            return isDiskFuller ? (stored, capacity) : (Used, Budget);
         }
     }
 
@@ -332,11 +334,13 @@ public enum Standing
 }
 
 /// <summary>
-/// A replica on this node. A replica that is not <paramref name="Admitted"/> may not vote yet. The reason is another data directory
-/// that is the member (<paramref name="MembershipIsTaken"/>), or a missing first contact with the nodes in <paramref name="Awaited"/>
-/// (null for none). <paramref name="Voters"/> and <paramref name="Learners"/> belong to the newest configuration that it knows to
-/// be committed. <paramref name="Slots"/> counts the slots that it owns by its applied state. <paramref name="Moves"/> are the
-/// shard's moves, null unless this replica leads.
+/// The status of a replica on this node.
+/// <para>A replica that is not <paramref name="Admitted"/> may not vote yet. Either another data directory is the shard's member under this
+/// node's name (<paramref name="MembershipIsTaken"/>), or the replica has yet to hear from the nodes in <paramref name="Awaited"/> (null
+/// for none).</para>
+/// <para><paramref name="Voters"/> and <paramref name="Learners"/> are those of the newest configuration that the replica knows to be
+/// committed. <paramref name="Slots"/> is the number of hash slots that the shard owns, as applied here. <paramref name="Moves"/> are the
+/// shard's slot moves, null unless this replica leads.</para>
 /// </summary>
 public sealed record ReplicaStatus(
     ShardId Shard,

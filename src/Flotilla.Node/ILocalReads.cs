@@ -21,7 +21,7 @@ public interface ILocalReads
     RedisRead For(Slot slot, out int number);
 
     /// <summary>Runs the commands. Await it once; the result means nothing.</summary>
-    /// <param name="head">The settings common to all commands, except that its size limit is the average for each reply.</param>
+    /// <param name="head">The settings common to all commands. Its size limit is meant per reply, on average, and not in total.</param>
     ValueTask<bool> RunAsync(BatchHead head);
 
     /// <summary>Takes the next reply of a replica, and how many records its command has found. False if there is none.</summary>

@@ -36,8 +36,8 @@ public interface ISubscribers
     /// <summary>Receives a published message. The messages of one node arrive one at a time, in the order of publication.</summary>
     /// <param name="message">The message, which takes its place in the queue of each subscriber now.</param>
     /// <param name="release">
-    /// No subscriber may see the message before this completes. A result other than null says why the message is missed, as a clause: then
-    /// its subscribers get neither it nor a later one.
+    /// No subscriber may see the message before this task completes. If its result is null, the message is delivered. Otherwise the result
+    /// says why the message is lost, as a clause, and the subscribers get neither this message nor any later one.
     /// </param>
     /// <returns>How many times subscribers got the message.</returns>
     int Take(ChannelMessage message, Task<string?> release);
@@ -50,9 +50,9 @@ public interface ISubscribers
     /// <summary>Answers a question of <see cref="IPubSubBroadcast.RequestAsync"/> from another node.</summary>
     ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question);
 
-    /// <summary>Messages of another node may be missing here. When this returns, the subscribers concerned get no further one.</summary>
+    /// <summary>Reports that messages of another node may be lost. The affected subscribers get no more messages after this call.</summary>
     /// <param name="reason">Why, as a clause: "node n2 was restarted".</param>
-    /// <param name="age">The messages are at least this old, so newer subscribers miss nothing.</param>
+    /// <param name="age">The lost messages are at least this old, so clients that subscribed more recently are not affected.</param>
     void Miss(string reason, TimeSpan age = default);
 }
 

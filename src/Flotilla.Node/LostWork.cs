@@ -14,18 +14,27 @@ public sealed class LostWork : IDisposable
     public LostWork(ILogger log)
     {
         _log = log;
-        TaskScheduler.UnobservedTaskException += Tell;
+        TaskScheduler.UnobservedTaskException += OnUnobservedException;
     }
 
     /// <inheritdoc/>
-    public void Dispose() => TaskScheduler.UnobservedTaskException -= Tell;
+    public void Dispose() => TaskScheduler.UnobservedTaskException -= OnUnobservedException;
 
-    private void Tell(object? sender, UnobservedTaskExceptionEventArgs e)
+    private static bool IsOwnBug(Exception failure)
     {
-        if (e.Exception.InnerExceptions.Any(static one =>
-            !Obstacles.MayPass(one)
-            && one is not ObjectDisposedException // The process is exiting, or a connection is closing.
-            && one.StackTrace?.Contains($"at {nameof(Flotilla)}.", StringComparison.Ordinal) == true))
+        // An ObjectDisposedException only means that the process is exiting, or that a connection is closing.
+        if (Obstacles.MayPass(failure) || failure is ObjectDisposedException)
+        {
+            return false;
+        }
+
+        // Libraries have unobserved tasks too, so only exceptions that passed through Flotilla's code count.
+        return failure.StackTrace?.Contains($"at {nameof(Flotilla)}.", StringComparison.Ordinal) == true;
+    }
+
+    private void OnUnobservedException(object? sender, UnobservedTaskExceptionEventArgs e)
+    {
+        if (e.Exception.InnerExceptions.Any(IsOwnBug))
         {
             _log.WorkIsLost(e.Exception);
         }

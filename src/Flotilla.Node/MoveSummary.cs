@@ -8,7 +8,7 @@ namespace Flotilla.Node;
 /// <param name="IsIncoming">The slots come to the shard that reports the move.</param>
 /// <param name="Stage">The step: <c>offering</c>, <c>comparing</c>, <c>staging</c>, <c>catching-up</c>, <c>prepared</c>,
 /// <c>frozen</c>, <c>ending</c>.</param>
-/// <param name="Slots">How many slots move; 0 once it is decided.</param>
+/// <param name="Slots">How many slots move; 0 once the move's outcome is decided.</param>
 /// <param name="Records">Records that the source's scan has passed, or that the target has staged.</param>
 /// <param name="RecordsTotal">Records to move, about; 0 if not known.</param>
 /// <param name="Bytes">Bytes that the present leader has sent; 0 at the target.</param>
@@ -27,7 +27,7 @@ public sealed record MoveSummary(
     public static IReadOnlyList<string> Stages { get; } =
         ["offering", "comparing", "staging", "catching-up", "prepared", "frozen", "ending"];
 
-    /// <summary>Converts the moves of a descriptor.</summary>
+    /// <summary>Converts the moves that a shard has published through gossip.</summary>
     internal static IReadOnlyList<MoveSummary> Of(IReadOnlyCollection<MoveProgress> outgoing, IReadOnlyCollection<MoveProgress> incoming) =>
         outgoing.Count + incoming.Count == 0
             ? []
@@ -38,10 +38,10 @@ public sealed record MoveSummary(
         isIncoming,
         NameOf(move.Phase),
         move.Slots,
-        Number(move.RecordsDone),
-        Number(move.RecordsTotal),
-        Number(move.Bytes),
-        Number(move.BeganMs));
+        ClampToLong(move.RecordsDone),
+        ClampToLong(move.RecordsTotal),
+        ClampToLong(move.Bytes),
+        ClampToLong(move.BeganMs));
 
     private static string NameOf(MovePhase phase) => phase switch
     {
@@ -55,5 +55,5 @@ public sealed record MoveSummary(
     };
 
     // Another node sent the number, so it may be of any size.
-    private static long Number(ulong reported) => (long)Math.Min(reported, long.MaxValue);
+    private static long ClampToLong(ulong reported) => (long)Math.Min(reported, long.MaxValue);
 }

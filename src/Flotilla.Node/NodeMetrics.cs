@@ -8,7 +8,7 @@ namespace Flotilla.Node;
 internal static class NodeMetrics
 {
     private static readonly Meter Meter = new("Flotilla.Node");
-    private static readonly List<Counter<long>> WithoutLabels = [];
+    private static readonly List<Counter<long>> CountersWithoutLabels = [];
 
     /// <summary>Inputs that a shard loop took at once.</summary>
     public static readonly Histogram<int> LoopBatch = Meter.CreateHistogram<int>(
@@ -185,9 +185,11 @@ internal static class NodeMetrics
     /// <summary>How a move can end.</summary>
     public static readonly string[] MoveOutcomes = ["done", "cancelled", "aborted"];
 
+    // Indexed by CallKind, whose values begin at 1. So the first element is unused.
     private static readonly KeyValuePair<string, object?>[] KindTags =
         [default, new("kind", "write"), new("kind", "get"), new("kind", "scan")];
 
+    // Indexed by ResultCode.
     private static readonly KeyValuePair<string, object?>[] OutcomeTags =
         [.. Enum.GetValues<ResultCode>().Select(code => new KeyValuePair<string, object?>("outcome", LabelOf(code)))];
 
@@ -212,7 +214,7 @@ internal static class NodeMetrics
     /// </summary>
     public static void ShowCounters()
     {
-        WithoutLabels.ForEach(static counter => counter.Add(0));
+        CountersWithoutLabels.ForEach(static counter => counter.Add(0));
         foreach (var outcome in OutcomeTags)
         {
             foreach (var kind in KindTags.AsSpan(1))
@@ -236,10 +238,11 @@ internal static class NodeMetrics
     private static Counter<long> Counter(string name, string unit, string help)
     {
         var counter = Meter.CreateCounter<long>(name, unit, help);
-        WithoutLabels.Add(counter);
+        CountersWithoutLabels.Add(counter);
         return counter;
     }
 
+    // A gauge of the disk has no measurement at all until the disk has been checked, and never in a router.
     private static IEnumerable<Measurement<long>> OfDisk(Func<DiskSpace, long> value) => _disk is { } disk ? [new(value(disk))] : [];
 
     private sealed record DiskSpace(long FreeBytes, long ReserveBytes, bool IsLow);

@@ -60,10 +60,11 @@ public sealed record NodeOptions : IProcessOptions
     public string RpcFlag { get; init; } = "--rpc HOST:PORT";
 
     /// <summary>
-    /// With less free space than this, even an empty node takes no writes.
-    /// The reserve is four segments of the log, because the log takes space by segments. Two segments are for the entries that arrive
-    /// until other nodes have taken over as leaders. One may be started or preallocated just as the disk becomes full, and one is for what
-    /// must be written after that. At the default size, 128 MiB would have to arrive between two checks of the disk to use up half of it.
+    /// The disk space that must stay free. With less, even an empty node takes no writes.
+    /// <para>The reserve is four segment files of the log, because the log takes space a whole segment at a time. Two segments are for the
+    /// entries that arrive until other nodes have taken over as leaders. The third may be started or preallocated just as the disk becomes
+    /// full. The fourth is for what must still be written after that, such as terms and votes. At the default size, 128 MiB would have to
+    /// arrive between two checks of the disk to use up half of the reserve.</para>
     /// </summary>
     public long DiskReserveBytes => 4 * Wal.SegmentBytes;
 
@@ -72,8 +73,8 @@ public sealed record NodeOptions : IProcessOptions
 
     /// <summary>
     /// The initial nodes with their RPC addresses, this one among them; the same on every node. Read only at the first start of a
-    /// data directory. Empty for a node that enters a cluster: the one of <see cref="Join"/>, or the one that an operator adds it
-    /// to.
+    /// data directory. Empty for a node that joins an existing cluster, either through <see cref="Join"/> or because an operator
+    /// adds it.
     /// </summary>
     public required IReadOnlyList<ClusterMember> InitialCluster { get; init; }
 
@@ -162,7 +163,7 @@ public sealed record NodeOptions : IProcessOptions
     /// </summary>
     public TimeSpan? ReplaceAfter { get; init; } = TimeSpan.FromMinutes(10);
 
-    /// <summary>Leaders are always spread over the nodes. Default false: they are together until their node is busy.</summary>
+    /// <summary>Whether leaders are always spread over the nodes. Default false: one node leads all shards until it is busy.</summary>
     public bool SpreadsLeaders { get; init; }
 
     /// <summary>The node's certificate and trusted CAs (<c>--certs</c>, <c>--tls</c>); null, the default, for no TLS.</summary>

@@ -21,6 +21,7 @@ public sealed partial class NodeShell : IPeerEvents
 
     bool IPeerEvents.IsNode(NodeId name) => _cluster.Nodes.ContainsKey(name);
 
+    // All messages of a frame have been delivered.
     void IPeerEvents.OnAll() => _replicas.Host.WakeLoops();
 
     void IPeerEvents.OnMessage(Hello from, in PeerEnvelope envelope) => _replicas.Receive(from, envelope);
@@ -59,7 +60,7 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnUp(PeerSession session)
     {
-        session.CompareClocks(); // The answer arrives before an election over this stream can end.
+        session.CompareClocks(); // First, so that the peer's clock is known before an election over this stream can end.
         _broadcast.Greet(session);
         _operations.Reports.NoteUp(session.Remote);
         var remote = session.Remote;
@@ -89,6 +90,7 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnPresence(NodeId node, Presence presence) => _replicas.NotePresence(node, presence);
 
+    // A peer is connected to a second process with this node's data directory.
     void IPeerEvents.OnSecond(string reason) => Fail(new NodeFailedException($"This process stops, and no longer votes: {reason}."));
 
     private async Task<CallReply> HandleCallAsync(CallRequest call)
@@ -98,8 +100,13 @@ public sealed partial class NodeShell : IPeerEvents
             return await _core.InsightCalls.AnswerAsync(call);
         }
 
-        return BackupStepRequest.Decode(call) is { } step
-            ? (await _keptSnapshots.HandleAsync(call.Shard, step)).Encode()
-            : await _operations.Admin.AnswerAsync(call);
+        // The steps of a backup travel as the same kind of call as the commands of operators.
+        if (BackupStepRequest.Decode(call) is { } step)
+        {
+            var reply = await _keptSnapshots.HandleAsync(call.Shard, step);
+            return reply.Encode();
+        }
+
+        return await _operations.Admin.AnswerAsync(call);
     }
 }

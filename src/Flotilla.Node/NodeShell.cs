@@ -94,13 +94,13 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         _cluster.LearnDirectory(options.NodeId, state.Incarnation);
         foreach (var member in state.Genesis.Members.Concat(state.Known))
         {
-            var reported = options.PeerHttp.TryGetValue(member.Node, out var peer) ? peer.ToString() : null;
-            _cluster.Learn(member.Node, new NodeAddresses(reported, member.Rpc, null));
+            var httpAddress = options.PeerHttp.TryGetValue(member.Node, out var peer) ? peer.ToString() : null;
+            _cluster.Learn(member.Node, new NodeAddresses(httpAddress, member.Rpc, null));
         }
 
         _saver = new TopologySaver(bytes => state.Topology.Write(bytes));
-        var self = new GossipOptions(state.Genesis.ClusterId, options.NodeId.Value, state.Incarnation.Value, state.BootNumber);
-        _gossip = new Gossip(_cluster, _transport, self, KeptTopology.Read(state, _log), _saver, _log);
+        var gossipOptions = new GossipOptions(state.Genesis.ClusterId, options.NodeId.Value, state.Incarnation.Value, state.BootNumber);
+        _gossip = new Gossip(_cluster, _transport, gossipOptions, KeptTopology.Read(state, _log), _saver, _log);
 
         _replicas = new LocalReplicas(options, state, loops, _transport, _cluster, _gossip, Fail, _log);
 
@@ -116,7 +116,8 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         _operations = new NodeOperations(parts, _network, _gossip, _core, _log);
         _operations.Add(new TransactionSweeper(_replicas, _gossip, _core.Gateway.Coordinator.Settler));
         _operations.Add(_keptSnapshots);
-        if ((options.Resp ?? options.RespCluster) is not null)
+        var servesRedis = options.Resp is not null || options.RespCluster is not null;
+        if (servesRedis)
         {
             _operations.Add(new PeriodicCheck("the search for shards that are down", () =>
             {
@@ -231,7 +232,8 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         _gossip.Announce();
         var handover = _replicas.Handover.FinishAsync(HandoverTimeout);
 
-        // Sentinels must stop naming this node before it closes its ports. A node that answers an exchange has read the announcement.
+        // Redis Sentinels must stop sending clients to this node before it closes its ports. So also wait for a gossip exchange with the
+        // other nodes: a node that has answered it has read the announcement above.
         var hasSentinels = _cluster.Nodes.Values.Any(static node => node.Redis?.Sentinel is not null);
         return hasSentinels ? Task.WhenAll(handover, _gossip.Comparisons.CatchUpAsync()) : handover;
     }

@@ -10,7 +10,10 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node;
 
-/// <summary>What a node has read from its data directory.</summary>
+/// <summary>
+/// What a node has read from its data directory, and the callbacks that write to it. Genesis is the cluster's initial layout of nodes and
+/// shards. Registers hold the writes of the modes quorum and async. A retired shard was removed from the cluster for good.
+/// </summary>
 /// <param name="Genesis">The cluster's beginning, with the members' present addresses.</param>
 /// <param name="Flags">The flags of the first start.</param>
 /// <param name="Known">The nodes that this one learned of when it joined.</param>

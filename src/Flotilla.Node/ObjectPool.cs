@@ -8,7 +8,7 @@ internal sealed class ObjectPool<T>(Func<T> create, int capacity)
 {
     private readonly ConcurrentQueue<T> _free = new();
     private T? _fast; // One free object outside the queue, which is cheaper to take and to put back.
-    private int _count;
+    private int _queuedCount;
 
     /// <summary>Returns a free object, or a new one.</summary>
     public T Rent()
@@ -21,7 +21,7 @@ internal sealed class ObjectPool<T>(Func<T> create, int capacity)
 
         if (_free.TryDequeue(out item))
         {
-            Interlocked.Decrement(ref _count);
+            Interlocked.Decrement(ref _queuedCount);
             return item;
         }
 
@@ -36,13 +36,13 @@ internal sealed class ObjectPool<T>(Func<T> create, int capacity)
             return;
         }
 
-        if (Interlocked.Increment(ref _count) <= capacity)
+        if (Interlocked.Increment(ref _queuedCount) <= capacity)
         {
             _free.Enqueue(item);
         }
         else
         {
-            Interlocked.Decrement(ref _count);
+            Interlocked.Decrement(ref _queuedCount);
         }
     }
 }

@@ -18,11 +18,15 @@ namespace Flotilla.Node;
 /// <param name="log">The process's log.</param>
 public sealed class Obstacles(ILogger log)
 {
-    private readonly ConcurrentDictionary<string, string> _present = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, string> _reasonByOperation = new(StringComparer.Ordinal);
 
     /// <summary>The present obstacles in words, each with cause and remedy.</summary>
     public IReadOnlyList<string> Warnings =>
-        [.. _present.OrderBy(static one => one.Key, StringComparer.Ordinal).Select(static one => Words(one.Key, one.Value))];
+    [
+        .. _reasonByOperation
+            .OrderBy(static obstacle => obstacle.Key, StringComparer.Ordinal)
+            .Select(static obstacle => Describe(obstacle.Key, obstacle.Value)),
+    ];
 
     /// <summary>The present obstacles as a <see cref="ProblemSource"/>.</summary>
     public IEnumerable<StatusProblem> ProblemsOf(ReportingProcess process) => Warnings.Select(text => ProblemOf(process, text));
@@ -31,7 +35,7 @@ public sealed class Obstacles(ILogger log)
     /// <param name="what">What may fail, to begin a sentence with.</param>
     /// <param name="reason">Returns why it fails at present, with the remedy, or null.</param>
     public static ProblemSource SourceOf(string what, Func<string?> reason) =>
-        process => reason() is { } why ? [ProblemOf(process, Words(what, why))] : [];
+        process => reason() is { } why ? [ProblemOf(process, Describe(what, why))] : [];
 
     /// <summary>
     /// Whether a failure may be transient: it comes from outside the program, such as from files, the network or a limit of the machine, so
@@ -81,30 +85,33 @@ public sealed class Obstacles(ILogger log)
     {
         ArgumentNullException.ThrowIfNull(reason);
         reason = reason.TrimEnd('.', ' ');
-        var isNew = !_present.ContainsKey(what);
-        _present[what] = reason; // The newest reason is shown, and the first one logged: reasons may differ in each try.
+        var isNew = !_reasonByOperation.ContainsKey(what);
+
+        // The reason may differ in each attempt. The status shows the newest reason, but only the first is logged.
+        _reasonByOperation[what] = reason;
         if (isNew && log.IsEnabled(LogLevel.Warning))
         {
-            log.Fails(Capital(Words(what, reason)));
+            log.Fails(Capitalize(Describe(what, reason)));
         }
     }
 
     /// <summary>Notes that an operation has succeeded, which clears its obstacle if it had one.</summary>
     public void End(string what)
     {
-        if (!_present.IsEmpty && _present.TryRemove(what, out _) && log.IsEnabled(LogLevel.Information))
+        var hadObstacle = !_reasonByOperation.IsEmpty && _reasonByOperation.TryRemove(what, out _);
+        if (hadObstacle && log.IsEnabled(LogLevel.Information))
         {
-            log.WorksAgain(Capital(what));
+            log.WorksAgain(Capitalize(what));
         }
     }
 
     /// <summary>Removes the obstacle of an operation that is no longer retried.</summary>
-    public void Forget(string what) => _present.TryRemove(what, out _);
+    public void Forget(string what) => _reasonByOperation.TryRemove(what, out _);
 
     private static StatusProblem ProblemOf(ReportingProcess process, string text) =>
         new(StatusProblem.Warning, $"{process}: {text}") { Kind = StatusKinds.Retrying, Node = process.Id.Value };
 
-    private static string Capital(string sentence) => char.ToUpperInvariant(sentence[0]) + sentence[1..];
+    private static string Capitalize(string sentence) => char.ToUpperInvariant(sentence[0]) + sentence[1..];
 
-    private static string Words(string what, string reason) => $"{what} fails, and is tried again: {reason}";
+    private static string Describe(string what, string reason) => $"{what} fails, and is tried again: {reason}";
 }

@@ -53,6 +53,20 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
     /// <summary>Ends the present pause, or skips the next one. Any thread; never waits.</summary>
     public void Wake() => _wake.Set();
 
+    /// <summary>Wraps a bug in a message for the operator. An exception that already has such a message stays as it is.</summary>
+    private Exception AsReasonToStop(Exception e)
+    {
+        if (e is NodeFailedException or NodeRebuildsException)
+        {
+            return e;
+        }
+
+        return new NodeFailedException(
+            $"Internal error in {what} ({e.GetType().Name}: {e.Message}). "
+                + "The node stops. Start it again, and report this with the log.",
+            e);
+    }
+
     private async Task RunAsync(Obstacles obstacles, Action<Exception>? fatal)
     {
         while (!_stop.IsCancellationRequested)
@@ -65,19 +79,17 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
             }
             catch (Exception) when (_stop.IsCancellationRequested)
             {
-                return; // Another leader, or the node after its next start, continues what a stop leaves undone.
+                return; // The node is stopping. Unfinished work is continued by another leader, or after the next start.
             }
             catch (Exception e) when (fatal is null || !IsVital || Obstacles.MayPass(e))
             {
+                // The failure is transient, or it is a bug that need not stop the process.
                 obstacles.Note(what, e);
                 pause = PauseAfterFailure;
             }
             catch (Exception e)
             {
-                fatal!(e is NodeFailedException or NodeRebuildsException ? e : new NodeFailedException(
-                    $"Internal error in {what} ({e.GetType().Name}: {e.Message}). "
-                        + "The node stops. Start it again, and report this with the log.",
-                    e));
+                fatal!(AsReasonToStop(e));
                 return;
             }
 

@@ -2,7 +2,7 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node;
 
-/// <summary>The pauses between the attempts of a poll, in milliseconds. Each pause is half as long again, up to the longest.</summary>
+/// <summary>The pauses between the attempts of a poll, in milliseconds. Each is 1.5 times the previous one, up to the longest.</summary>
 internal readonly record struct PollInterval(double FirstMs, double LongestMs)
 {
     /// <summary>Pauses that all have the same length.</summary>
@@ -26,7 +26,8 @@ internal static class Polling
     public static async Task<T> UntilAsync<T>(
         Func<Task<T>> attempt, Func<T, bool> isFinal, Instant deadline, PollInterval interval, Func<T, Task>? endsPause = null)
     {
-        for (var pauseMs = interval.FirstMs; ; pauseMs = Math.Min(pauseMs * Growth, interval.LongestMs))
+        var pauseMs = interval.FirstMs;
+        while (true)
         {
             var result = await attempt();
             var leftMs = deadline.MsSince(NodeClock.Now);
@@ -36,7 +37,9 @@ internal static class Polling
             }
 
             var pause = TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(pauseMs, leftMs)));
-            await (endsPause?.Invoke(result) ?? NoNews).Within(pause).Quietly();
+            var earlyWake = endsPause?.Invoke(result) ?? NoNews;
+            await earlyWake.Within(pause).Quietly(); // Waits for that task or the end of the pause, and throws no exception.
+            pauseMs = Math.Min(pauseMs * Growth, interval.LongestMs);
         }
     }
 

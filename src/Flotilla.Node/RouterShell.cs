@@ -154,6 +154,7 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
             return;
         }
 
+        // All other requests are meant for a replica, so they are refused.
         var page = request.Kind == CallKind.Scan ? new ScanPage(ResultCode.NotLeader, [], More: false) : null;
         var refusal = CommandResult.Of(ResultCode.NotLeader);
         session.Reply(new CallReply(request.Id, refusal, page, default, null, "a router has no replicas"));
@@ -215,13 +216,15 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
 
     void IPeerEvents.OnGone(NodeId peer)
     {
+        // A router has no replicas that would have to elect a new leader.
     }
 
     void IPeerEvents.OnSecond(string reason)
     {
+        // This reports a second process with the same data directory, and a router has no data directory.
     }
 
-    // The queries for insight are the only calls that a router serves.
+    // The only calls that a router serves are inquiries: diagnostic questions to the process itself.
     private Task<CallReply> HandleCallAsync(CallRequest call) => _core.InsightCalls.AnswerAsync(call);
 
     /// <summary>Queries the configured nodes until one describes the cluster. Returns null on success, or the last error.</summary>
@@ -234,7 +237,7 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
             {
                 using var limit = new TimeLimit(QueryTimeout, Machine.Current, stop);
                 var status = await http.GetFromJsonAsync($"http://{node}/status", DocumentsJson.Default.StatusDocument, limit.Token);
-                reason = status is null ? "it says nothing" : Connect(status);
+                reason = status is null ? "it says nothing" : ConnectToNodes(status);
                 if (reason is null)
                 {
                     return null;
@@ -253,7 +256,7 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
     }
 
     /// <summary>Connects to the nodes in the answer. Returns null, or why it did not.</summary>
-    private string? Connect(StatusDocument status)
+    private string? ConnectToNodes(StatusDocument status)
     {
         if (!ulong.TryParse(status.ClusterId, NumberStyles.HexNumber, CultureInfo.InvariantCulture, out var clusterId) || clusterId == 0)
         {
@@ -287,7 +290,8 @@ public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
 
         protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
         {
-            // A router that was connected during an upgrade got no bootstrap id in its handshakes, so it takes the id from the settings.
+            // The bootstrap id tells apart clusters that were started with the same flags. A router that connected during an upgrade got
+            // none in its handshakes, so it takes the id from the cluster's replicated settings.
             router._transport.Guard.Adopt(AccessRules.Of(router._cluster.Access.State).BootstrapNumber);
             if (router._transport.Links.Any(static link => link.Session is not null))
             {

@@ -89,7 +89,7 @@ internal sealed class ShellCore
             IsRouter = node is null,
             Placement = () => PlacementOutlook.Of(cluster, survey),
             Quotas = cluster.Quotas,
-            AgeMs = () => node is not null && cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : gossip.AgeMs,
+            AgeMs = () => HostsEveryShard() ? 0 : gossip.AgeMs,
             LastBackup = () => AccessRules.Of(cluster.Access.State).LastBackup,
             Problems = () => problems.Collect(new(cluster.Self, IsRouter: node is null)),
             StalledBecause = () => node?.Replicas.StalledBecause,
@@ -104,6 +104,9 @@ internal sealed class ShellCore
         BackupSnapshots = new BackupSnapshotCoordinator(cluster, network.Calls, options.RequestTimeout);
         Access = new ClusterAccess(cluster, new AdminClient(cluster, network.Calls));
         Changes = new ClusterChanges(cluster, transport, network.Calls, gossip.Comparisons, Status, Access, node?.Adoption);
+
+        // Such a node knows all shards from its own replicas, so its status does not depend on the age of gossip.
+        bool HostsEveryShard() => node is not null && cluster.Table.Shards.All(static route => route.Local is not null);
     }
 
     /// <summary>What users see of the cluster.</summary>
@@ -130,7 +133,7 @@ internal sealed class ShellCore
     /// <summary>Carries out the commands of operators.</summary>
     public IClusterChanges Changes { get; }
 
-    // A node judges all others by its own flags. A router has no such flags, so it uses what each node has published.
+    // The survey is the state of all nodes, from which the placement of replicas is planned.
     private static FleetSurvey SurveyOf(ShellNetwork network, NodeParts? node)
     {
         var cluster = network.Cluster;
@@ -142,6 +145,7 @@ internal sealed class ShellCore
             MayHoldReplicas = cluster.MayHoldReplicas,
         };
 
+        // A node applies its own --replace-after to all others. A router has no such flag, so it uses what each node has published.
         TimeSpan? ReplaceAfter(NodeId other) => node is null ? cluster.TraitsOf(other)?.ReplaceAfter : node.Options.ReplaceAfter;
     }
 }

@@ -11,7 +11,7 @@ namespace Flotilla.Node;
 /// <param name="Oldest">Since when the oldest open transaction has waited, and the shard that decides its outcome; null for none.</param>
 public sealed record TransactionsStatus(long Committed, long Conflicts, int Open, (Instant Since, ShardId WaitsFor)? Oldest)
 {
-    /// <summary>A transaction is stuck after this many milliseconds. An election plus the abort of an overdue one takes less.</summary>
+    /// <summary>A transaction counts as stuck after this long. An election followed by its abort would take less time.</summary>
     private const int StuckMs = 5_000;
 
     /// <summary>The status as a document, with the age computed now, because an idle replica publishes no new status.</summary>
@@ -22,11 +22,11 @@ public sealed record TransactionsStatus(long Committed, long Conflicts, int Open
     /// <summary>The stuck transactions. Only leaders report them, because a follower may just be behind.</summary>
     internal static IEnumerable<StatusProblem> Problems(IEnumerable<ReplicaStatus> replicas) =>
         from replica in replicas
-        let now = replica.Transactions?.Now
-        where replica.Role == Role.Leader && now?.OldestMs >= StuckMs
+        let doc = replica.Transactions?.Now
+        where replica.Role == Role.Leader && doc?.OldestMs >= StuckMs
         select new StatusProblem(
             StatusProblem.Bad,
-            $"Shard {replica.Shard} has keys locked by a transaction that has waited for shard {now.WaitsFor} for over {StuckMs / 1000} s. "
+            $"Shard {replica.Shard} has keys locked by a transaction that has waited for shard {doc.WaitsFor} for over {StuckMs / 1000} s. "
                 + "They become free once both shards take writes and reach each other.")
         { Kind = StatusKinds.StuckTransaction, Shard = replica.Shard.Value };
 }

@@ -3,8 +3,9 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node;
 
-/// <summary>Turns the progress of a transfer into what users get.</summary>
+/// <summary>Converts the progress of a snapshot transfer or a slot move into the document that the status shows.</summary>
 internal static class TransferSummary
 {
-    public static TransferDocument Of(TransferProgress one) => new($"{one.To}", one.Bytes, one.BytesTotal, one.BytesPerSecond);
+    public static TransferDocument Of(TransferProgress transfer) =>
+        new($"{transfer.To}", transfer.Bytes, transfer.BytesTotal, transfer.BytesPerSecond);
 }

@@ -43,7 +43,15 @@ internal sealed class Wheel
     {
         var isShared = pause.TotalMilliseconds >= TickMs - EarlyMs;
         var atMs = Machine.Current.NowMs + (long)Math.Ceiling(pause.TotalMilliseconds);
-        atMs = isShared ? TickAfter(atMs - EarlyMs) : atMs + 1; // NowMs is rounded down, so the 1 keeps a short pause from ending early.
+        if (isShared)
+        {
+            atMs = TickAfter(atMs - EarlyMs);
+        }
+        else
+        {
+            atMs++; // NowMs is rounded down, so without this a short pause could end early.
+        }
+
         lock (_gate)
         {
             _alarms[signal] = (atMs, isShared);
@@ -67,25 +75,8 @@ internal sealed class Wheel
         lock (_gate)
         {
             // Set the timer first. The timer swallows exceptions, so one in the code below would otherwise stop all further ticks.
-            _wakesAtMs = long.MaxValue;
-            var nextMs = long.MaxValue;
-            foreach (var (_, (atMs, _)) in _alarms)
-            {
-                // A due alarm is handled below. It still asks for the next tick, in case its task is stuck behind one that blocks.
-                nextMs = Math.Min(nextMs, atMs > nowMs ? atMs : TickAfter(nowMs));
-            }
-
-            WakeBy(nextMs);
-            foreach (var (signal, (atMs, isShared)) in _alarms)
-            {
-                // Hand two kinds of task to the thread pool: those whose short pause is over, and those whose shared alarm is a whole tick
-                // overdue, because an earlier task has blocked the thread of that tick.
-                if (atMs + (isShared ? TickMs : 0) <= nowMs)
-                {
-                    _alarms.Remove(signal); // A Dictionary allows removals during an enumeration.
-                    signal.Set();
-                }
-            }
+            ScheduleNextTick(nowMs);
+            WakeOnThreadPool(nowMs);
         }
 
         // Run the tasks of this tick on this thread, one after the other, outside the lock.
@@ -95,12 +86,48 @@ internal sealed class Wheel
         }
     }
 
+    private void ScheduleNextTick(long nowMs)
+    {
+        _wakesAtMs = long.MaxValue;
+        var nextMs = long.MaxValue;
+        foreach (var (_, alarm) in _alarms)
+        {
+            // An alarm that is due now still asks for the next tick, in case its task gets stuck behind a task that blocks.
+            var wantedAtMs = alarm.AtMs > nowMs ? alarm.AtMs : TickAfter(nowMs);
+            nextMs = Math.Min(nextMs, wantedAtMs);
+        }
+
+        WakeBy(nextMs);
+    }
+
+    /// <summary>
+    /// Hands two kinds of task to the thread pool: those whose short pause is over, and those whose shared alarm is a whole tick overdue,
+    /// because an earlier task has blocked the thread of that tick.
+    /// </summary>
+    private void WakeOnThreadPool(long nowMs)
+    {
+        foreach (var (signal, alarm) in _alarms)
+        {
+            var handOverAtMs = alarm.IsShared ? alarm.AtMs + TickMs : alarm.AtMs;
+            if (handOverAtMs <= nowMs)
+            {
+                _alarms.Remove(signal); // A Dictionary allows removals during an enumeration.
+                signal.Set();
+            }
+        }
+    }
+
     private AsyncSignal? TakeDue(long nowMs)
     {
         lock (_gate)
         {
             var due = _alarms.FirstOrDefault(alarm => alarm.Value.IsShared && alarm.Value.AtMs <= nowMs).Key;
-            return due is not null && _alarms.Remove(due) ? due : null;
+            if (due is not null)
+            {
+                _alarms.Remove(due);
+            }
+
+            return due;
         }
     }
 }

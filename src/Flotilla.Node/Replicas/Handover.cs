@@ -21,7 +21,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         {
             if (CanHandOver(route))
             {
-                Request(route);
+                RequestTransfer(route);
             }
         }
     }
@@ -31,7 +31,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
     {
         foreach (var route in cluster.Table.Shards.Where(route => CanHandOver(route) && HasWillingVoter(route)))
         {
-            Request(route);
+            RequestTransfer(route);
         }
     }
 
@@ -69,11 +69,11 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
             if (NodeClock.Now >= retryAt)
             {
                 retryAt = NodeClock.Now.PlusMs(RetryMs);
-                pending.ForEach(Request);
+                pending.ForEach(RequestTransfer);
             }
 
-            Task news = Waits.Any(pending.Select(route => route.Leader.Superseded));
-            await news.Within(TimeSpan.FromMilliseconds(PollMs)).Quietly();
+            Task leaderChange = Waits.Any(pending.Select(route => route.Leader.Superseded));
+            await leaderChange.Within(TimeSpan.FromMilliseconds(PollMs)).Quietly();
         }
     }
 
@@ -91,22 +91,22 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         var idleChecks = 0;
         while (idleChecks < 2 && NodeClock.Now < deadline)
         {
-            var waiting = underWay() > 0 || transport.Links.Any(static link => link.Session is { OwesAnswers: true });
+            var isBusy = underWay() > 0 || transport.Links.Any(static link => link.Session is { OwesAnswers: true });
             foreach (var loop in loops)
             {
-                var counted = loop.CountWaitingAsync();
-                Task ready = counted;
-                await ready
-                    .Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))).Quietly();
-                waiting |= !counted.IsCompletedSuccessfully || await counted > 0;
+                // A loop that does not report its waiting requests by the deadline counts as busy.
+                var waitingRequests = loop.CountWaitingAsync();
+                var timeLeft = TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)));
+                await ((Task)waitingRequests).Within(timeLeft).Quietly();
+                isBusy |= !waitingRequests.IsCompletedSuccessfully || await waitingRequests > 0;
             }
 
-            idleChecks = waiting ? 0 : idleChecks + 1;
+            idleChecks = isBusy ? 0 : idleChecks + 1;
             await Machine.Current.Delay(PollMs);
         }
     }
 
-    private static void Request(ShardRoute route) => route.Hosted!.Loop.Inbox.Post(
+    private static void RequestTransfer(ShardRoute route) => route.Hosted!.Loop.Inbox.Post(
         LoopInput.ForAct(route.Hosted!, static (replica, clock) => replica.TransferLeadership(default, clock)));
 
     private bool CanHandOver(ShardRoute route) =>

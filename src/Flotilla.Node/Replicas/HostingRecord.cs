@@ -30,7 +30,8 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
     {
         lock (_gate)
         {
-            return !_retired.Contains(group) && _deleted.GetValueOrDefault(group) is null or { IsErased: true };
+            var isBeingErased = _deleted.GetValueOrDefault(group) is { IsErased: false };
+            return !_retired.Contains(group) && !isBeingErased;
         }
     }
 
@@ -43,32 +44,32 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
         }
     }
 
-    /// <summary>Stores that this node hosts a shard which is not in genesis.</summary>
-    public bool TryAdd(LateShard shard) => TryKeep(() => state.KeepShard(shard));
+    /// <summary>Stores that this node hosts a shard which is not in the cluster's initial layout (genesis).</summary>
+    public bool TryAdd(LateShard shard) => TryStore(() => state.KeepShard(shard));
 
     /// <summary>Stores that this node never hosts a shard again.</summary>
-    public bool TryRetire(ShardId shard, GroupId group) => TryKeep(() =>
+    public bool TryRetire(ShardId shard, GroupId group) => TryStore(() =>
     {
         state.KeepRetired(new RetiredShard(shard, group));
         _retired.Add(group);
     });
 
     /// <summary>Stores that a removed replica is being deleted, or has been.</summary>
-    public bool TryDelete(DeletedReplica replica) => TryKeep(() =>
+    public bool TryDelete(DeletedReplica replica) => TryStore(() =>
     {
         state.KeepDeleted(replica);
         _deleted[replica.Group] = replica;
     });
 
     /// <summary>Stores the bootstrap id of an upgraded cluster.</summary>
-    public bool TryKeepBootstrapId(ulong id) => TryKeep(() => state.KeepBootstrapId(id));
+    public bool TryKeepBootstrapId(ulong id) => TryStore(() => state.KeepBootstrapId(id));
 
-    /// <summary>Stores that a replica has reached a format level.</summary>
+    /// <summary>Stores that a replica has reached a format level. Returns whether this level or a higher one is now stored.</summary>
     public bool TryKeepLevel(int level)
     {
         lock (_gate)
         {
-            if (level > _level && TryKeep(() => state.KeepLevel(level)))
+            if (level > _level && TryStore(() => state.KeepLevel(level)))
             {
                 _level = level;
                 log.LevelIsReached(level);
@@ -90,7 +91,8 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
         }
     }
 
-    private bool TryKeep(Action write)
+    /// <summary>Runs a write to the data directory. Returns false if it fails, or if the pause after a failure is not over yet.</summary>
+    private bool TryStore(Action write)
     {
         lock (_gate)
         {

@@ -63,7 +63,14 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         NodeOptions options, NodeState state, EventLoops loops, PeerTransport network, ClusterState cluster, Gossip gossip,
         Action<Exception> fail, ILogger log)
     {
-        (_options, _state, _network, _cluster, _gossip, _fail, _log) = (options, state, network, cluster, gossip, fail, log);
+        _options = options;
+        _state = state;
+        _network = network;
+        _cluster = cluster;
+        _gossip = gossip;
+        _fail = fail;
+        _log = log;
+
         var budget = MemoryBudget.OfProcess;
         _loopLag = new LoopLagMonitor(options.NodeId, log);
         Clock = new ClusterClock(options.NodeId, network);
@@ -76,8 +83,12 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             MeasureCompacting = () => state.Records.Disk.CompactingBytes,
             Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoSpace, isLow),
         };
-        _wal = new WalWriter(state.Wal, fail, () => _disk.HasSpaceFor(options.Wal.SegmentBytes), new LogUpkeep(
-            options.Wal.SegmentBytes, options.Replica.SnapshotLogBytes / 8, () => state.Snapshots.DiskBytes, () => _disk.FreeBytes))
+        var upkeep = new LogUpkeep(
+            options.Wal.SegmentBytes,
+            bytesPerGroup: options.Replica.SnapshotLogBytes / 8,
+            snapshotBytes: () => state.Snapshots.DiskBytes,
+            freeBytes: () => _disk.FreeBytes);
+        _wal = new WalWriter(state.Wal, fail, mayPrepare: () => _disk.HasSpaceFor(options.Wal.SegmentBytes), upkeep)
         {
             SpareTried = _disk.SpareTried,
         };
@@ -255,7 +266,10 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>A node's process is gone.</summary>
     public void Miss(NodeId node) => PostToAll(LoopInput.ForPeerGone(node));
 
-    /// <summary>There is news of whether a node's process runs. It matters to replicas that check for a rollback.</summary>
+    /// <summary>
+    /// Reports whether a node's process runs. Only replicas that still check for a rollback need this: after a start, they ask the other
+    /// voters whether this data directory was reset to an older state.
+    /// </summary>
     public void NotePresence(NodeId node, Presence presence)
     {
         foreach (var hosted in Host.Replicas.Where(static hosted => !hosted.Status.IsChecked))
@@ -267,6 +281,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>Delivers a Raft message. If no replica here can answer it, a sender that is checking for a rollback is notified.</summary>
     public void Receive(Hello from, in PeerEnvelope envelope)
     {
+        // An EmptyRequest is the question of that check.
         if (envelope.Message is EmptyRequest && Host.Of(envelope.Group) is null)
         {
             _network.Send([new OutboundMessage(from.Node, envelope.Group, new NotMember(Term.Zero, LogIndex.Zero))]);
@@ -292,9 +307,10 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         var status = hosted.Status;
         var key = new ShardKey(status.Shard, hosted.Genesis.Group.Value);
 
-        // Report to gossip once it is clear whether this data directory is the member: either another directory has taken its place,
-        // or the replica has a leader or takes part in mode quorum or async (an epoch).
-        if (status.MembershipIsTaken || !status.Leader.IsNone || status.Epoch is not null)
+        // After the loss of a disk, a node has a new data directory under its old name, and only one of these directories is the shard's
+        // member. Gossip is told once that is clear: another directory has taken the membership, or this replica takes part.
+        var takesPart = !status.Leader.IsNone || status.Epoch is not null; // An epoch is a period in mode quorum or async.
+        if (status.MembershipIsTaken || takesPart)
         {
             _gossip.NoteMembership(key, !status.MembershipIsTaken);
         }
@@ -305,7 +321,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             return;
         }
 
-        if (hosted.Output.Effects.OfType<Effect.RoleChanged>().FirstOrDefault() is { StepDown: var cause and not StepDownCause.None })
+        var roleChange = hosted.Output.Effects.OfType<Effect.RoleChanged>().FirstOrDefault();
+        if (roleChange is { StepDown: var cause and not StepDownCause.None })
         {
             _log.SteppedDown(status.Shard, cause == StepDownCause.DiskStalls ? "its disk does not answer" : "no majority answers it");
         }
@@ -346,11 +363,18 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
         _gossip.ConnectAll();
         var (index, configuration) = raft.CommittedConfiguration;
-        var members = ShardMembers.Of(index, configuration) with { Term = raft.Log.TermAt(raft.CommitIndex) ?? raft.Log.Base.Term };
-        if (_cluster.Table.Of(hosted.Genesis.Shard) is { } route && route.Group == hosted.Genesis.Group && route.Merge(members))
+        var committedTerm = raft.Log.TermAt(raft.CommitIndex) ?? raft.Log.Base.Term;
+        var members = ShardMembers.Of(index, configuration) with { Term = committedTerm };
+        if (_cluster.Table.Of(hosted.Genesis.Shard) is not { } route || route.Group != hosted.Genesis.Group)
+        {
+            return;
+        }
+
+        var areMembersNew = route.Merge(members);
+        if (areMembersNew)
         {
             _log.MembersChanged(hosted.Genesis.Shard, configuration);
-            _network.LevelIsRaised();
+            _network.LevelIsRaised(); // A configuration also carries the format level, which may have risen.
         }
     }
 
@@ -414,19 +438,19 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             return;
         }
 
-        // A leadership transfer that all voters decline would also delay the replica swaps that free space.
+        // Skip the transfers that all voters would decline, because a pending transfer delays the moves of replicas that free space.
         Handover.BeginWhereOthersAreWilling();
         _wal.Reclaimer.Shorten();
     }
 
     /// <summary>Asks a replica to free its old log entries. See <see cref="WalRelief.LetGo"/> for the two indexes.</summary>
-    private void LetGo(GroupId group, LogIndex through, LogIndex older)
+    private void LetGo(GroupId group, LogIndex requiredThrough, LogIndex wantedThrough)
     {
         if (Host.Of(group) is { } hosted)
         {
             hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
             {
-                if (!replica.Saves.LetGo(through, older, clock))
+                if (!replica.Saves.LetGo(requiredThrough, wantedThrough, clock))
                 {
                     _wal.Reclaimer.Refuse(group);
                 }

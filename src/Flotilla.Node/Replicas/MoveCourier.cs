@@ -10,8 +10,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Replicas;
 
 /// <summary>
-/// Carries the messages about moves between the leaders of two shards. It drops messages that it can't deliver, because the leaders
-/// repeat them. If this node can't reach the other leader, it asks a third node to relay the message. That is safe, because the
+/// Carries the messages about moves of hash slots between the leaders of two shards. It drops messages that it can't deliver, because
+/// the leaders repeat them. If this node can't reach the other leader, it asks a third node to relay the message. That is safe, because the
 /// logs of both shards decide each step, whoever sent the message. Thread-safe.
 /// </summary>
 /// <param name="cluster">The leaders.</param>
@@ -22,7 +22,7 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
     /// <summary>
     /// How long one node relays all messages before the next one is tried, in microseconds. It may not reach the leader either.
     /// </summary>
-    private const long DetourUs = 1_000_000;
+    private const long RelayTurnUs = 1_000_000;
 
     /// <summary>Sends messages to the leaders of the named groups. Never blocks.</summary>
     public void Send(IReadOnlyList<(ShardId Shard, GroupId Group, MoveMessage Message)> messages)
@@ -43,9 +43,9 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
             {
                 Send(session, new MoveEnvelope(group, MoveMessageCodec.Encode(message)));
             }
-            else if (ChooseRelay(route, leader) is { } other)
+            else if (ChooseRelay(route, leader) is { } relay)
             {
-                Send(other, new MoveEnvelope(group, MoveMessageCodec.Encode(message), PassOn: true));
+                Send(relay, new MoveEnvelope(group, MoveMessageCodec.Encode(message), PassOn: true));
             }
         }
     }
@@ -64,11 +64,13 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
             throw new PeerFormatException($"a message about a move can't be read: {e.Message}", e);
         }
 
+        // Mark records that come from another node, because this node's throttle has not counted them yet.
         if (message is MoveMessage.Data data)
         {
             message = data with { IsFromOtherNode = true };
         }
 
+        // The sender may have asked this node to relay the message. If this node has become the leader itself, it takes the message.
         if (envelope.PassOn
             && cluster.Table.Shards.FirstOrDefault(route => route.Group == group) is { Leader.Leader: var leader }
             && leader != cluster.Self)
@@ -101,8 +103,15 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
             .Where(link => !link.IsRouter && link.Peer != leader && cluster.IsAlive(link.Peer) && link.Session is not null)
             .ToArray();
         var voters = living.Where(link => route.Voters.Contains(link.Peer)).ToArray();
-        var others = (voters.Length > 0 ? voters : living).OrderBy(static link => link.Peer).ToArray();
-        return others.Length == 0 ? null : others[(int)(NodeClock.Now.Microseconds / DetourUs % others.Length)].Session;
+        var candidates = (voters.Length > 0 ? voters : living).OrderBy(static link => link.Peer).ToArray();
+        if (candidates.Length == 0)
+        {
+            return null;
+        }
+
+        // The candidates take turns by the clock, so no state is needed.
+        var turn = NodeClock.Now.Microseconds / RelayTurnUs;
+        return candidates[(int)(turn % candidates.Length)].Session;
     }
 
     private void Deliver(GroupId group, MoveMessage message)

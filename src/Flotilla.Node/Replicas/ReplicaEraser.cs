@@ -13,7 +13,8 @@ namespace Flotilla.Node.Replicas;
 /// <list type="number">
 /// <item>A deletion is recorded durably before any data is removed. After a crash the next start finishes it, and does not mistake the
 /// remains for a replica.</item>
-/// <item>A removed replica stops before its <see cref="Tombstone"/> is stored, so it promises nothing that the tombstone lacks.</item>
+/// <item>A removed replica leaves a <see cref="Tombstone"/>: the Raft state that a later replica of the shard on this node must still
+/// honour. The replica stops before its tombstone is stored, so it promises nothing that the tombstone lacks.</item>
 /// <item>A shard can return to this node only once the old replica is durably erased from the log, the files and the records.</item>
 /// </list>
 /// </remarks>
@@ -25,7 +26,13 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
     public async Task RetireAsync(HostedReplica hosted, CancellationToken stop)
     {
         var (shard, group) = (hosted.Genesis.Shard, hosted.Genesis.Group);
-        if (host.Record.TryRetire(shard, group) && await host.EndAsync(hosted, static _ => true).Until(stop))
+        if (!host.Record.TryRetire(shard, group))
+        {
+            return;
+        }
+
+        var hasEnded = await host.EndAsync(hosted, condition: static _ => true).Until(stop);
+        if (hasEnded)
         {
             log.RetiredShardIsRemoved(shard, group.Value);
             await EraseAsync(group, hosted, stop);
@@ -33,18 +40,23 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
     }
 
     /// <summary>
-    /// Deletes a removed replica, if <paramref name="tombstoneOf"/> returns what must remain of it. That runs on its loop.
+    /// Deletes a removed replica, unless <paramref name="tombstoneOf"/> returns null. That function runs on the replica's loop.
     /// </summary>
     public async Task DeleteAsync(HostedReplica hosted, Func<Replica, Tombstone?> tombstoneOf, CancellationToken stop)
     {
         Tombstone? tombstone = null;
-        if (!await host.EndAsync(hosted, replica => (tombstone = tombstoneOf(replica)) is not null).Until(stop))
+        var hasEnded = await host.EndAsync(hosted, replica =>
+        {
+            tombstone = tombstoneOf(replica);
+            return tombstone is not null;
+        }).Until(stop);
+        if (!hasEnded)
         {
             return;
         }
 
         var deleted = new DeletedReplica(hosted.Genesis.Shard, hosted.Genesis.Group, tombstone!.Value, IsErased: false);
-        await RepeatAsync(() => Task.FromResult(host.Record.TryDelete(deleted)), stop);
+        await RetryUntilTrueAsync(() => Task.FromResult(host.Record.TryDelete(deleted)), stop);
         log.RemovedReplicaIsDeleted(deleted.Shard, hosted.Status.Bytes);
         await FinishAsync(deleted, hosted, stop);
     }
@@ -53,11 +65,11 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
     public async Task FinishAsync(DeletedReplica deleted, HostedReplica? hosted, CancellationToken stop)
     {
         await EraseAsync(deleted.Group, hosted, stop);
-        await RepeatAsync(() => Task.FromResult(host.Record.TryDelete(deleted with { IsErased = true })), stop);
+        await RetryUntilTrueAsync(() => Task.FromResult(host.Record.TryDelete(deleted with { IsErased = true })), stop);
         host.AllowReturn(deleted.Group);
     }
 
-    private static async Task RepeatAsync(Func<Task<bool>> step, CancellationToken stop)
+    private static async Task RetryUntilTrueAsync(Func<Task<bool>> step, CancellationToken stop)
     {
         while (!await step().Until(stop))
         {
@@ -70,7 +82,7 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
     {
         await wal.ForgetAsync(group).Until(stop);
         wal.Reclaimer.Shorten();
-        await RepeatAsync(() => records.TryRemoveAsync(group, hosted), stop);
-        await RepeatAsync(() => snapshots.TryRemoveAsync(group), stop);
+        await RetryUntilTrueAsync(() => records.TryRemoveAsync(group, hosted), stop);
+        await RetryUntilTrueAsync(() => snapshots.TryRemoveAsync(group), stop);
     }
 }

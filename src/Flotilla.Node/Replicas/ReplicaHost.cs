@@ -27,7 +27,7 @@ namespace Flotilla.Node.Replicas;
 /// returned.
 /// <para>At the start, the replicas are those that the cluster's initial layout (genesis) gives this node, and those with data on the disk.
 /// Later a replica is added when a leader says that this data directory is a member of its shard. <see cref="ReplicaEraser"/> deletes
-/// removed replicas, and those of retired shards.</para>
+/// removed replicas, and those of retired shards. A late shard is one that was created after genesis.</para>
 /// </summary>
 internal sealed class ReplicaHost
 {
@@ -46,7 +46,7 @@ internal sealed class ReplicaHost
     private readonly ILogger _log;
     private readonly ShardLoop[] _loops;
     private readonly HashSet<GroupId> _ended = [];
-    private readonly ConcurrentDictionary<GroupId, bool> _beginning = new();
+    private readonly ConcurrentDictionary<GroupId, bool> _groupsBeingCreated = new();
     private readonly Action<Exception> _fail;
     private Dictionary<GroupId, HostedReplica> _replicas = [];
     private (ShardId Shard, GroupId Group)[] _beganHere;
@@ -56,27 +56,22 @@ internal sealed class ReplicaHost
         ILogger log)
     {
         _options = options;
-        (_budget, _working) = (budget, new WorkingMemory(budget.WorkingBytes));
+        _budget = budget;
+        _working = new WorkingMemory(budget.WorkingBytes);
         _state = state;
         _cluster = cluster;
         _log = log;
-
-        // The shards that began here: those of genesis with this node as first voter, those created here later, and those created here
-        // and deleted since. A deleted one is recognized by its group id, which follows from this directory's id.
-        _beganHere =
-        [
-            .. state.Genesis.Shards
-                .Where(shard => !state.HasEntered && shard.Voters[0] == options.NodeId)
-                .Select(static shard => (shard.Shard, shard.Group)),
-            .. state.LateShards.Where(static shard => shard.CreatedHere).Select(static shard => (shard.Shard, shard.Group)),
-            .. state.Retired.Select(static shard => (shard.Shard, shard.Group))
-                .Concat(state.Deleted.Select(static replica => (replica.Shard, replica.Group)))
-                .Where(shard => shard.Group == Genesis.GroupOf(state.Genesis.ClusterId, shard.Shard, state.Incarnation)),
-        ];
+        _beganHere = FindShardsThatBeganHere(options.NodeId, state);
         Record = new HostingRecord(state, log);
         var limits = budget.Loop with { CheckpointBytes = budget.CheckpointBytes / loops.All.Count };
-        _loops = [.. loops.All.Select((loop, i) => new ShardLoop(
-            loop, limits, services, new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
+        _loops =
+        [
+            .. loops.All.Select((loop, number) =>
+            {
+                var quiet = new QuietShards(options.NodeId, options.Replica.Raft, (uint)number, services.Heard, services.Host.Beat);
+                return new ShardLoop(loop, limits, services, quiet);
+            }),
+        ];
         _fail = services.Host.Fail;
     }
 
@@ -103,21 +98,20 @@ internal sealed class ReplicaHost
 
     /// <summary>Before the loops start: creates the replicas that this node had or begins with.</summary>
     /// <returns>
-    /// The state of each shard on this node's disk, and its first voters. None for a shard that was added later: other nodes don't know
-    /// them, and all nodes must find the same preferred leader.
+    /// Descriptors for gossip, each with the shard's first voters: every shard as it began, and also the recovered state of each shard
+    /// that has a replica here. A late shard begins without first voters, because other nodes don't know them, and all nodes must find the
+    /// same preferred leader.
     /// </returns>
     public IReadOnlyList<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)> Recover()
     {
         var groupsInLog = _state.Wal.Groups.ToHashSet();
         var lateShards = _state.LateShards.Select(shard => GenesisOfLateShard(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
-        var first = _state.Genesis.Shards.Where(shard => !_state.Retired.Any(retired => retired.Group == shard.Group)).ToArray();
-        var hostedGroups = first
+        var genesisShards = _state.Genesis.Shards.Where(shard => !_state.Retired.Any(retired => retired.Group == shard.Group)).ToArray();
+        bool HasDataHere(GroupId group) =>
+            groupsInLog.Contains(group) || _state.Records.StateOf(group) is not null || _state.Snapshots.Latest(group) is not null;
+        var hostedGroups = genesisShards
             .Where(shard => Record.MayHost(shard.Group))
-            .Where(shard =>
-                VotersOf(shard).Contains(_options.NodeId)
-                || groupsInLog.Contains(shard.Group)
-                || _state.Records.StateOf(shard.Group) is not null
-                || _state.Snapshots.Latest(shard.Group) is not null)
+            .Where(shard => VotersOf(shard).Contains(_options.NodeId) || HasDataHere(shard.Group))
             .Concat(lateShards)
             .Select(static shard => shard.Group)
             .ToHashSet();
@@ -128,7 +122,7 @@ internal sealed class ReplicaHost
         var promises = _state.Rollback.ReadPromises();
         var clock = NodeClock.Read();
         var shards = new List<(ShardDescriptor Shard, IReadOnlyList<NodeId> First)>();
-        foreach (var shard in first.Concat(lateShards))
+        foreach (var shard in genesisShards.Concat(lateShards))
         {
             shards.Add((AppliedShard.DescribeFirst(shard, _cluster.Nodes), lateShards.Contains(shard) ? [] : shard.Voters));
             if (hostedGroups.Contains(shard.Group))
@@ -143,7 +137,8 @@ internal sealed class ReplicaHost
                     IsRolledBack = _state.Rollback.Reason is not null,
                     AcceptsRollback = _options.AcceptRollback,
                 };
-                var hosted = Make(shard, hostedGroups.Count, recovered, clock, snapshot?.Machine, registers.GetValueOrDefault(shard.Group));
+                var hosted = BuildReplica(
+                    shard, hostedGroups.Count, recovered, clock, snapshot?.Machine, registers.GetValueOrDefault(shard.Group));
                 _replicas.Add(shard.Group, hosted);
                 _cluster.Host(shard.Group, hosted);
                 hosted.Loop.Add(hosted);
@@ -154,12 +149,27 @@ internal sealed class ReplicaHost
         return shards;
     }
 
+    private static (ShardId Shard, GroupId Group)[] FindShardsThatBeganHere(NodeId self, NodeState state)
+    {
+        var fromGenesis = state.Genesis.Shards
+            .Where(shard => !state.HasEntered && shard.Voters[0] == self)
+            .Select(static shard => (shard.Shard, shard.Group));
+        var createdLater = state.LateShards.Where(static shard => shard.CreatedHere).Select(static shard => (shard.Shard, shard.Group));
+
+        // A shard that was created here and deleted since is recognized by its group id, which follows from this directory's id.
+        var createdAndDeleted = state.Retired.Select(static shard => (shard.Shard, shard.Group))
+            .Concat(state.Deleted.Select(static replica => (replica.Shard, replica.Group)))
+            .Where(shard => shard.Group == Genesis.GroupOf(state.Genesis.ClusterId, shard.Shard, state.Incarnation));
+        return [.. fromGenesis, .. createdLater, .. createdAndDeleted];
+    }
+
     /// <summary>Loads all states in parallel, because imports of snapshots are the longest part of a start.</summary>
     private Dictionary<GroupId, LoadedState?> Load(IEnumerable<GroupId> groups)
     {
-        var bytes = _budget.CheckpointBytes / Machine.Current.ProcessorCount;
+        var bytesPerThread = _budget.CheckpointBytes / Machine.Current.ProcessorCount;
         var logs = groups.ToDictionary(static group => group, _state.Wal.Recovered);
-        return Machine.Current.Map(logs, log => (log.Key, LoadedState.Recover(_state.Records, _state.Snapshots, log.Key, log.Value, bytes)))
+        return Machine.Current
+            .Map(logs, log => (log.Key, LoadedState.Recover(_state.Records, _state.Snapshots, log.Key, log.Value, bytesPerThread)))
             .ToDictionary();
     }
 
@@ -201,7 +211,7 @@ internal sealed class ReplicaHost
     }
 
     /// <summary>
-    /// Handles a message between voters of a register epoch. Any thread may call it. The message is dropped if there is no such
+    /// Handles a message between voters in mode quorum or async. Any thread may call it. The message is dropped if there is no such
     /// replica or too many wait; the sender repeats it.
     /// </summary>
     /// <exception cref="PeerFormatException">It can't be read.</exception>
@@ -235,19 +245,19 @@ internal sealed class ReplicaHost
     /// </summary>
     private void BeginToHost(Hello from, PeerEnvelope envelope)
     {
-        var receiver = envelope.Message switch
+        var addressedDirectory = envelope.Message switch
         {
             AppendEntries append => append.ReceiverIncarnation,
             InstallSnapshot install => install.ReceiverIncarnation,
             _ => default,
         };
         var group = envelope.Group;
-        if (receiver != _state.Incarnation || _cluster.Table.Shards.FirstOrDefault(r => r.Group == group) is not { } route)
+        if (addressedDirectory != _state.Incarnation || _cluster.Table.Shards.FirstOrDefault(r => r.Group == group) is not { } route)
         {
             return;
         }
 
-        if (!_beginning.TryAdd(group, true))
+        if (!_groupsBeingCreated.TryAdd(group, true))
         {
             return;
         }
@@ -256,7 +266,7 @@ internal sealed class ReplicaHost
         {
             try
             {
-                if (HostFor(from, route.Shard, group) is { } hosted)
+                if (GetOrCreateForLeader(from, route.Shard, group) is { } hosted)
                 {
                     Receive(from, envelope);
                     hosted.Loop.Wake();
@@ -268,18 +278,23 @@ internal sealed class ReplicaHost
             }
             finally
             {
-                _beginning.TryRemove(group, out _);
+                _groupsBeingCreated.TryRemove(group, out _);
             }
         });
     }
 
-    private HostedReplica? HostFor(Hello leader, ShardId number, GroupId group)
+    private HostedReplica? GetOrCreateForLeader(Hello leader, ShardId number, GroupId group)
     {
         lock (_gate)
         {
-            if (_replicas.TryGetValue(group, out var hosted) || !MayHost(group))
+            if (_replicas.TryGetValue(group, out var hosted))
             {
                 return hosted;
+            }
+
+            if (!MayHost(group))
+            {
+                return null;
             }
 
             // The disk has no data of this group. Otherwise the start would have created its replica.
@@ -295,7 +310,7 @@ internal sealed class ReplicaHost
                 shard = GenesisOfLateShard(number, group, createdHere: false);
             }
 
-            hosted = Host(shard);
+            hosted = AddEmptyReplica(shard);
             _log.BeginsToHost(shard.Shard, leader.Node);
             return hosted;
         }
@@ -319,14 +334,15 @@ internal sealed class ReplicaHost
                 return hosted;
             }
 
-            if (!MayHost(group) || Record.DeletedOf(group) is not null || !Record.TryAdd(new LateShard(number, group, CreatedHere: true)))
+            var mayCreate = MayHost(group) && Record.DeletedOf(group) is null;
+            if (!mayCreate || !Record.TryAdd(new LateShard(number, group, CreatedHere: true)))
             {
                 return null;
             }
 
             _log.ShardIsCreated(number, group.Value);
             Volatile.Write(ref _beganHere, [.. _beganHere, (number, group)]);
-            return Host(GenesisOfLateShard(number, group, createdHere: true));
+            return AddEmptyReplica(GenesisOfLateShard(number, group, createdHere: true));
         }
     }
 
@@ -372,9 +388,9 @@ internal sealed class ReplicaHost
 
     private bool MayHost(GroupId group) => !_ended.Contains(group) && Record.MayHost(group);
 
-    private HostedReplica Host(ShardGenesis shard)
+    private HostedReplica AddEmptyReplica(ShardGenesis shard)
     {
-        var hosted = Make(shard, _replicas.Count + 1, RaftRecovery.Empty, NodeClock.Read(), restored: null, registers: null);
+        var hosted = BuildReplica(shard, _replicas.Count + 1, RaftRecovery.Empty, NodeClock.Read(), restored: null, registers: null);
         _cluster.Host(shard.Group, hosted); // First, because gossip looks here for a replica that reports a change.
         Volatile.Write(ref _replicas, new Dictionary<GroupId, HostedReplica>(_replicas) { [shard.Group] = hosted });
         hosted.Loop.Add(hosted);
@@ -405,7 +421,7 @@ internal sealed class ReplicaHost
         };
     }
 
-    private HostedReplica Make(
+    private HostedReplica BuildReplica(
         ShardGenesis shard,
         int replicas,
         RaftRecovery recovered,
@@ -433,9 +449,13 @@ internal sealed class ReplicaHost
             });
 
     /// <summary>
-    /// The first voters of a shard, as far as a replica here may use them. If this directory joined the cluster later, it is not
-    /// the first voter of the same node name. If that was the shard's only first voter, the replica would elect itself. So it
-    /// begins without voters, and learns the members from the log. So does a replica that returns after it was deleted.
+    /// The voters with which a new replica here begins: usually the shard's first voters. In two cases it begins without voters, and
+    /// learns the members from the leader's log:
+    /// <list type="bullet">
+    /// <item>The replica returns after it was deleted here.</item>
+    /// <item>This data directory joined the cluster later, under the name of the shard's only first voter. The replica would take itself
+    /// for that voter, and elect itself.</item>
+    /// </list>
     /// </summary>
     private IReadOnlyList<NodeId> VotersOf(ShardGenesis shard)
     {

@@ -18,26 +18,28 @@ internal static class SkewedShards
         var skewed = new List<(string Skew, bool NeedsUpgrade, int Shard)>();
         foreach (var hosted in replicas)
         {
-            if (hosted.SkewMs is not 0 and var skewMs)
+            var skewMs = hosted.SkewMs;
+            if (skewMs != 0)
             {
                 var skew = $"{ClockComparison.Span(Math.Abs(skewMs))} {(skewMs > 0 ? "ahead of" : "behind")}";
-                skewed.Add((skew, hosted.Configuration.Configuration.Level < FormatLevel.AgreedTime, hosted.Genesis.Shard.Value));
+                var needsUpgrade = hosted.Configuration.Configuration.Level < FormatLevel.AgreedTime;
+                skewed.Add((skew, needsUpgrade, hosted.Genesis.Shard.Value));
 
                 // A skew shrinks by itself, but an idle replica would not measure it again. This empty input makes it do so.
                 hosted.Tell(static (_, _) => { });
             }
         }
 
-        foreach (var alike in skewed.GroupBy(static one => (one.Skew, one.NeedsUpgrade), static one => one.Shard))
+        foreach (var withSameSkew in skewed.GroupBy(static found => (found.Skew, found.NeedsUpgrade), static found => found.Shard))
         {
-            var shards = string.Join(", ", alike.Order().Select(static shard => shard.ToString(CultureInfo.InvariantCulture)));
-            var areSeveral = alike.Skip(1).Any();
-            var text = $"The time of {(areSeveral ? "shards" : "shard")} {shards} is {alike.Key.Skew} the clocks of the nodes, "
+            var shards = string.Join(", ", withSameSkew.Order().Select(static shard => shard.ToString(CultureInfo.InvariantCulture)));
+            var areSeveral = withSameSkew.Skip(1).Any();
+            var text = $"The time of {(areSeveral ? "shards" : "shard")} {shards} is {withSameSkew.Key.Skew} the clocks of the nodes, "
                 + "so absolute expiry times are wrong. ";
-            StatusProblem problem = alike.Key.NeedsUpgrade
+            StatusProblem problem = withSameSkew.Key.NeedsUpgrade
                 ? new(StatusProblem.Warning, text + "Finish the upgrade, which corrects it.", "flotilla upgrade finish")
                 : new(StatusProblem.Warning, text + "The leader corrects it as soon as the shard accepts writes.");
-            yield return problem with { Kind = StatusKinds.ShardTimeSkew, Shard = areSeveral ? null : alike.First() };
+            yield return problem with { Kind = StatusKinds.ShardTimeSkew, Shard = areSeveral ? null : withSameSkew.First() };
         }
     }
 }

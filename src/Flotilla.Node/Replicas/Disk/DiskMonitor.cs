@@ -37,7 +37,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     private Action? _prepareSpare;
     private Func<bool>? _logIsHalfWritten;
     private volatile IOException? _segmentFailure;
-    private Instant _triedAt;
+    private Instant _spareTriedAt;
     private volatile Trouble? _trouble;
     private volatile bool _isFull;
     private volatile bool _logCannotGrow;
@@ -69,7 +69,11 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
     /// <summary>The <see cref="RecordSpace"/> that a disk would have without the files of other programs.</summary>
     /// <param name="directoryBytes">The size of the data directory, with the records.</param>
-    public long RecordSpaceAlone(long directoryBytes) => _totalBytes - Math.Max(0, directoryBytes - RecordBytes) - reserve;
+    public long RecordSpaceAlone(long directoryBytes)
+    {
+        var bytesBesideRecords = Math.Max(0, directoryBytes - RecordBytes);
+        return _totalBytes - bytesBesideRecords - reserve;
+    }
 
     /// <summary>How many bytes may be written before the disk is low.</summary>
     public long UsableSpace => Math.Max(0, FreeBytes - LowBytes);
@@ -78,7 +82,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.CompactionBytes);
 
     /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>
-    public long Capacity => _logCannotGrow ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
+    public long Capacity => _logCannotGrow ? 0 : Math.Max(0, BoundedFreeBytes + RecordBytes - LowBytes);
 
     /// <summary>Called at each check, with whether the disk is low.</summary>
     public Action<bool> Tell { get; init; } = static _ => { };
@@ -124,10 +128,19 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>The disk counts as full below this many free bytes.</summary>
     private long FullBytes => reserve / 2;
 
-    // The disk is low below this many free bytes: the reserve, plus the next checkpoint, plus one compaction. A running compaction may
-    // use the space that is reserved for it, so its bytes are subtracted.
-    private long LowBytes =>
-        reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes) - _compactingBytes);
+    /// <summary>The disk is low below this many free bytes: the reserve, plus the next checkpoint, plus one compaction.</summary>
+    private long LowBytes
+    {
+        get
+        {
+            // A running compaction may use the space that is reserved for compactions, so its bytes are subtracted.
+            var largestCompactionBytes = Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes);
+            return reserve + _unwrittenBytes + Math.Max(0, largestCompactionBytes - _compactingBytes);
+        }
+    }
+
+    /// <summary><see cref="FreeBytes"/> is <c>long.MaxValue</c> before the first measurement. With this bound, no sum overflows.</summary>
+    private long BoundedFreeBytes => Math.Min(FreeBytes, long.MaxValue / 2);
 
     // Whether the log can grow has changed since the last check.
     private bool HasUncheckedChange => (_segmentFailure is not null) != _logCannotGrow;
@@ -186,32 +199,65 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
         Measure();
         var free = FreeBytes;
+        var whyLogCannotGrow = _segmentFailure is { } failure ? NoSpace.ReasonOf(failure) : null;
+        var logCannotGrow = whyLogCannotGrow is not null;
 
         // The limits for leaving a state are higher, so that the state does not flap.
+        var lowLimit = IsLow ? LowBytes + (reserve / 4) : LowBytes;
+        var fullLimit = _isFull ? FullBytes + (FullBytes / 4) : FullBytes;
+        var isLow = logCannotGrow || free < lowLimit;
+        var isFull = (logCannotGrow && _logIsHalfWritten?.Invoke() == true) || free < fullLimit;
+        LogChanges(free, whyLogCannotGrow, isLow, isFull);
+
+        // Set _trouble before _isFull, so that a thread that sees a full disk also finds the explanation.
+        _logCannotGrow = logCannotGrow;
+        _trouble = isLow ? Describe(whyLogCannotGrow, isFull) : null;
+        _isFull = isFull;
+        Tell(isLow);
+        NodeMetrics.SawDisk(free, LowBytes, isLow);
+
+        // Repeat the handover at each check. This node may have become leader since, or a handover may have failed.
+        if (IsLow)
+        {
+            _handOver?.Invoke();
+        }
+
+        if (_logCannotGrow && NodeClock.Now.MsSince(_spareTriedAt) >= PeriodMs)
+        {
+            _spareTriedAt = NodeClock.Now;
+            _prepareSpare?.Invoke();
+        }
+    }
+
+    /// <summary>Logs how the new state differs from the one of the last check, which the fields still hold.</summary>
+    private void LogChanges(long free, string? whyLogCannotGrow, bool isLow, bool isFull)
+    {
         var wasLow = IsLow;
         var wasFull = _isFull;
-        var refusal = _segmentFailure is { } failure ? NoSpace.ReasonOf(failure) : null;
-        var lowLimit = wasLow ? LowBytes + (reserve / 4) : LowBytes;
-        var fullLimit = wasFull ? FullBytes + (FullBytes / 4) : FullBytes;
-        var isLow = refusal is not null || free < lowLimit;
-        var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < fullLimit;
-        if (refusal is not null && !_logCannotGrow)
+        if (whyLogCannotGrow is not null)
         {
-            log.LogCannotGrow(free, refusal);
+            // This message also explains why the disk counts as low or full.
+            if (!_logCannotGrow)
+            {
+                log.LogCannotGrow(free, whyLogCannotGrow);
+            }
         }
-        else if (refusal is null && isLow && !wasLow)
+        else
         {
-            log.DiskLow(free, LowBytes);
-        }
+            if (isLow && !wasLow)
+            {
+                log.DiskLow(free, LowBytes);
+            }
 
-        if (refusal is null && isFull && !wasFull)
-        {
-            log.DiskFull(free, FullBytes);
-        }
+            if (isFull && !wasFull)
+            {
+                log.DiskFull(free, FullBytes);
+            }
 
-        if (refusal is null && _logCannotGrow)
-        {
-            log.LogGrowsAgain();
+            if (_logCannotGrow)
+            {
+                log.LogGrowsAgain();
+            }
         }
 
         if (!isFull && wasFull)
@@ -223,30 +269,12 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         {
             log.DiskRecovered(free);
         }
-
-        // Set the text before the flag, because readers of IsFull use both.
-        _logCannotGrow = refusal is not null;
-        _trouble = isLow ? Describe(refusal, isFull) : null;
-        _isFull = isFull;
-        Tell(isLow);
-        NodeMetrics.SawDisk(free, LowBytes, isLow);
-
-        // Repeat it at each check. This node may have become leader since, or a handover may have failed.
-        if (IsLow)
-        {
-            _handOver?.Invoke();
-        }
-
-        if (_logCannotGrow && NodeClock.Now.MsSince(_triedAt) >= PeriodMs)
-        {
-            _triedAt = NodeClock.Now;
-            _prepareSpare?.Invoke();
-        }
     }
 
     private void Measure()
     {
-        var compacting = MeasureCompacting();
+        // A compaction may begin or end during the other measurements, so its bytes are read both before and after them.
+        var compactingBefore = MeasureCompacting();
         Obstacles.Try("reading the free disk space", () =>
         {
             FreeBytes = freeBytes();
@@ -254,11 +282,12 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         });
         RecordBytes = MeasureRecords();
         _unwrittenBytes = MeasureUnwritten();
-        _compactingBytes = Math.Max(compacting, MeasureCompacting());
+        _compactingBytes = Math.Max(compactingBefore, MeasureCompacting());
 
-        // How much a running compaction has written is unknown, so keep the last figure as long as it may still be correct.
-        var withoutCompaction = Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - reserve;
-        RecordSpace = Math.Clamp(RecordSpace, withoutCompaction, withoutCompaction + _compactingBytes);
+        // A running compaction temporarily takes between 0 and _compactingBytes of the free space, and how much is unknown. So the true
+        // RecordSpace lies in a range, and the last value is kept as long as it is within that range.
+        var leastRecordSpace = BoundedFreeBytes + RecordBytes - reserve;
+        RecordSpace = Math.Clamp(RecordSpace, leastRecordSpace, leastRecordSpace + _compactingBytes);
     }
 
     private bool IsGone()
@@ -273,26 +302,26 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         return _isGone;
     }
 
-    private Trouble Describe(string? refusal, bool isFull)
+    private Trouble Describe(string? whyLogCannotGrow, bool isFull)
     {
-        var also = isFull ? ", and does not follow the writes of other nodes either" : "";
-        if (refusal is not null)
+        var ifFull = isFull ? ", and does not follow the writes of other nodes either" : "";
+        if (whyLogCannotGrow is not null)
         {
             return new Trouble(
                 StatusKinds.DiskUnwritable,
-                $"the log of node {node} can't grow since {refusal}: it takes no writes until it can{also}",
+                $"the log of node {node} can't grow since {whyLogCannotGrow}: it takes no writes until it can{ifFull}",
                 "Writes resume automatically");
         }
 
         // Release 1.9.0 looks for "the disk of node NAME is nearly full" at the start: keep it (PinnedPhraseTests).
         return new Trouble(
             StatusKinds.DiskNearlyFull,
-            $"the disk of node {node} is nearly full: it takes no records before there are {ShowMiB(LowBytes + (reserve / 4))} MiB "
-                + $"free again{also}",
+            $"the disk of node {node} is nearly full: it takes no records before there are {MiBRoundedUp(LowBytes + (reserve / 4))} MiB "
+                + $"free again{ifFull}",
             $"Free up space on the disk of its data directory{(isFull ? "" : ", or delete records")}; writes resume automatically");
     }
 
-    private static long ShowMiB(long bytes) => (bytes + (1 << 20) - 1) >> 20;
+    private static long MiBRoundedUp(long bytes) => (bytes + (1 << 20) - 1) >> 20;
 
     /// <summary>Why the node accepts no new writes, and what an operator can do.</summary>
     private sealed record Trouble(string Kind, string Cause, string Remedy)

@@ -17,7 +17,7 @@ internal enum Relief
 
 /// <summary>
 /// Keeps the node's write-ahead log from growing for ever. All Raft groups share this log, and its oldest segment file can be reused only
-/// when no group has needed data there (a pin). This class decides when a group should free that segment, and which group is next. All
+/// when no group still needs data there (a pin). This class decides when a group should free that segment, and which group is next. All
 /// writes use the same disk, so this work is spread:
 /// <list type="number">
 /// <item>The log may be <see cref="TargetBytes"/> long. From half of that on, the groups in the oldest segment get their turns one
@@ -31,8 +31,8 @@ internal enum Relief
 /// appended again, however many.</item>
 /// <item>On a small disk the log is shorter: at most half as long as the free space, but at least as long as the segments that
 /// every log may have.</item>
-/// <item>All snapshots are written once or twice while the log is written once. So the log may always be half as long as all
-/// snapshots together. They then cost the disk at most four times what the log does.</item>
+/// <item>With large snapshots the log is longer: half as long as all snapshots together. Every snapshot is written once or twice in the
+/// time in which the log is written once. So snapshots then write at most four times as many bytes as the log.</item>
 /// </list>
 /// </summary>
 /// <param name="segmentBytes">Bytes of a segment.</param>
@@ -52,7 +52,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
     private readonly Dictionary<GroupId, Turn> _turns = [];
     private long _nextCheckAtBytes;
     private ulong _oldestSegment;
-    private GroupId? _releasing;
+    private GroupId? _releasingGroup; // The group that was asked for a snapshot and has not finished; null if there is none.
 
     /// <summary>How long the log may be.</summary>
     public long TargetBytes(int groups)
@@ -77,20 +77,22 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
     public (SegmentPin Pin, Relief How)? Next(IReadOnlyList<SegmentPin> pins, long space, long written, bool isWriting, Instant now)
     {
         _nextCheckAtBytes = written + MinSpacingBytes;
+
+        // The turns belong to one segment, so they start over once another segment is the oldest.
         if (pins.Count > 0 && pins[0].Segment != _oldestSegment)
         {
             _oldestSegment = pins[0].Segment;
             _turns.Clear();
-            _releasing = null;
+            _releasingGroup = null;
         }
 
         // The releasing group is done when it has left the segment. It also loses its turn if it has timed out and writes nothing.
-        if (_releasing is { } group)
+        if (_releasingGroup is { } group)
         {
             var hasLeftSegment = pins.All(pin => pin.Group != group);
-            if (hasLeftSegment || (!isWriting && !IsWithinTimeout(_turns[group], now)))
+            if (hasLeftSegment || (!isWriting && !WasAskedRecently(_turns[group], now)))
             {
-                _releasing = null;
+                _releasingGroup = null;
             }
         }
 
@@ -99,17 +101,19 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
             var turn = _turns.GetValueOrDefault(pin.Group);
 
             // Rules 3 and 4. Writes of the modes quorum and async (Registers) are never copied, and always need a checkpoint.
-            var isSmallAndIdle = pin.Bytes <= bytesPerGroup / 16 && !turn.HasMissed;
-            var how = pin.Registers == 0 && (isSmallAndIdle || turn.Refusals > 1) ? Relief.Rewrite : Relief.Release;
-            if (IsWithinTimeout(turn, now) || (how == Relief.Release && _releasing is not null))
+            var isSmallAndIdle = pin.Bytes <= bytesPerGroup / 16 && !turn.HasCopyFailed;
+            var hasRefusedTwice = turn.Refusals > 1;
+            var how = pin.Registers == 0 && (isSmallAndIdle || hasRefusedTwice) ? Relief.Rewrite : Relief.Release;
+            var mustWaitForOtherSnapshot = how == Relief.Release && _releasingGroup is not null;
+            if (WasAskedRecently(turn, now) || mustWaitForOtherSnapshot)
             {
                 continue;
             }
 
-            _turns[pin.Group] = turn with { At = now };
+            _turns[pin.Group] = turn with { AskedAt = now };
             if (how == Relief.Release)
             {
-                _releasing = pin.Group;
+                _releasingGroup = pin.Group;
             }
 
             // Spread the turns of the remaining groups over the space that the log may still grow (rule 1).
@@ -128,26 +132,29 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
             _turns[group] = turn with { Refusals = turn.Refusals + 1 };
         }
 
-        if (_releasing == group)
+        if (_releasingGroup == group)
         {
-            _releasing = null;
+            _releasingGroup = null;
         }
     }
 
-    /// <summary>The group's entries could not be appended again. After the first time it does not wait for its next turn.</summary>
+    /// <summary>
+    /// Reports that copying a group's entries has failed. After its first failure, the group is asked for a snapshot without waiting for
+    /// the timeout (rule 3).
+    /// </summary>
     public void Missed(GroupId group)
     {
-        if (_turns.TryGetValue(group, out var turn) && turn is { HasMissed: false, Refusals: 0 })
+        if (_turns.TryGetValue(group, out var turn) && turn is { HasCopyFailed: false, Refusals: 0 })
         {
-            _turns[group] = new Turn(At: null, Refusals: 0, HasMissed: true);
+            _turns[group] = new Turn(AskedAt: null, Refusals: 0, HasCopyFailed: true);
         }
     }
 
-    private static bool IsWithinTimeout(in Turn turn, Instant now) => turn.At is { } at && now.MsSince(at) < TimeoutMs;
+    private static bool WasAskedRecently(in Turn turn, Instant now) => turn.AskedAt is { } at && now.MsSince(at) < TimeoutMs;
 
     /// <summary>
     /// A group's attempts to free the oldest segment: when it was last asked, how often it could not take a snapshot, and whether copying
     /// its entries has failed.
     /// </summary>
-    private readonly record struct Turn(Instant? At, int Refusals, bool HasMissed);
+    private readonly record struct Turn(Instant? AskedAt, int Refusals, bool HasCopyFailed);
 }

@@ -46,9 +46,13 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     }
 
     /// <summary>Asks the next group to free the oldest segment, if that is due. Called after a batch, on the writing thread.</summary>
+    /// <param name="relief">The callbacks that pass the request to the group's replica.</param>
+    /// <param name="shortens">The batch includes a request of <see cref="Shorten"/>, because the disk needs space.</param>
     public void Relieve(WalRelief relief, bool shortens)
     {
-        var (length, written, groups) = (wal.LengthBytes, wal.WrittenBytes, wal.GroupCount);
+        var length = wal.LengthBytes;
+        var written = wal.WrittenBytes;
+        var groups = wal.GroupCount;
         var isUrgent = shortens && length > upkeep.TargetBytes(groups);
         if (written < _nextCheckAtBytes && !isUrgent)
         {
@@ -61,20 +65,29 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
 
         // Segments are freed from half of the target length on, so a new log grows at least that far.
         GrowthBytes = Math.Max(0, (upkeep.TargetBytes(groups) / 2) - _longestBytes);
-        if (_isReadingForCopy || !(isUrgent || upkeep.IsDue(length, written, groups)))
+        if (_isReadingForCopy)
         {
             return;
         }
 
-        if (upkeep.Next(wal.OldestPins(), upkeep.TargetBytes(groups) - length, written, relief.IsWriting(), NodeClock.Now) is not { } next)
+        if (!isUrgent && !upkeep.IsDue(length, written, groups))
         {
             return;
         }
 
-        var pin = next.Pin;
+        var pins = wal.OldestPins();
+        var bytesUntilTarget = upkeep.TargetBytes(groups) - length;
+        if (upkeep.Next(pins, bytesUntilTarget, written, relief.IsWriting(), NodeClock.Now) is { } next)
+        {
+            FreeOldestSegment(next.Pin, next.How, relief, isUrgent);
+        }
+    }
 
+    /// <summary>Makes one group stop needing the oldest segment. Its pin says which of the group's data is there.</summary>
+    private void FreeOldestSegment(SegmentPin pin, Relief how, WalRelief relief, bool isUrgent)
+    {
         // Copying first makes the log longer, so it is not done when space is urgently needed.
-        if (next.How == Relief.Rewrite && !isUrgent)
+        if (how == Relief.Rewrite && !isUrgent)
         {
             if (wal.Keep(pin.Group) is { } kept)
             {
@@ -93,12 +106,14 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
 
         if (pin.Through > LogIndex.Zero)
         {
-            relief.LetGo(pin.Group, pin.Through, LogIndex.Max(pin.Through, wal.LastInOlderHalf(pin.Group)));
+            // The group must free its entries in the oldest segment. If it can, it should free those in the older half of the log too.
+            var wantedThrough = LogIndex.Max(pin.Through, wal.LastInOlderHalf(pin.Group));
+            relief.LetGo(pin.Group, pin.Through, wantedThrough);
         }
     }
 
-    /// <summary>Handles the parts of a batch that concern freeing segments. Called on the writing thread.</summary>
-    public void KeepUp(WalJob job)
+    /// <summary>Appends the old entries that a batch copies, and records its refusals. Called on the writing thread.</summary>
+    public void HandleCopiesAndRefusals(WalJob job)
     {
         foreach (var kept in job.Rewrites)
         {
@@ -118,7 +133,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     {
         try
         {
-            _ = wal.Read(kept); // If this read fails, so does the rewrite.
+            _ = wal.Read(kept); // The entries are read into kept. If that fails, Wal.Rewrite later returns false.
             var job = WalJob.Rent();
             job.Rewrites.Add(kept);
             submit(job);

@@ -27,10 +27,10 @@ namespace Flotilla.Node.Replicas.Disk;
 /// </summary>
 internal sealed class SnapshotWorker : IAsyncDisposable
 {
-    /// <summary>Sending a file takes far less work than writing or importing its records.</summary>
+    /// <summary>The throttle counts this many sent bytes as one, since sending is far cheaper than writing or importing records.</summary>
     private const int SentBytesPerCost = 4;
 
-    /// <summary>A little longer than the pause before a failed snapshot is repeated.</summary>
+    /// <summary>How long a failure is shown as a warning: a little longer than the pause before a failed snapshot is repeated.</summary>
     private const double WarningMs = 11_000;
 
     private static readonly TimeSpan PauseAfterFailure = TimeSpan.FromMilliseconds(500);
@@ -43,7 +43,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private readonly WorkLane _images;
     private readonly WorkLane _transfers;
     private readonly WorkLane _imports;
-    private readonly SnapshotTransfers _underWay; // Only for the thread of transfers.
+    private readonly SnapshotTransfers _transferFiles; // Only for the thread of transfers.
     private readonly HashSet<ulong> _installed = []; // The ids of snapshots; only for the thread of imports.
     private readonly CompactionWait _compactions = new();
     private volatile Tuple<string, Instant>? _failure;
@@ -62,7 +62,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         ILogger log)
     {
         _store = store;
-        _underWay = new SnapshotTransfers(store);
+        _transferFiles = new SnapshotTransfers(store);
         _checkpoints = checkpoints;
         _checkpointEnded = checkpointEnded;
         _fatal = fatal;
@@ -98,12 +98,13 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         await _images.WaitAsync(opening);
         using var view = await opening;
         var start = Machine.Current.GetTimestamp();
-        SnapshotMeta? taken = null;
+        SnapshotMeta? taken = null; // If it stays null, the replica learns that the snapshot has failed.
         try
         {
             var info = await WriteImageAsync(hosted, image);
             hosted.Progress.SnapshotWrite.End();
-            (taken, _failure) = (info.Meta, null);
+            taken = info.Meta;
+            _failure = null;
             var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.SnapshotSeconds.Record(took.TotalSeconds);
             _log.SnapshotTaken(hosted.Genesis.Shard, info.Index.Value, info.Bytes, took);
@@ -114,7 +115,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         }
         catch (IOException e)
         {
-            // A disk may be too small for a second copy of a shard, and still serve it.
+            // A lack of space is no stall: a disk may be too small for a second copy of a shard, and still serve that shard.
             if (!NoSpace.IsLackOfSpace(e))
             {
                 hosted.Progress.SnapshotWrite.Fail(e);
@@ -132,7 +133,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
 
     /// <summary>
     /// Writes a checkpoint of registers to a durable file. Its contents are already durable in the log, up to the register record
-    /// <paramref name="through"/>.
+    /// <paramref name="through"/>. If that is 0, the log has no such records, and no file is written.
     /// </summary>
     public void Write(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through) => _images.Add(async () =>
     {
@@ -164,7 +165,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         var data = Array.Empty<byte>();
         try
         {
-            var source = _underWay.SourceFor(read.To, hosted.Genesis.Group, read.Snapshot);
+            var source = _transferFiles.SourceFor(read.To, hosted.Genesis.Group, read.Snapshot);
             data = new byte[(int)Math.Min(read.MaxBytes, read.Snapshot.Bytes - read.Offset)];
             if (source.Read(read.Offset, data) != data.Length)
             {
@@ -177,7 +178,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             _log.SnapshotUnreadable(hosted.Genesis.Shard, read.To, e.Message);
             hosted.Progress.SnapshotRead.Fail(e);
-            data = [];
+            data = []; // An empty chunk tells Raft that the read has failed.
         }
 
         var crc = Crc32C.Compute(0, data);
@@ -194,8 +195,9 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         try
         {
             // The file needs disk space, and so does its import.
-            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => Records.RequireSpace(2 * bytes));
-            _ = receiver.Write(store.Offset, store.Data.Span, store.Crc); // NextOffset contains the result.
+            var receiver = _transferFiles.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => Records.RequireSpace(2 * bytes));
+            // If the receiver rejects the chunk, NextOffset stays as it was, and so tells the sender where to continue.
+            _ = receiver.Write(store.Offset, store.Data.Span, store.Crc);
             var next = receiver.NextOffset;
             hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(id, next));
             if (receiver.IsWhole)
@@ -205,16 +207,16 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         }
         catch (IOException e)
         {
-            NotStored(hosted, e);
-            _underWay.Forget(hosted.Genesis.Group)?.Dispose();
+            ReportNotStored(hosted, e);
+            _transferFiles.Forget(hosted.Genesis.Group)?.Dispose();
             await _transfers.PauseAsync(PauseAfterFailure);
-            hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(id, 0));
+            hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(id, 0)); // The sender must start over.
         }
     });
 
     /// <summary>Deletes a snapshot that is no longer needed, or an incomplete one.</summary>
     public void Drop(HostedReplica hosted, SnapshotMeta snapshot) =>
-        _transfers.Add(() => _underWay.Drop(hosted.Genesis.Group, snapshot));
+        _transfers.Add(() => _transferFiles.Drop(hosted.Genesis.Group, snapshot));
 
     /// <summary>Deletes all files of a group that this node no longer hosts, after the work under way. False if one may be left.</summary>
     public Task<bool> TryRemoveAsync(GroupId group)
@@ -226,7 +228,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             try
             {
-                _underWay.Remove(group);
+                _transferFiles.Remove(group);
                 _checkpoints.Remove(group);
                 removed.SetResult(true);
             }
@@ -244,7 +246,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         await _images.DisposeAsync();
         await _transfers.DisposeAsync();
         await _imports.DisposeAsync();
-        _underWay.GiveUp();
+        _transferFiles.GiveUp();
     }
 
     private async Task<SnapshotInfo> WriteImageAsync(HostedReplica hosted, StateImage image)
@@ -294,7 +296,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private void Import(HostedReplica hosted, SnapshotReceiver receiver)
     {
         var info = receiver.Complete();
-        _underWay.Forget(hosted.Genesis.Group)?.Dispose();
+        _transferFiles.Forget(hosted.Genesis.Group)?.Dispose();
         _imports.Add(async () =>
         {
             try
@@ -304,11 +306,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             }
             catch (IOException e) when (NoSpace.IsCauseOf(e) || _store.Find(info.Group, info.Id) is null)
             {
-                // The file must go, or the next start would have to import it.
-                NotStored(hosted, e);
+                // The disk is full, or the file was deleted meanwhile. Drop the file, or the next start would have to import it.
+                ReportNotStored(hosted, e);
                 _store.Drop(info, isUnused: !_installed.Contains(info.Id));
                 Records.Writer.Tidy();
-                hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(info.Id, 0));
+                hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(info.Id, 0)); // The sender must start over.
             }
             catch (IOException e)
             {
@@ -336,7 +338,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         return import.Finish();
     }
 
-    private void NotStored(HostedReplica hosted, IOException cause)
+    private void ReportNotStored(HostedReplica hosted, IOException cause)
     {
         hosted.Progress.SnapshotImport.Fail(cause);
         _log.SnapshotNotStored(hosted.Genesis.Shard, cause.Message);
@@ -353,11 +355,17 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         var unused = loaded.Store;
         hosted.Tell((replica, clock) =>
         {
-            var before = replica.Cache!;
+            var oldStore = replica.Cache!;
             replica.Saves.InstallFile(loaded.Meta, loaded.Machine, loaded.Configuration, clock);
-            unused = replica.Cache == before ? unused : before;
+            var wasInstalled = replica.Cache != oldStore;
+            if (wasInstalled)
+            {
+                unused = oldStore;
+            }
         });
-        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused))); // This runs even if the replica is gone.
+
+        // The loop runs this after the input above, and even if that input was dropped because the replica is gone.
+        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused)));
     }
 
     private void Failed(Exception e) => _fatal(e as NodeFailedException ?? new NodeFailedException(

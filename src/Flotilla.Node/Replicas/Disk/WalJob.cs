@@ -47,7 +47,7 @@ internal sealed class WalJob
     /// <summary>The loop that has time to write this batch; null if the log's own thread should.</summary>
     public EventLoop? Loop { get; set; }
 
-    /// <summary>The log should become shorter, although nobody may write to it soon.</summary>
+    /// <summary>Asks the writer to free old segments now, instead of waiting until further writes make that due.</summary>
     public bool Shortens { get; set; }
 
     /// <summary>The batch needs a sync now. Otherwise the next sync is enough.</summary>
@@ -94,7 +94,9 @@ internal sealed class WalJob
         Releases.Clear();
         Forgets.Clear();
         Sends.Clear();
-        (MustSync, Shortens, Loop) = (false, false, null);
+        MustSync = false;
+        Shortens = false;
+        Loop = null;
         Pool.Return(this);
     }
 }

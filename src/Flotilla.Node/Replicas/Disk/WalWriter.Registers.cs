@@ -32,14 +32,15 @@ internal sealed partial class WalWriter
         {
             hosted.OnDisk.Registers.Number = _wal.AppendRegisters(hosted.Genesis.Group, _records.Encode(persist.Records));
             hosted.OnDisk.Registers.Appended = persist.Number;
-            SetDue(hosted);
+            MarkReportDue(hosted);
         }
 
         foreach (var (hosted, checkpoint) in job.Checkpoints)
         {
-            // If this process has written no record, the checkpoint contains what the start has recovered.
-            var through = hosted.OnDisk.Registers.Number;
-            _checkpoints.Add((hosted, checkpoint, through > 0 ? through : _wal.RegisterNumbers(hosted.Genesis.Group).Last));
+            // If this process has written no record (number 0), the checkpoint contains what the start has recovered from the log.
+            var lastWritten = hosted.OnDisk.Registers.Number;
+            var through = lastWritten > 0 ? lastWritten : _wal.RegisterNumbers(hosted.Genesis.Group).Last;
+            _checkpoints.Add((hosted, checkpoint, through));
         }
 
         foreach (var (hosted, through) in job.CheckpointsEnded)
@@ -63,7 +64,8 @@ internal sealed partial class WalWriter
         _checkpoints.Clear();
     }
 
-    private void Report(HostedReplica hosted)
+    /// <summary>Adds to <see cref="_reports"/> which of a replica's writes have become durable: Raft's, and those of registers.</summary>
+    private void AddReports(HostedReplica hosted)
     {
         if (hosted.OnDisk.Appended != hosted.OnDisk.Reported)
         {
@@ -79,11 +81,14 @@ internal sealed partial class WalWriter
 
         registers.Reported = registers.Appended;
         _reports.Add(LoopInput.ForRegistersPersisted(hosted, registers.Appended));
+        RequestCheckpointIfDue(hosted, registers);
+    }
 
-        // One checkpoint is written at a time. A shard that never gets its turn is asked once it holds the log's oldest segment.
-        if (!registers.CheckpointRequested
-            && !_relief.IsWriting()
-            && _wal.RegisterBytes(hosted.Genesis.Group) > Math.Max(MaxRegisterBytes, 2 * registers.OverlayBytes))
+    // One checkpoint is written at a time. A shard that never gets its turn here is asked once it holds the log's oldest segment.
+    private void RequestCheckpointIfDue(HostedReplica hosted, RegistersOnDisk registers)
+    {
+        var mayRequest = !registers.CheckpointRequested && !_relief.IsWriting();
+        if (mayRequest && _wal.RegisterBytes(hosted.Genesis.Group) > Math.Max(MaxRegisterBytes, 2 * registers.OverlayBytes))
         {
             registers.CheckpointRequested = true;
             _relief.RequestCheckpoint(hosted.Genesis.Group);

@@ -28,9 +28,9 @@ internal sealed partial class WalWriter
     private readonly Func<bool> _mayPrepare;
     private readonly Executor _thread = Machine.Current.StartThread("wal-writer");
     private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly Action _write;
+    private readonly Action _writeWaiting;
     private readonly SyncLatency _syncLatency = new();
-    private readonly List<HostedReplica> _due = [];
+    private readonly List<HostedReplica> _awaitingReport = [];
     private readonly List<LoopInput> _reports = [];
     private readonly RegisterRecordWriter _records = new();
     private readonly List<(HostedReplica Hosted, RegisterCheckpoint Checkpoint, ulong Through)> _checkpoints = [];
@@ -38,7 +38,7 @@ internal sealed partial class WalWriter
     private WalRelief _relief = WalRelief.None;
     private Action<List<OutboundMessage>>? _send;
     private List<WalJob> _waiting = [];
-    private List<WalJob> _taken = [];
+    private List<WalJob> _taken = []; // The batches that are being written.
     private Writer _writer;
     private bool _mustSync;
     private bool _shortens;
@@ -47,9 +47,9 @@ internal sealed partial class WalWriter
     private volatile bool _stopping;
     private volatile bool _failed;
     private int _preparing;
-    private long _began;
-    private long _countedBytes;
-    private long _writesSinceUs;
+    private long _writeBeganAt;
+    private long _bytesInMetric;
+    private long _busySinceUs; // When a writer was chosen for the present batches; 0 while there are none.
 
     /// <summary>Creates a writer for an open log.</summary>
     /// <param name="wal">The log. Only the writer may use it until <see cref="StopAsync"/> has ended.</param>
@@ -66,7 +66,7 @@ internal sealed partial class WalWriter
         _wal = wal;
         _mayPrepare = mayPrepare;
         _fatal = fatal;
-        _write = WriteWaiting;
+        _writeWaiting = WriteWaiting;
     }
 
     private enum Writer
@@ -96,7 +96,7 @@ internal sealed partial class WalWriter
             lock (_gate)
             {
                 var now = NodeClock.Now;
-                if (_writesSinceUs > 0 && now.MsSince(new(_writesSinceUs)) > StallsAfterMs)
+                if (_busySinceUs > 0 && now.MsSince(new(_busySinceUs)) > StallsAfterMs)
                 {
                     return _noSpace is { } failure ? Stall.Fails("writing the log", failure) : Stall.Hangs("writing the log");
                 }
@@ -141,7 +141,11 @@ internal sealed partial class WalWriter
     }
 
     /// <summary>Whether the present batch has waited long, for its thread or the disk. Any thread.</summary>
-    public bool Hangs(Instant now) => Volatile.Read(ref _writesSinceUs) is > 0 and var since && now.MsSince(new(since)) > HangsAfterMs;
+    public bool Hangs(Instant now)
+    {
+        var busySinceUs = Volatile.Read(ref _busySinceUs);
+        return busySinceUs > 0 && now.MsSince(new Instant(busySinceUs)) > HangsAfterMs;
+    }
 
     /// <summary>Reads old entries on the thread pool. The replica's loop gets them as an input.</summary>
     public void Fetch(HostedReplica hosted, Effect.Fetch fetch) => Machine.Current.Pool.Post(() => ReadBack(hosted, fetch));
@@ -172,23 +176,39 @@ internal sealed partial class WalWriter
     private void ChooseWriter()
     {
         var isIdle = _waiting.Count == 0 || _failed;
-        Volatile.Write(ref _writesSinceUs, isIdle ? 0 : NodeClock.Now.Microseconds);
-        // With work to do, the first batch's loop writes if syncs are quick, all batches allow it, and TryAfterPass can schedule it.
-        _writer = isIdle ? (_stopping ? Writer.Ended : Writer.Nobody)
-            : _syncLatency.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null) && _waiting[0].Loop!.TryAfterPass(_write)
-                ? Writer.Loop
-            : Writer.OwnThread;
-        if (_writer is Writer.OwnThread or Writer.Ended)
+        Volatile.Write(ref _busySinceUs, isIdle ? 0 : NodeClock.Now.Microseconds);
+        if (isIdle && _stopping)
         {
-            _thread.Post(_writer == Writer.Ended ? End : _write);
+            _writer = Writer.Ended;
+            _thread.Post(End);
         }
+        else if (isIdle)
+        {
+            _writer = Writer.Nobody;
+        }
+        else if (TryScheduleOnLoop())
+        {
+            _writer = Writer.Loop;
+        }
+        else
+        {
+            _writer = Writer.OwnThread;
+            _thread.Post(_writeWaiting);
+        }
+    }
+
+    /// <summary>Lets the loop of the first batch write after its present pass, if syncs are quick and all batches allow that.</summary>
+    private bool TryScheduleOnLoop()
+    {
+        var mayWriteOnLoop = _syncLatency.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null);
+        return mayWriteOnLoop && _waiting[0].Loop!.TryAfterPass(_writeWaiting);
     }
 
     private void End()
     {
-        if (_due.Count > 0)
+        if (_awaitingReport.Count > 0)
         {
-            Guarded(static writer => writer._wal.Sync());
+            WriteOrFailNode(static writer => writer._wal.Sync());
         }
 
         _thread.Dispose();
@@ -202,8 +222,8 @@ internal sealed partial class WalWriter
             (_waiting, _taken) = (_taken, _waiting);
         }
 
-        _began = Machine.Current.GetTimestamp();
-        Guarded(static writer => writer.Append());
+        _writeBeganAt = Machine.Current.GetTimestamp();
+        WriteOrFailNode(static writer => writer.Append());
         Finish();
     }
 
@@ -213,7 +233,7 @@ internal sealed partial class WalWriter
     private void Finish()
     {
         _awaitsSpace = false;
-        Guarded(static writer => writer.Commit());
+        WriteOrFailNode(static writer => writer.Commit());
         if (_awaitsSpace)
         {
             _ = FinishLaterAsync();
@@ -235,7 +255,7 @@ internal sealed partial class WalWriter
         Finish();
     }
 
-    private void Guarded(Action<WalWriter> write)
+    private void WriteOrFailNode(Action<WalWriter> write)
     {
         try
         {
@@ -257,18 +277,19 @@ internal sealed partial class WalWriter
 
     private void Append()
     {
-        (_mustSync, _shortens) = (false, false);
+        _mustSync = false;
+        _shortens = false;
         foreach (var job in _taken)
         {
             foreach (var (hosted, persist) in job.Persists)
             {
                 _wal.Append(hosted.Genesis.Group, persist);
                 hosted.OnDisk.Appended = persist.Sequence;
-                SetDue(hosted);
+                MarkReportDue(hosted);
             }
 
             AppendRegisters(job);
-            Reclaimer.KeepUp(job);
+            Reclaimer.HandleCopiesAndRefusals(job);
 
             foreach (var (hosted, through) in job.Releases)
             {
@@ -280,11 +301,13 @@ internal sealed partial class WalWriter
                 _wal.Forget(group);
             }
 
+            // A deleted group needs a sync, and so may the reuse of old segments.
             _mustSync |= job.MustSync || job.Forgets.Count > 0 || (job.Shortens && _wal.PrepareRecycling());
             _shortens |= job.Shortens;
         }
     }
 
+    /// <summary>Syncs the log if a batch needs that, and then does everything that has waited for the batches to be durable.</summary>
     private void Commit()
     {
         if (_mustSync)
@@ -305,11 +328,11 @@ internal sealed partial class WalWriter
 
             var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.Synced(took);
-            NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _countedBytes);
-            _countedBytes = _wal.WrittenBytes;
+            NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _bytesInMetric);
+            _bytesInMetric = _wal.WrittenBytes;
             PrepareSpare();
-            _syncLatency.Note(Machine.Current.GetElapsedTime(_began));
-            SyncTimes.Add(NodeClock.Now.MsSince(new Instant(_writesSinceUs)));
+            _syncLatency.Note(Machine.Current.GetElapsedTime(_writeBeganAt));
+            SyncTimes.Add(NodeClock.Now.MsSince(new Instant(_busySinceUs)));
         }
 
         if (_failed)
@@ -333,7 +356,7 @@ internal sealed partial class WalWriter
 
         if (_mustSync)
         {
-            Report();
+            ReportToLoops();
         }
 
         if (_mustSync || _shortens)
@@ -342,30 +365,30 @@ internal sealed partial class WalWriter
         }
     }
 
-    private void SetDue(HostedReplica hosted)
+    private void MarkReportDue(HostedReplica hosted)
     {
         if (!hosted.OnDisk.IsReportDue)
         {
             hosted.OnDisk.IsReportDue = true;
-            _due.Add(hosted);
+            _awaitingReport.Add(hosted);
         }
     }
 
-    private void Report()
+    private void ReportToLoops()
     {
-        // One post for each loop, so that a loop wakes once for all its shards.
-        while (_due.Count > 0)
+        // Each round takes all replicas of one loop out of the list, so that this loop wakes only once for all its shards.
+        while (_awaitingReport.Count > 0)
         {
-            var loop = _due[^1].Loop;
+            var loop = _awaitingReport[^1].Loop;
             _reports.Clear();
-            for (var i = _due.Count - 1; i >= 0; i--)
+            for (var i = _awaitingReport.Count - 1; i >= 0; i--)
             {
-                var hosted = _due[i];
+                var hosted = _awaitingReport[i];
                 if (hosted.Loop == loop)
                 {
                     hosted.OnDisk.IsReportDue = false;
-                    Report(hosted);
-                    _due.RemoveAt(i);
+                    AddReports(hosted);
+                    _awaitingReport.RemoveAt(i);
                 }
             }
 

@@ -4,8 +4,8 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Executes work items in order on a thread of its own, for work that may block on the disk. Items that wait at the end are dropped.
-/// Thread-safe.
+/// Executes work items in order on a thread of its own, for work that may block on the disk. Items that still wait when the lane is
+/// disposed of are dropped. Thread-safe.
 /// </summary>
 /// <param name="name">The thread's name.</param>
 /// <param name="failed">Called with an exception that a work item did not catch. The lane continues.</param>
@@ -36,8 +36,11 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
     public bool Hangs => NodeClock.Now.Microseconds > Volatile.Read(ref _overdueAtUs);
 
     /// <summary>A work item begins a step that reads or writes about so many bytes.</summary>
-    public void BeginStep(long bytes = 0) =>
-        Volatile.Write(ref _overdueAtUs, NodeClock.Now.PlusMs(ProgressMonitor.HangsAfterMs + (bytes / LeastBytesPerMs)).Microseconds);
+    public void BeginStep(long bytes = 0)
+    {
+        var allowedMs = ProgressMonitor.HangsAfterMs + (bytes / LeastBytesPerMs);
+        Volatile.Write(ref _overdueAtUs, NodeClock.Now.PlusMs(allowedMs).Microseconds);
+    }
 
     /// <summary>Adds a work item, or drops it if the lane has ended.</summary>
     public void Add(Action work) => Add(() =>
@@ -83,13 +86,16 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
 
     private void EndStep() => Volatile.Write(ref _overdueAtUs, Instant.Never.Microseconds);
 
-    private async Task RunAsync(Task before, Func<Task> work)
+    private async Task RunAsync(Task previousItem, Func<Task> work)
     {
         try
         {
-            await before;
+            await previousItem;
             BeginStep();
-            await _thread; // Not WaitAsync: it could end before this method awaits it, and the work would run on the caller's thread.
+
+            // Switch threads here, and not through WaitAsync. The task of WaitAsync could complete before this method awaits it, and the
+            // work would then run on the caller's thread.
+            await _thread;
             Stopping.ThrowIfCancellationRequested();
             await work();
         }

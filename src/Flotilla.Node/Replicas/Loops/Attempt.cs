@@ -29,13 +29,16 @@ internal abstract class Attempt(in ReplicaRequest request)
         _ => CallKind.Get,
     };
 
-    /// <summary>Redis commands of this process that only read, in place of the request's command.</summary>
+    /// <summary>Read-only Redis commands from a client of this process, which run in place of the request's command; or null.</summary>
     public RedisRead? Commands { get; init; }
 
     /// <summary>When the answer is due.</summary>
     public Instant Deadline { get; set; } = request.Deadline;
 
-    /// <summary>When the replica received the attempt. Unset for a blocked Redis client, whose wait says nothing about the node.</summary>
+    /// <summary>
+    /// When the replica received the attempt, for measuring its latency. <see cref="Instant.Never"/> for a blocking Redis command, whose
+    /// wait says nothing about the node's speed.
+    /// </summary>
     public Instant BeganAt { get; set; }
 
     /// <summary>The number of requests in this attempt. Only a <see cref="BatchAttempt"/> has several.</summary>
@@ -90,7 +93,7 @@ internal abstract class Attempt(in ReplicaRequest request)
     };
 }
 
-/// <summary>An attempt of a gateway in this process.</summary>
+/// <summary>An attempt that this process's own gateway (its entry point for client requests) makes and awaits.</summary>
 /// <param name="request">The request.</param>
 /// <param name="leader">The shard's leader as the gateway knows it, for the outcome.</param>
 internal sealed class LocalAttempt(in ReplicaRequest request, NodeId leader = default) : Attempt(in request)
@@ -106,7 +109,8 @@ internal sealed class LocalAttempt(in ReplicaRequest request, NodeId leader = de
     public override void Complete(in Outcome outcome)
     {
         // A value that was copied for this get must fit into the memory limit of the get's batch.
-        if (Kind == CallKind.Get && outcome.OwnsValue && Request.TryHold?.Invoke(outcome.Result.Value.Length) == false)
+        var hasCopiedValue = Kind == CallKind.Get && outcome.OwnsValue;
+        if (hasCopiedValue && Request.TryHold is { } tryReserveMemory && !tryReserveMemory(outcome.Result.Value.Length))
         {
             _outcome.Set(Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader));
             return;

@@ -9,7 +9,7 @@ internal sealed class BatchAttempt(ShardBatch batch) : Attempt(batch.RequestOf(0
 {
     private readonly Completion<bool> _ended = new();
     private readonly bool[] _isAnswered = new bool[batch.Commands.Length];
-    private int _answered;
+    private int _answeredCount;
 
     /// <summary>Completes when the batch has all its outcomes; await it once.</summary>
     public ValueTask<bool> Ended => _ended.Result;
@@ -23,7 +23,8 @@ internal sealed class BatchAttempt(ShardBatch batch) : Attempt(batch.RequestOf(0
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome)
     {
-        for (var position = 0; _answered < Count; position++)
+        // Stop with the last answer, which wakes the gateway.
+        for (var position = 0; _answeredCount < Count; position++)
         {
             if (!_isAnswered[position])
             {
@@ -38,7 +39,8 @@ internal sealed class BatchAttempt(ShardBatch batch) : Attempt(batch.RequestOf(0
         var detail = outcome.Detail ?? DetailOf(outcome.Result.Code);
         batch.Outcomes[position] = outcome with { Leader = batch.Target.Leader, Detail = detail };
         _isAnswered[position] = true;
-        if (++_answered == Count)
+        _answeredCount++;
+        if (_answeredCount == Count)
         {
             _ended.Set(true);
         }

@@ -20,7 +20,7 @@ internal sealed class CallTable
     private uint[] _generations = [];
     private int[] _freeIndexes = [];
     private int _freeCount;
-    private int _used;
+    private int _used; // The indexes below this one have been used at some time.
     private long _reads;
     private long _writes;
 
@@ -33,53 +33,40 @@ internal sealed class CallTable
     /// <summary>Stores a request of an attempt under a new id.</summary>
     public RequestId Add(Attempt call, int position = 0)
     {
-        int index;
-        if (_freeCount > 0)
-        {
-            index = _freeIndexes[--_freeCount];
-        }
-        else
-        {
-            if (_used == _calls.Length)
-            {
-                var capacity = Math.Max(MinCapacity, _used * 2);
-                Array.Resize(ref _calls, capacity);
-                Array.Resize(ref _positions, capacity);
-                Array.Resize(ref _generations, capacity);
-                Array.Resize(ref _freeIndexes, capacity);
-            }
-
-            index = _used++;
-        }
-
+        var index = TakeIndex();
         _calls[index] = call;
         _positions[index] = position;
         return new RequestId(((ulong)_generations[index] << 32) | (uint)index);
     }
 
     /// <summary>Removes and answers the request of an id, if there is one.</summary>
-    /// <returns>Its <see cref="Attempt.BeganAt"/>, or never.</returns>
+    /// <returns>The request's <see cref="Attempt.BeganAt"/>; <see cref="Instant.Never"/> if there is no such request.</returns>
     public Instant Complete(RequestId id, in Outcome outcome)
     {
         var call = Remove(id);
-        call?.Complete(_positions[(uint)id.Value], in outcome);
+        call?.Complete(_positions[IndexOf(id)], in outcome);
         return call?.BeganAt ?? Instant.Never;
     }
 
     /// <summary>Removes and returns the request of an id; null if there is none.</summary>
     public Attempt? Remove(RequestId id)
     {
-        var index = (int)(uint)id.Value;
-        if (index >= _used || _generations[index] != (uint)(id.Value >> 32) || _calls[index] is not { } call)
+        var index = IndexOf(id);
+        if (index >= _used || _generations[index] != GenerationOf(id) || _calls[index] is not { } call)
         {
             return null;
         }
 
-        _calls[index] = null;
-        _generations[index]++;
-        _freeIndexes[_freeCount++] = index;
-        ref var answered = ref call.Kind == CallKind.Command ? ref _writes : ref _reads;
-        Volatile.Write(ref answered, answered + 1);
+        Free(index);
+        if (call.Kind == CallKind.Command)
+        {
+            Volatile.Write(ref _writes, _writes + 1);
+        }
+        else
+        {
+            Volatile.Write(ref _reads, _reads + 1);
+        }
+
         return call;
     }
 
@@ -92,12 +79,41 @@ internal sealed class CallTable
             if (_calls[index] is { } call)
             {
                 all.Add(call);
-                _calls[index] = null;
-                _generations[index]++;
-                _freeIndexes[_freeCount++] = index;
+                Free(index);
             }
         }
 
         return all;
+    }
+
+    private static int IndexOf(RequestId id) => (int)(uint)id.Value;
+
+    private static uint GenerationOf(RequestId id) => (uint)(id.Value >> 32);
+
+    /// <summary>Reuses a freed index, or else takes one that was never used.</summary>
+    private int TakeIndex()
+    {
+        if (_freeCount > 0)
+        {
+            return _freeIndexes[--_freeCount];
+        }
+
+        if (_used == _calls.Length)
+        {
+            var capacity = Math.Max(MinCapacity, _used * 2);
+            Array.Resize(ref _calls, capacity);
+            Array.Resize(ref _positions, capacity);
+            Array.Resize(ref _generations, capacity);
+            Array.Resize(ref _freeIndexes, capacity);
+        }
+
+        return _used++;
+    }
+
+    private void Free(int index)
+    {
+        _calls[index] = null;
+        _generations[index]++;
+        _freeIndexes[_freeCount++] = index;
     }
 }

@@ -14,22 +14,35 @@ internal static class DiskRules
     /// Why a shard accepts no more records here; null while it does. The followers' disks count too: a leader with free space would
     /// otherwise fill them, and a majority with full disks can't even store deletes.
     /// </summary>
-    public static string? LackOfSpace(HostedReplica target, LoopServices services) =>
-        services.Host.NoWritesBecause ?? (target.Replica.Capacity.LowMajority is [_, ..] low
-            ? $"the disks of {string.Join(" and ", low)} are nearly full, so that no majority of shard {target.Genesis.Shard} has space "
-                + "for more records. Nothing was written. Free up space there, or delete records; writes resume automatically"
-            : null);
+    public static string? LackOfSpace(HostedReplica target, LoopServices services)
+    {
+        if (services.Host.NoWritesBecause is { } lackHere)
+        {
+            return lackHere;
+        }
+
+        if (target.Replica.Capacity.LowMajority is not [_, ..] low)
+        {
+            return null;
+        }
+
+        return $"the disks of {string.Join(" and ", low)} are nearly full, so that no majority of shard {target.Genesis.Shard} has space "
+            + "for more records. Nothing was written. Free up space there, or delete records; writes resume automatically";
+    }
 
     /// <summary>
     /// Whether another node is about to lead the shard, and will accept the records for which this one has no space. The gateway retries a
     /// write that gets <see cref="ResultCode.NoQuorum"/>, and so finds that leader.
     /// </summary>
-    public static bool HandsOver(HostedReplica target, LoopServices services) =>
+    public static bool IsHandingOver(HostedReplica target, LoopServices services) =>
         services.Host.NoWritesBecause is not null
         && target.Replica is { Capacity.HasSpaceElsewhere: true, Raft.HasSpaceToCommit: true }
         && services.Host.HasWillingVoter(target.Genesis.Shard);
 
-    /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>
+    /// <summary>
+    /// Adapts an answer while this node makes no progress (a stall). If the request has timed out, or was refused because of load or
+    /// space, the answer names the stall as the cause.
+    /// </summary>
     public static Outcome DuringStall(in Outcome answer, string stall) => answer.Result.Code switch
     {
         ResultCode.Indeterminate => answer with { Detail = $"the write may still take effect, but {stall}" },
@@ -52,17 +65,17 @@ internal static class DiskRules
 
         if (target.Replica.Capacity.DiskRefusal is { } refusal && (services.Host.IsFull || target.Replica.Capacity.MayGrow(write)))
         {
-            // Nothing was written. The client gets Overloaded, while the gateway retries after NoQuorum. A retry helps if another node is
-            // about to lead, or if the write may need no space after all, like an increment whose counter must come from the disk first.
-            var lacksSpace = services.Host.IsFull || target.Replica.Capacity.MayGrowWhateverIsOnDisk(write);
-            var isFinal = stall is null && lacksSpace && !HandsOver(target, services);
-            var atLeader = isFinal ? ResultCode.Overloaded : ResultCode.NoQuorum;
-            return Outcome.Of(leads ? atLeader : ResultCode.NotLeader, refusal);
+            // Overloaded goes to the client, while NoQuorum makes the gateway retry. A retry may succeed if another node is about to lead.
+            // It may also succeed if the write needs no space after all, like an increment whose counter has yet to be read from the disk.
+            var certainlyLacksSpace = services.Host.IsFull || target.Replica.Capacity.MayGrowWhateverIsOnDisk(write);
+            var isRetryUseless = stall is null && certainlyLacksSpace && !IsHandingOver(target, services);
+            var codeIfLeader = isRetryUseless ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            return Outcome.Of(leads ? codeIfLeader : ResultCode.NotLeader, refusal);
         }
 
         if (!target.Replica.Raft.HasSpaceToCommit)
         {
-            // Refuse at once, as when this node's own disk is full, because waiting does not help.
+            // The followers' disks are too full for any commit. Refuse at once, because waiting does not help.
             return Outcome.Of(
                 ResultCode.Overloaded,
                 $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutSpace)} are full, so that no majority of shard "

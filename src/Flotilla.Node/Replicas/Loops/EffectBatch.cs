@@ -12,7 +12,8 @@ namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
 /// Collects the effects of the replicas that a loop flushes in one step, so that they share one write to the log and one frame for each
-/// peer. Only the loop's thread uses it.
+/// peer. A persist is a numbered write to the log, and a message may have to wait until some persist is durable.
+/// Only the loop's thread uses it.
 /// </summary>
 internal sealed class EffectBatch(LoopServices services)
 {
@@ -30,17 +31,18 @@ internal sealed class EffectBatch(LoopServices services)
 
         // Set for each replica and not once for the pass, because the replica before this one may just have begun a snapshot.
         hosted.Replica.Saves.OthersWriteSnapshots = services.Snapshots.IsWriting;
-        var leaseReads = hosted.Replica.Raft.LeaseReads;
+        var leaseReadsBefore = hosted.Replica.Raft.LeaseReads;
         var output = hosted.Flush(clock);
-        if (hosted.Replica.Raft.LeaseReads > leaseReads)
+        if (hosted.Replica.Raft.LeaseReads > leaseReadsBefore)
         {
-            NodeMetrics.LeaseReads.Add(hosted.Replica.Raft.LeaseReads - leaseReads);
+            NodeMetrics.LeaseReads.Add(hosted.Replica.Raft.LeaseReads - leaseReadsBefore);
         }
 
+        // The node handles a lost membership like a change of role.
         var hasNewRole = hosted.LostItsMembership;
-        hasNewRole |= CarryAll(hosted, output, clock.Now);
+        hasNewRole |= CarryOutAll(hosted, output, clock.Now);
         var reconfigured = hosted.News.TakeReconfigured();
-        hosted.Publish(clock.Now, hasNewRole || reconfigured || hosted.IsStatusBehind);
+        hosted.Publish(clock.Now, important: hasNewRole || reconfigured || hosted.IsStatusBehind);
         if (hasNewRole)
         {
             services.Host.RoleChanged(hosted);
@@ -88,37 +90,39 @@ internal sealed class EffectBatch(LoopServices services)
     }
 
     /// <summary>Carries out a replica's effects, or adds them to the batch. Returns true if its role, term or leader changed.</summary>
-    private bool CarryAll(HostedReplica hosted, ReplicaOutput output, Instant now)
+    private bool CarryOutAll(HostedReplica hosted, ReplicaOutput output, Instant now)
     {
         var hasNewRole = false;
         foreach (var effect in output.Effects)
         {
-            hasNewRole |= Carry(hosted, effect);
+            CarryOut(hosted, effect);
+            hasNewRole |= effect is Effect.RoleChanged;
         }
 
-        CarryRegisters(hosted, output);
+        CarryOutRegisterEffects(hosted, output);
         if (output.Moves.Count > 0)
         {
-            NodeMetrics.MovedBytes.Add(output.Moves.Sum(static to => to.Message is MoveMessage.Data data ? data.Items.Length : 0L));
+            NodeMetrics.MovedBytes.Add(output.Moves.Sum(static move => move.Message is MoveMessage.Data data ? data.Items.Length : 0L));
             services.Host.Send(output.Moves);
         }
 
-        CarryRecords(hosted, output, now);
+        CarryOutRecordEffects(hosted, output, now);
         return hasNewRole;
     }
 
-    /// <summary>Carries out one effect, or adds it to the batch. Returns true if role, term or leader changed.</summary>
-    private bool Carry(HostedReplica hosted, Effect effect)
+    /// <summary>Carries out one effect, or adds it to the batch.</summary>
+    private void CarryOut(HostedReplica hosted, Effect effect)
     {
         switch (effect)
         {
             case Effect.Persist persist:
                 _job.Add(hosted, persist);
                 hosted.NotePersist(persist);
-                return false;
+                break;
             case Effect.Send send:
                 var message = new OutboundMessage(send.To, hosted.Genesis.Group, send.Message);
-                if (send.After.Value == 0)
+                var waitsForDisk = send.After.Value != 0;
+                if (!waitsForDisk)
                 {
                     _sendNow.Add(message);
                 }
@@ -128,22 +132,25 @@ internal sealed class EffectBatch(LoopServices services)
                     _job.Add(message, mustSync: hosted.LacksSync(send.After));
                 }
 
-                return false;
+                break;
             case Effect.Fetch fetch:
                 services.Wal.Fetch(hosted, fetch);
-                return false;
+                break;
             case Effect.DropEntries release:
                 _job.Releases.Add((hosted, release.Through));
-                return false;
+                break;
             case Effect.RoleChanged:
-                return true;
+                break; // The caller reports it, once for the whole flush.
             case Effect.ConfigurationChanged:
                 hosted.News.Reconfigured = true;
-                return false;
-            case var _ when SnapshotEffects.TryCarry(services, hosted, effect):
-                return false;
+                break;
             default:
-                throw new InvalidOperationException($"A replica emitted {effect.GetType().Name}, which it should deal with inside.");
+                if (!SnapshotEffects.TryCarry(services, hosted, effect))
+                {
+                    throw new InvalidOperationException($"A replica emitted {effect.GetType().Name}, which it should deal with inside.");
+                }
+
+                break;
         }
     }
 
@@ -151,7 +158,7 @@ internal sealed class EffectBatch(LoopServices services)
     /// Adds the effects of a replica's registers, which hold the writes of the modes quorum and async. They come after the other effects
     /// of the flush, because the log has one order for both.
     /// </summary>
-    private void CarryRegisters(HostedReplica hosted, ReplicaOutput output)
+    private void CarryOutRegisterEffects(HostedReplica hosted, ReplicaOutput output)
     {
         if (output.RegisterPersist is { } persist)
         {
@@ -174,7 +181,8 @@ internal sealed class EffectBatch(LoopServices services)
         foreach (var send in output.RegisterSends)
         {
             var message = new OutboundMessage(send.To, hosted.Genesis.Group, null, send.Message, send.ToIncarnation);
-            if (send.After == default)
+            var waitsForDisk = send.After != default;
+            if (!waitsForDisk)
             {
                 _sendNow.Add(message);
             }
@@ -187,7 +195,7 @@ internal sealed class EffectBatch(LoopServices services)
         }
     }
 
-    private void CarryRecords(HostedReplica hosted, ReplicaOutput output, Instant now)
+    private void CarryOutRecordEffects(HostedReplica hosted, ReplicaOutput output, Instant now)
     {
         if (output.Reads.Count > 0)
         {

@@ -7,7 +7,7 @@ internal sealed partial class HostedReplica
 {
     private volatile Life _life = Life.New;
     private Checkpoint _checkpoint = Checkpoint.None;
-    private PersistSequence _lastSync;
+    private PersistSequence _lastSyncingPersist;
 
     /// <summary>New becomes Idle once. Idle and Touched alternate with the passes of the loop. Gone is final.</summary>
     private enum Life
@@ -42,14 +42,14 @@ internal sealed partial class HostedReplica
     /// </summary>
     public Instant Deadline { get; private set; } = Instant.Never;
 
-    /// <summary>When its loop next checks <see cref="Deadline"/>, at the latest. See <see cref="Deadlines"/>.</summary>
-    public Instant ComesUp { get; private set; } = Instant.Never;
+    /// <summary>The time of the replica's timer in <see cref="Deadlines"/>. It is earlier than a deadline that was postponed.</summary>
+    public Instant TimerAt { get; private set; } = Instant.Never;
 
     /// <summary>The loop begins to step the replica. False if it has taken the replica before.</summary>
-    public bool TryTake() => Change(Life.New, Life.Idle);
+    public bool TryTake() => TryChangeLife(Life.New, Life.Idle);
 
     /// <summary>The replica gets an input. True for the first one since its last flush.</summary>
-    public bool TryTouch() => Change(Life.Idle, Life.Touched);
+    public bool TryTouch() => TryChangeLife(Life.Idle, Life.Touched);
 
     /// <summary>The replica gets no more flushes. Answers its requests, and returns its memory.</summary>
     public void Abandon()
@@ -65,45 +65,60 @@ internal sealed partial class HostedReplica
     /// <summary>The replica is deleted.</summary>
     public void End() => _life = Life.Gone;
 
-    /// <summary>Sets <see cref="Deadline"/>. True if <see cref="ComesUp"/> became earlier, so that it needs a new timer.</summary>
+    /// <summary>Sets <see cref="Deadline"/>. True if <see cref="TimerAt"/> became earlier, so that it needs a new timer.</summary>
     public bool SetDeadline(Instant deadline)
     {
-        var isEarlier = deadline < ComesUp;
+        var isEarlier = deadline < TimerAt;
         Deadline = deadline;
         if (isEarlier)
         {
-            ComesUp = deadline;
+            TimerAt = deadline;
         }
 
         return isEarlier;
     }
 
-    /// <summary>The timer for <see cref="ComesUp"/> was removed.</summary>
-    public void CameUp() => ComesUp = Instant.Never;
+    /// <summary>The timer for <see cref="TimerAt"/> was removed.</summary>
+    public void ClearTimer() => TimerAt = Instant.Never;
 
     /// <summary>Notes a persist (a numbered write to the log), to remember the last one that requests a sync.</summary>
-    public void NotePersist(Effect.Persist persist) => _lastSync = persist.MustSync ? persist.Sequence : _lastSync;
+    public void NotePersist(Effect.Persist persist)
+    {
+        if (persist.MustSync)
+        {
+            _lastSyncingPersist = persist.Sequence;
+        }
+    }
 
-    /// <summary>Whether a send that waits for this persist must request a sync of its own, because no persist since has one.</summary>
-    public bool LacksSync(PersistSequence persist) => persist.Value > _lastSync.Value;
+    /// <summary>Whether neither this persist nor a later one requests a sync. A message that waits for it must then request one.</summary>
+    public bool LacksSync(PersistSequence persist) => persist.Value > _lastSyncingPersist.Value;
 
-    /// <summary>Requests a checkpoint of the registers. It begins with a flush, after the one that is being written.</summary>
+    /// <summary>Requests a checkpoint. It begins in the next flush in which no other checkpoint is being written.</summary>
     public void WantCheckpoint() =>
         _checkpoint = _checkpoint is Checkpoint.None or Checkpoint.Wanted ? Checkpoint.Wanted : Checkpoint.WritingAndWanted;
 
     /// <summary>True if a checkpoint must be written now. <see cref="EndCheckpoint"/> follows.</summary>
     public bool TryBeginCheckpoint()
     {
-        var begins = _checkpoint == Checkpoint.Wanted;
-        _checkpoint = begins ? Checkpoint.Writing : _checkpoint;
-        return begins;
+        if (_checkpoint != Checkpoint.Wanted)
+        {
+            return false;
+        }
+
+        _checkpoint = Checkpoint.Writing;
+        return true;
     }
 
-    /// <summary>Ends a checkpoint. A failed one is repeated: after the end of an epoch, nothing else may request it again.</summary>
-    public void EndCheckpoint(bool failed) =>
-        _checkpoint = failed || _checkpoint is Checkpoint.Wanted or Checkpoint.WritingAndWanted ? Checkpoint.Wanted : Checkpoint.None;
+    /// <summary>
+    /// Ends a checkpoint. A failed one is repeated, because once the shard has left mode quorum or async, no write would request it again.
+    /// </summary>
+    public void EndCheckpoint(bool failed)
+    {
+        var wasRequestedAgain = _checkpoint is Checkpoint.Wanted or Checkpoint.WritingAndWanted;
+        _checkpoint = failed || wasRequestedAgain ? Checkpoint.Wanted : Checkpoint.None;
+    }
 
-    private bool Change(Life from, Life to)
+    private bool TryChangeLife(Life from, Life to)
     {
         if (_life != from)
         {

@@ -22,6 +22,8 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal sealed partial class HostedReplica : ILocalReplica
 {
+    private const double PublishEveryMs = 50;
+
     private readonly TransactionMeter _transactions = new();
     private readonly NodeId _self;
     private readonly Queue<Action<Replica>> _afterEntry = new();
@@ -32,13 +34,13 @@ internal sealed partial class HostedReplica : ILocalReplica
     private long _keysOfDatabases;
     private volatile bool _hasTransactions;
     private volatile IReadOnlyList<DatabaseSize> _databases = [];
-    private ShardMode _mode = ShardMode.Raft;
+    private ShardMode _modeAtLastFlush = ShardMode.Raft;
     private volatile ReplicaStatus _status;
     private volatile TrackedVoter? _trackedVoter;
     private volatile StrongBox<(Configuration, bool)> _configuration;
     private volatile Configuration _members;
-    private Refusing? _refusing;
-    private RefusedWrites? _refused;
+    private Refusing? _currentRefusal;
+    private RefusedWrites? _finishedRefusal;
 
     /// <summary>Creates the hosted replica. It needs its loop from the start, because other threads may use it at once.</summary>
     public HostedReplica(ShardLoop loop, ShardGenesis genesis, NodeId self, Replica replica)
@@ -62,11 +64,12 @@ internal sealed partial class HostedReplica : ILocalReplica
     {
         if (!Replica.AwaitsRecovery)
         {
-            Feed.Show(Replica.Events, Replica.LastApplied, StateMachine.KindOf(Replica.Ownership.Mode) is not null);
+            var isQuorumOrAsync = StateMachine.KindOf(Replica.Ownership.Mode) is not null;
+            Feed.Show(Replica.Events, Replica.LastApplied, inRegisters: isQuorumOrAsync);
         }
     }
 
-    /// <summary>The shard as genesis made it.</summary>
+    /// <summary>The shard as it began: its number, its Raft group and its first voters.</summary>
     public ShardGenesis Genesis { get; }
 
     /// <summary>The replica.</summary>
@@ -93,13 +96,14 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>Flushes the replica at the end of a pass, and returns the new <see cref="Output"/>.</summary>
     public ReplicaOutput Flush(ClockReading clock)
     {
-        Change(Life.Touched, Life.Idle);
+        TryChangeLife(Life.Touched, Life.Idle);
         Output = Replica.Flush(clock);
         while (!Replica.IsPaused && _afterEntry.TryDequeue(out var action))
         {
             action(Replica);
         }
 
+        // The replica may ask how many subscribers a pub/sub channel has. The answer comes back as a later input.
         foreach (var question in Output.Counts)
         {
             Replica.Options.Channels!.Count(question.Channel, count => Tell((replica, _) => replica.SubscribersCounted(question, count)));
@@ -107,8 +111,8 @@ internal sealed partial class HostedReplica : ILocalReplica
 
         ShowEvents();
         var mode = Replica.Ownership.Mode;
-        AnswersIn = _mode == ShardMode.Async ? ShardMode.Async : mode;
-        _mode = mode;
+        AnswersIn = _modeAtLastFlush == ShardMode.Async ? ShardMode.Async : mode;
+        _modeAtLastFlush = mode;
         Cache.Note(Replica, clock.Now);
         Progress.Note(Replica);
         _hasTransactions = !Replica.Transactions.IsEmpty;
@@ -123,8 +127,8 @@ internal sealed partial class HostedReplica : ILocalReplica
     public bool HasTransactions => _hasTransactions;
 
     /// <summary>
-    /// Runs an action on the loop between two entries: at once, or else at the end of the paused entry. False if the loop has ended.
-    /// Any thread.
+    /// Runs an action on the loop at a time when no log entry is half applied. A long entry is applied over several passes, and is paused
+    /// between them, so the action may have to wait for its end. False if the loop has ended. Any thread.
     /// </summary>
     public bool PostBetweenEntries(Action<Replica> action) => Loop.Inbox.Post(LoopInput.ForAct(this, (replica, _) =>
     {
@@ -158,14 +162,27 @@ internal sealed partial class HostedReplica : ILocalReplica
         (Replica.Raft.MembershipIsTaken && !_status.MembershipIsTaken) || (Replica.Raft.IsRolledBack && !_status.IsRolledBack);
 
     /// <summary>
-    /// Whether <c>Status</c> lacks a change that must be published now. Either the replica has started or stopped being quiet or waiting
-    /// for witnesses, and may not be stepped again for a long time. Or it has caught up, saved a snapshot or adopted new quotas, which
-    /// operators should see at once.
+    /// Whether <c>Status</c> lacks a change that must be published now, instead of at the next regular update.
     /// </summary>
-    public bool IsStatusBehind =>
-        Replica.Raft.IsQuiet != _status.IsQuiet || Replica.Raft.IsListening != (_status.AwaitedWitnesses.Count > 0)
-        || Replica.Raft.SavedIndex != _status.SnapshotIndex || Replica.Ownership.Quotas.Version != _status.QuotaVersion
-        || (_status.IsCatchingUp && Replica.Raft.InitialCatchUp.IsDone);
+    public bool IsStatusBehind
+    {
+        get
+        {
+            // A replica that is quiet (idle, without timers), or waits for the witnesses of its rollback check, may not be stepped again
+            // for a long time.
+            var raft = Replica.Raft;
+            if (raft.IsQuiet != _status.IsQuiet || raft.IsListening != (_status.AwaitedWitnesses.Count > 0))
+            {
+                return true;
+            }
+
+            // Operators should see these changes at once.
+            var hasNewSnapshot = raft.SavedIndex != _status.SnapshotIndex;
+            var hasNewQuotas = Replica.Ownership.Quotas.Version != _status.QuotaVersion;
+            var hasCaughtUp = _status.IsCatchingUp && raft.InitialCatchUp.IsDone;
+            return hasNewSnapshot || hasNewQuotas || hasCaughtUp;
+        }
+    }
 
     /// <summary>A recent copy of the configuration in force here, and whether it was known to be committed. Any thread.</summary>
     public (Configuration Configuration, bool IsCommitted) Configuration => _configuration.Value;
@@ -223,24 +240,26 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>
     /// In the modes sync and chain: the last finished period in which this leader refused writes. Returned only once. Any thread.
     /// </summary>
-    public RefusedWrites? TakeRefused() => Interlocked.Exchange(ref _refused, null);
+    public RefusedWrites? TakeRefused() => Interlocked.Exchange(ref _finishedRefusal, null);
 
+    /// <summary>Tracks the periods in which writes are refused because a member that must store them does not answer.</summary>
     private void NoteRefusals(Instant now)
     {
         var silent = Replica.Modes.HeldUpBy(now);
         if (!silent.IsNone)
         {
-            (_refusing ??= new Refusing(now)).Note(silent, now);
+            _currentRefusal ??= new Refusing(now);
+            _currentRefusal.Note(silent, now);
         }
-        else if (_refusing is { } refusing && !Replica.Modes.IsInDoubt(now))
+        else if (_currentRefusal is { } refusing && !Replica.Modes.IsInDoubt(now))
         {
-            _refusing = null;
+            _currentRefusal = null;
             var ended = refusing.End(now);
 
-            // Only one period is reported per second. A brief delay must not replace the long pause before it.
-            if (ended.Ms >= (Volatile.Read(ref _refused)?.Ms ?? 0))
+            // TakeRefused is called only once a second. Keep the longest period since then, so that a brief one does not hide it.
+            if (ended.Ms >= (Volatile.Read(ref _finishedRefusal)?.Ms ?? 0))
             {
-                Volatile.Write(ref _refused, ended);
+                Volatile.Write(ref _finishedRefusal, ended);
             }
         }
     }
@@ -252,12 +271,13 @@ internal sealed partial class HostedReplica : ILocalReplica
         Volatile.Write(ref _expiring, Replica.ExpiringKeys - Replica.InDatabases.Expiring);
         if (_keysOfDatabases != Replica.InDatabases.Keys)
         {
-            (_keysOfDatabases, _databases) = (Replica.InDatabases.Keys, Replica.Databases());
+            _keysOfDatabases = Replica.InDatabases.Keys;
+            _databases = Replica.Databases();
         }
 
-        // A quiet replica may not be stepped again for long.
-        var showsEndedWaits = _status.Waiting is not null && Replica.Raft.IsQuiet && Replica.Admission.Count == 0;
-        if (important || showsEndedWaits || now.MsSince(_publishedAt) >= 50)
+        // The status may still show waiting requests that have ended. A quiet replica may get no later chance to correct that.
+        var hasStaleWaitCounts = _status.Waiting is not null && Replica.Raft.IsQuiet && Replica.Admission.Count == 0;
+        if (important || hasStaleWaitCounts || now.MsSince(_publishedAt) >= PublishEveryMs)
         {
             _publishedAt = now;
             NoteRefusals(now);
@@ -338,7 +358,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         // A replica that never took part can't have been removed: its directory is new, or was wiped.
         _ when raft.IsRemoved && raft.Admitted => Standing.Removed,
 
-        // A replica that has returned replays the configurations of its earlier membership.
+        // A replica that was deleted here and added again first replays old configurations, which say nothing about its present role.
         _ when raft.LacksItsPast => Standing.Learner,
         { Suffrage: not Suffrage.Learner } => Standing.Voter,
         { } => Standing.Learner,
@@ -347,7 +367,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         null => raft.ConfigurationIndex == LogIndex.Zero ? Standing.Learner : Standing.Removed,
     };
 
-    /// <summary>The voter that should lead the shard instead of this replica.</summary>
+    /// <summary>The voter whose lag <see cref="LagOf"/> reports, because it should lead the shard instead of this replica.</summary>
     private sealed class TrackedVoter(NodeId node)
     {
         public ulong Lag;

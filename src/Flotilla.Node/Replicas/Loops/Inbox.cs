@@ -37,8 +37,8 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     public Posted TryPostRegister(in LoopInput input, int bytes) => TryPost(input, ref _registers, registers, bytes);
 
     /// <summary>
-    /// Adds reports that must not be lost, and wakes the reader. Reports need no limit, because their causes have one. False if the loop
-    /// has ended.
+    /// Adds inputs that must not be lost, such as the results of disk work, and wakes the reader. These inputs need no limit, because the
+    /// work that causes them is limited. False if the loop has ended.
     /// </summary>
     public bool Post(params ReadOnlySpan<LoopInput> inputs)
     {
@@ -67,7 +67,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         {
             (_filling, _drained) = (_drained, _filling);
             _drainedCount = _count;
-            NothingWaits();
+            ResetCounts();
             return _drained.AsSpan(0, _drainedCount);
         }
     }
@@ -85,9 +85,9 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         lock (_gate)
         {
             _closed = true;
-            var rest = _filling.AsSpan(0, _count).ToArray();
-            NothingWaits();
-            return rest;
+            var remaining = _filling.AsSpan(0, _count).ToArray();
+            ResetCounts();
+            return remaining;
         }
     }
 
@@ -101,7 +101,8 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
             }
 
             // If no input of its kind waits, one is accepted whatever its size.
-            if (waiting.Items >= bound.MaxItems || (waiting.Bytes + bytes > bound.MaxBytes && waiting.Items > 0))
+            var exceedsBytes = waiting.Items > 0 && waiting.Bytes + bytes > bound.MaxBytes;
+            if (waiting.Items >= bound.MaxItems || exceedsBytes)
             {
                 return Posted.Full;
             }
@@ -112,7 +113,7 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
         }
     }
 
-    private void NothingWaits()
+    private void ResetCounts()
     {
         _count = 0;
         _calls = default;

@@ -32,7 +32,7 @@ internal enum LoopInputKind : byte
     /// </summary>
     PeerProcess,
 
-    /// <summary>The loop gets another replica, <see cref="LoopInput.Target"/>, unless another input for it came first.</summary>
+    /// <summary>Makes the loop adopt <see cref="LoopInput.Target"/> if that replica is new, and flush it. It has no other effect.</summary>
     Host,
 
     /// <summary>Run an <see cref="Action"/> on the loop's thread.</summary>
@@ -42,7 +42,7 @@ internal enum LoopInputKind : byte
     Act,
 
     /// <summary>
-    /// A message from another voter of a register epoch: the payload is the <see cref="RegisterMessage"/>,
+    /// A message from another voter in mode quorum or async: the payload is the <see cref="RegisterMessage"/>,
     /// <see cref="LoopInput.Number"/> the sender's incarnation.
     /// </summary>
     RegisterMessage,

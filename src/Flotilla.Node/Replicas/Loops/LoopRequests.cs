@@ -49,13 +49,14 @@ internal sealed class LoopRequests(LoopServices services)
 
         var now = NodeClock.Now;
         var latencies = default(Latencies);
-        var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = !hosted.Replica.Cache!.Records.IsWhole };
+        var template = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = !hosted.Replica.Cache!.Records.IsWhole };
         var stall = services.Host.StalledBecause;
         foreach (var (id, result) in output.Replies)
         {
-            var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explanations.Of(hosted, reason) : null };
-            if (result.Reason is Reason.NoSpaceHere && DiskRules.HandsOver(hosted, services))
+            var answer = template with { Result = result, Detail = result.Reason is { } reason ? Explanations.Of(hosted, reason) : null };
+            if (result.Reason is Reason.NoSpaceHere && DiskRules.IsHandingOver(hosted, services))
             {
+                // Another node is about to lead, and has space. NoQuorum makes the gateway retry there.
                 answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
             }
 
@@ -65,7 +66,7 @@ internal sealed class LoopRequests(LoopServices services)
 
         foreach (var (id, page) in output.Pages)
         {
-            var beganAt = hosted.Calls.Complete(id, outcome with { Page = page });
+            var beganAt = hosted.Calls.Complete(id, template with { Page = page });
             latencies = latencies.With(beganAt, now);
         }
 
@@ -107,6 +108,8 @@ internal sealed class LoopRequests(LoopServices services)
         Begun++;
         var id = target.Calls.Add(call);
         ref readonly var request = ref call.Request;
+
+        // A blocking Redis command waits for other clients, so its time must not count as latency.
         call.BeganAt = request.Command.Kind == CommandKind.RedisWait ? Instant.Never : clock.Now;
         switch (call.Kind)
         {
@@ -129,13 +132,17 @@ internal sealed class LoopRequests(LoopServices services)
     }
 
     /// <summary>
-    /// Refuses requests that another voter can serve better: writes for which this node has no memory; in mode async, reads while the disk
-    /// is full, because new writes are missing here; and all requests during a stall. Stale reads are always served. A low disk accepts no
-    /// puts, so that space remains for deletes. Registers check for a full disk themselves.
+    /// In the modes quorum and async, any voter can serve a request. This method refuses those that another voter can serve better:
+    /// <list type="bullet">
+    /// <item>new writes and fresh reads while this node is stalled,</item>
+    /// <item>new writes for which this node has no memory or disk space,</item>
+    /// <item>in mode async, fresh reads while the disk is full, because new writes are missing here.</item>
+    /// </list>
+    /// Stale reads are always served.
     /// </summary>
     private bool TryRefuseInRegisters(HostedReplica target, Attempt call)
     {
-        // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
+        // A write with any other identity either does not go to registers, or is a retry of a write that may have begun on this node.
         var isNewWrite =
             call is { Kind: CallKind.Command, Request.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
         var isFreshRead = call is { Kind: not CallKind.Command, Request.Stale: false };
@@ -149,8 +156,7 @@ internal sealed class LoopRequests(LoopServices services)
         string? refusal = null;
         if (isNewWrite)
         {
-            var isPut = call.Request.Command.Kind == CommandKind.Put;
-            refusal = services.Host.NoRegisterWritesBecause ?? (isPut && !services.Host.IsFull ? services.Host.NoWritesBecause : null);
+            refusal = RefusalOfRegisterWrite(isPut: call.Request.Command.Kind == CommandKind.Put);
         }
         else if (isFreshRead && target.Replica is { HasNoSpace: true, Ownership.Mode: ShardMode.Async })
         {
@@ -163,5 +169,17 @@ internal sealed class LoopRequests(LoopServices services)
         }
 
         return refusal is not null;
+    }
+
+    /// <summary>Why this node accepts no new write in mode quorum or async; null if it does.</summary>
+    private string? RefusalOfRegisterWrite(bool isPut)
+    {
+        if (services.Host.NoRegisterWritesBecause is { } refusal)
+        {
+            return refusal;
+        }
+
+        // A disk that is low on space accepts no puts, so that space remains for deletes. Registers check for a full disk themselves.
+        return isPut && !services.Host.IsFull ? services.Host.NoWritesBecause : null;
     }
 }

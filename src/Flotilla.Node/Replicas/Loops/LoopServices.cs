@@ -16,17 +16,20 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
     /// windows already limit its messages (8 MiB a follower), so their limit only guards against a faulty peer. Register messages
     /// (the replication of the modes quorum and async) come from every voter, a few for each request that the voter has under way.
     /// </summary>
-    public static LoopLimits Default => new(new(32_768, 64L << 20), new(32_768, 128L << 20), new(131_072, 128L << 20));
+    public static LoopLimits Default => new(
+        Calls: new(MaxItems: 32_768, MaxBytes: 64L << 20),
+        Messages: new(MaxItems: 32_768, MaxBytes: 128L << 20),
+        Registers: new(MaxItems: 131_072, MaxBytes: 128L << 20));
 
-    /// <summary>See <see cref="UnwrittenChanges"/>.</summary>
+    /// <summary>The size of a loop's changed records at which a checkpoint is due (<see cref="UnwrittenChanges"/>).</summary>
     public long CheckpointBytes { get; init; } = 64 << 20;
 }
 
 /// <summary>The parts of the node that a shard loop uses.</summary>
 /// <param name="Wal">Writes the log.</param>
 /// <param name="Snapshots">Writes, reads and loads snapshot files.</param>
-/// <param name="Outgoing">Reads the streams of leaders.</param>
-/// <param name="Incoming">Imports the streams of followers.</param>
+/// <param name="Outgoing">Reads the snapshots that leaders here stream to their followers.</param>
+/// <param name="Incoming">Imports the snapshots that followers here receive as streams.</param>
 /// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
 /// <param name="LoopLag">The event loop lag of this process and the others.</param>

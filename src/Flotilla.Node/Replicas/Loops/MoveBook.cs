@@ -15,14 +15,14 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal sealed class MoveBook
 {
-    private readonly Dictionary<MoveId, MoveStatistics> _seen = [];
-    private readonly List<MoveId> _gone = [];
+    private readonly Dictionary<MoveId, MoveStatistics> _statistics = [];
+    private readonly List<MoveId> _endedMoves = [];
     private ulong _round;
 
     /// <summary>
     /// A hash of the open moves and their phases, which changes whenever a move begins, takes a step or ends; 0 without moves.
     /// </summary>
-    public static ulong SignOf(Ownership ownership)
+    public static ulong FingerprintOf(Ownership ownership)
     {
         if (ownership.IsSettled)
         {
@@ -40,7 +40,7 @@ internal sealed class MoveBook
             hash = (hash * 1_000_033) ^ (move.Id.Begin.Value << 4) ^ move.Id.Source.Value ^ (ulong)move.Phase;
         }
 
-        return hash == 0 ? 1 : hash;
+        return hash == 0 ? 1 : hash; // 0 is reserved for "no moves".
     }
 
     /// <summary>Updates the statistics after each flush.</summary>
@@ -50,7 +50,7 @@ internal sealed class MoveBook
     public void Note(Replica replica, bool leads, Instant now)
     {
         var ownership = replica.Ownership;
-        if (ownership.IsSettled && _seen.Count == 0)
+        if (ownership.IsSettled && _statistics.Count == 0)
         {
             return;
         }
@@ -59,37 +59,44 @@ internal sealed class MoveBook
         _round++;
         foreach (var move in ownership.Outgoing)
         {
-            Note(MarkAsSeen(new MoveId(ownership.Group, move.Begin), ownership.Time.ToWall(replica.LogTimeMs)), move.Phase, leads, now);
+            var id = new MoveId(ownership.Group, move.Begin);
+            var statistics = GetOrAddForThisRound(id, ownership.Time.ToWall(replica.LogTimeMs));
+            NotePhase(statistics, move.Phase, leads, now);
         }
 
         foreach (var move in ownership.Incoming)
         {
-            var seen = MarkAsSeen(move.Id, ownership.Time.ToWall(replica.LogTimeMs));
-            if (leads && move.StagedRecords > seen.Staged)
+            var statistics = GetOrAddForThisRound(move.Id, ownership.Time.ToWall(replica.LogTimeMs));
+            if (leads && move.StagedRecords > statistics.StagedRecords)
             {
-                NodeMetrics.MovedRecords.Add(move.StagedRecords - seen.Staged);
+                NodeMetrics.MovedRecords.Add(move.StagedRecords - statistics.StagedRecords);
             }
 
-            seen.Staged = move.StagedRecords;
+            statistics.StagedRecords = move.StagedRecords;
         }
 
-        foreach (var (id, seen) in _seen)
-        {
-            if (seen.Round != _round)
-            {
-                _gone.Add(id);
-            }
-        }
-
-        foreach (var id in _gone)
-        {
-            _seen.Remove(id);
-        }
-
-        _gone.Clear();
+        ForgetEndedMoves();
     }
 
-    /// <summary>Moves from this shard that are not settled.</summary>
+    private void ForgetEndedMoves()
+    {
+        foreach (var (id, statistics) in _statistics)
+        {
+            if (statistics.Round != _round)
+            {
+                _endedMoves.Add(id);
+            }
+        }
+
+        foreach (var id in _endedMoves)
+        {
+            _statistics.Remove(id);
+        }
+
+        _endedMoves.Clear();
+    }
+
+    /// <summary>The progress of the unfinished moves from this shard.</summary>
     public ImmutableArray<MoveProgress> Outgoing(Replica replica)
     {
         var ownership = replica.Ownership;
@@ -98,47 +105,54 @@ internal sealed class MoveBook
             return [];
         }
 
-        var statusByBegin = replica.Moves.MoveStatus().ToDictionary(static p => p.Id.Begin);
+        var statusByBegin = replica.Moves.MoveStatus().ToDictionary(static status => status.Id.Begin);
         return
         [
             .. ownership.Outgoing.Take(DescriptorCodec.MaxMoves).Select(move =>
             {
-                statusByBegin.TryGetValue(move.Begin, out var known);
+                // A move that this replica does not drive has no status, and shows zeros.
+                statusByBegin.TryGetValue(move.Begin, out var status);
                 return new MoveProgress(
                     new ShardKey(move.TargetShard, move.Target.Value),
-                    PhaseOf(move.Phase, known.Stage),
+                    PhaseOf(move.Phase, status.Stage),
                     move.Slots.Count,
-                    (ulong)known.RecordsSent,
+                    (ulong)status.RecordsSent,
                     (ulong)replica.Moves.RecordsIn(move.Slots.Slots),
-                    (ulong)known.BytesSent,
+                    (ulong)status.BytesSent,
                     BeganMs(new MoveId(ownership.Group, move.Begin)));
             }),
         ];
     }
 
-    /// <summary>Moves to this shard that are not settled.</summary>
-    public ImmutableArray<MoveProgress> Incoming(Replica replica) => replica.Ownership.IsSettled
-        ? []
-        :
+    /// <summary>The progress of the unfinished moves to this shard.</summary>
+    public ImmutableArray<MoveProgress> Incoming(Replica replica)
+    {
+        if (replica.Ownership.IsSettled)
+        {
+            return [];
+        }
+
+        // A move that was aborted before its offer arrived names no source shard, and is left out.
+        var moves = replica.Ownership.Incoming.Where(static move => move.SourceShard.Value > 0).Take(DescriptorCodec.MaxMoves);
+        return
         [
-            // A move that was aborted before its offer arrived names no source shard.
-            .. replica.Ownership.Incoming
-                .Where(static m => m.SourceShard.Value > 0)
-                .Take(DescriptorCodec.MaxMoves)
-                .Select(move => new MoveProgress(
-                    new ShardKey(move.SourceShard, move.Id.Source.Value),
-                    move.Phase switch
-                    {
-                        IncomingPhase.Staging => MovePhase.Staging,
-                        IncomingPhase.Prepared => MovePhase.Prepared,
-                        _ => MovePhase.Ending,
-                    },
-                    move.Slots.Count,
-                    (ulong)move.StagedRecords,
-                    0,
-                    0,
-                    BeganMs(move.Id))),
+            .. moves.Select(move => new MoveProgress(
+                new ShardKey(move.SourceShard, move.Id.Source.Value),
+                PhaseOf(move.Phase),
+                move.Slots.Count,
+                (ulong)move.StagedRecords,
+                RecordsTotal: 0,
+                Bytes: 0,
+                BeganMs(move.Id))),
         ];
+    }
+
+    private static MovePhase PhaseOf(IncomingPhase phase) => phase switch
+    {
+        IncomingPhase.Staging => MovePhase.Staging,
+        IncomingPhase.Prepared => MovePhase.Prepared,
+        _ => MovePhase.Ending,
+    };
 
     private static MovePhase PhaseOf(OutgoingPhase phase, MoveStage stage) => (phase, stage) switch
     {
@@ -151,18 +165,19 @@ internal sealed class MoveBook
         _ => MovePhase.Ending,
     };
 
-    private static void Note(MoveStatistics seen, OutgoingPhase phase, bool leads, Instant now)
+    /// <summary>Records the phase of an outgoing move, and counts the move in the metrics when it ends.</summary>
+    private static void NotePhase(MoveStatistics statistics, OutgoingPhase phase, bool leads, Instant now)
     {
-        var before = seen.Phase;
+        var before = statistics.Phase;
         if (phase == before)
         {
             return;
         }
 
-        seen.Phase = phase;
+        statistics.Phase = phase;
         if (phase == OutgoingPhase.Frozen)
         {
-            seen.FrozenAt = now;
+            statistics.FrozenAt = now;
             return;
         }
 
@@ -179,22 +194,23 @@ internal sealed class MoveBook
         });
         if (before == OutgoingPhase.Frozen)
         {
-            NodeMetrics.MoveFrozenSeconds.Record(now.MsSince(seen.FrozenAt) / 1000);
+            NodeMetrics.MoveFrozenSeconds.Record(now.MsSince(statistics.FrozenAt) / 1000);
         }
     }
 
-    private ulong BeganMs(MoveId id) => _seen.TryGetValue(id, out var seen) ? (ulong)Math.Max(0, seen.BeganMs) : 0;
+    private ulong BeganMs(MoveId id) =>
+        _statistics.TryGetValue(id, out var statistics) ? (ulong)Math.Max(0, statistics.BeganMs) : 0;
 
-    private MoveStatistics MarkAsSeen(MoveId id, long logTimeMs)
+    private MoveStatistics GetOrAddForThisRound(MoveId id, long logTimeMs)
     {
-        if (!_seen.TryGetValue(id, out var seen))
+        if (!_statistics.TryGetValue(id, out var statistics))
         {
-            seen = new MoveStatistics(logTimeMs);
-            _seen.Add(id, seen);
+            statistics = new MoveStatistics(logTimeMs);
+            _statistics.Add(id, statistics);
         }
 
-        seen.Round = _round;
-        return seen;
+        statistics.Round = _round;
+        return statistics;
     }
 
     private sealed class MoveStatistics(long beganMs)
@@ -207,6 +223,6 @@ internal sealed class MoveBook
 
         public Instant FrozenAt { get; set; }
 
-        public long Staged { get; set; }
+        public long StagedRecords { get; set; }
     }
 }

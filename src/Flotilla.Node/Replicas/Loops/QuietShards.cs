@@ -43,25 +43,30 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
     /// <summary>Call it after a replica was stepped.</summary>
     public void Note(HostedReplica hosted, Instant now)
     {
-        var before = _groups.Count;
+        var quietBefore = _groups.Count;
         _groups.Note(hosted, hosted.Replica.Raft, now);
-        if (_groups.Count < before)
+        var hasWoken = _groups.Count < quietBefore;
+        if (hasWoken)
         {
+            // To measure the duration of a failover, the replica must know until when its shard had a leader.
             hosted.News.WasLedAt(LedUntil(hosted.Replica.Raft, now));
         }
 
-        UpdateMetric(before);
+        UpdateMetric(quietBefore);
     }
 
     /// <summary>A replica was deleted because its shard is retired, so its leader need not be watched.</summary>
     public void Forget(HostedReplica hosted)
     {
-        var before = _groups.Count;
+        var quietBefore = _groups.Count;
         _groups.Forget(hosted);
-        UpdateMetric(before);
+        UpdateMetric(quietBefore);
     }
 
-    /// <summary>Sends heartbeats, and wakes the replicas whose leader is silent. Calls <paramref name="touch"/> for each of them.</summary>
+    /// <summary>Sends heartbeats, and wakes the replicas whose leader is silent.</summary>
+    /// <param name="now">The time.</param>
+    /// <param name="replicas">The number of the loop's replicas, quiet or not.</param>
+    /// <param name="touch">Makes the loop flush a replica that was woken.</param>
     public void Tick(Instant now, int replicas, Action<HostedReplica> touch)
     {
         if (now < _groups.NextDeadline)
@@ -75,6 +80,7 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
             beat(_recipients, loop);
         }
 
+        // Pass on the heartbeats that have arrived: those of the leaders' loops for quiet followers, and those of nodes for quiet leaders.
         foreach (var (node, pulse) in _groups.Sources)
         {
             if (heard.Last(node, pulse) is { } at)
@@ -91,7 +97,7 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
             }
         }
 
-        Wake(_groups.TakeSilent(now), now, touch);
+        WakeFollowers(_groups.TakeSilent(now), now, touch);
 
         // These are the quiet leaders that no longer hear a majority.
         foreach (var hosted in _groups.TakeForlorn(now))
@@ -101,9 +107,9 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
         }
     }
 
-    /// <summary>Wakes the replicas that relied on an earlier process of a node, now that the node runs the given one.</summary>
-    public void ProcessIs(Hello process, Instant now, Action<HostedReplica> touch) =>
-        Wake(_groups.TakeOutlived(process.Node, process.Incarnation, process.BootNumber), now, touch);
+    /// <summary>A node has connected. If it was restarted, this wakes the replicas that relied on its earlier process.</summary>
+    public void NodeConnected(Hello process, Instant now, Action<HostedReplica> touch) =>
+        WakeFollowers(_groups.TakeOutlived(process.Node, process.Incarnation, process.BootNumber), now, touch);
 
     /// <summary>The loop has ended, so none of its replicas counts as quiet.</summary>
     public void End() => NodeMetrics.QuietReplicas.Add(-_groups.Count);
@@ -111,24 +117,28 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
     /// <summary>When a replica that was quiet until now had last heard from its leader's loop, or from a majority if it leads.</summary>
     private Instant LedUntil(Raft.Raft raft, Instant now)
     {
-        return raft.Role == Role.Leader
-            ? Majority.Reached<Instant>([.. raft.Configuration.Voters.Select(voter => voter == self ? now : At(heard.Last(voter)))])
-            : At(heard.Last(raft.Leader, raft.LeaderPulse));
+        if (raft.Role != Role.Leader)
+        {
+            return OrLongAgo(heard.Last(raft.Leader, raft.LeaderPulse));
+        }
 
-        static Instant At(Instant? time) => time ?? new Instant(long.MinValue / 2);
+        var lastHeartbeats = raft.Configuration.Voters.Select(voter => voter == self ? now : OrLongAgo(heard.Last(voter)));
+        return Majority.Reached<Instant>([.. lastHeartbeats]);
+
+        static Instant OrLongAgo(Instant? time) => time ?? new Instant(long.MinValue / 2);
     }
 
-    private void UpdateMetric(int before)
+    private void UpdateMetric(int quietBefore)
     {
-        if (_groups.Count != before)
+        if (_groups.Count != quietBefore)
         {
-            NodeMetrics.QuietReplicas.Add(_groups.Count - before);
+            NodeMetrics.QuietReplicas.Add(_groups.Count - quietBefore);
         }
     }
 
-    private static void Wake(IReadOnlyList<HostedReplica> silent, Instant now, Action<HostedReplica> touch)
+    private static void WakeFollowers(IReadOnlyList<HostedReplica> followers, Instant now, Action<HostedReplica> touch)
     {
-        foreach (var hosted in silent)
+        foreach (var hosted in followers)
         {
             touch(hosted);
             hosted.Replica.Raft.LeaderIsSilent(now);

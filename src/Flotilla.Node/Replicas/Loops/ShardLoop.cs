@@ -13,8 +13,9 @@ namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
 /// Steps several replicas in the passes of an <see cref="EventLoop"/>, so elections and heartbeats never wait for the thread pool. A step
-/// takes all waiting inputs, and flushes the replicas that were touched or are due. It then emits one batch: writes for the log with the
-/// messages that wait for them, other messages for the peers, and answers for the clients.
+/// takes all waiting inputs, and flushes (collects the output of) the replicas that got an input or whose timer is due. These
+/// replicas are called touched. The step then emits one batch: writes for the log with the messages that wait for them, other messages for
+/// the peers, and answers for the clients.
 /// </summary>
 internal sealed class ShardLoop : ILoopWork
 {
@@ -28,8 +29,8 @@ internal sealed class ShardLoop : ILoopWork
     private const double LongestRestMs = 1000;
 
     /// <summary>
-    /// After a step with more requests the log's own thread writes. Further requests and acknowledgements then arrive during the sync,
-    /// and handling them meanwhile is worth a wake-up.
+    /// After a step with at most this many requests, the loop may sync the log itself, which saves waking the log's thread. Under more
+    /// load, further requests and acknowledgements arrive during the sync, and the loop should be free to handle them.
     /// </summary>
     private const int FewCalls = 4;
 
@@ -45,7 +46,7 @@ internal sealed class ShardLoop : ILoopWork
     private readonly LoopRequests _requests;
     private readonly EffectBatch _effects;
     private readonly UnwrittenChanges _unwritten;
-    private NodeConditions? _conditions;
+    private NodeConditions? _conditions; // What the replicas were last told; null if they must be told again.
     private Instant _plannedWakeAt = Instant.Never;
     private Instant _dueAt;
     private volatile bool _isStarted;
@@ -78,7 +79,7 @@ internal sealed class ShardLoop : ILoopWork
         }
         else
         {
-            TryTake(replica);
+            TryAdopt(replica);
         }
     }
 
@@ -164,7 +165,7 @@ internal sealed class ShardLoop : ILoopWork
 
         try
         {
-            // Leases need this order: the clock is read after the inputs have arrived.
+            // Read the clock after taking the inputs. Otherwise a lease could be checked at a time before the read request arrived.
             Step(_inbox.Take(), NodeClock.Read());
             _inbox.Release();
         }
@@ -187,12 +188,13 @@ internal sealed class ShardLoop : ILoopWork
     /// <inheritdoc/>
     int ILoopWork.WaitMs()
     {
-        // The loop has not polled its sockets and timers since its scheduled wake-up, or since something woke it earlier.
+        // The loop's lag is the time for which it has not polled its sockets and timers: since its planned wake-up, or since the
+        // beginning of this pass if something woke it earlier.
         var now = NodeClock.Now;
         _services.LoopLag.Note(Math.Max(now.MsSince(_plannedWakeAt), _loop.SincePassBegan.TotalMilliseconds), now);
 
-        var ms = _inbox.IsEmpty ? _dueAt.MsSince(now) : 0;
-        var waitMs = ms <= 0 ? 0 : (int)Math.Ceiling(ms + TimerSlackMs);
+        var msUntilDue = _inbox.IsEmpty ? _dueAt.MsSince(now) : 0;
+        var waitMs = msUntilDue <= 0 ? 0 : (int)Math.Ceiling(msUntilDue + TimerSlackMs);
         _plannedWakeAt = now.PlusMs(waitMs);
         return waitMs;
     }
@@ -218,11 +220,11 @@ internal sealed class ShardLoop : ILoopWork
         }
 
         // A quiet replica may have to wake because of the change.
-        var wakes = conditions.Replication != _conditions?.Replication;
+        var needsFlush = conditions.Replication != _conditions?.Replication;
         _conditions = conditions;
         foreach (var hosted in _replicas)
         {
-            if (wakes)
+            if (needsFlush)
             {
                 Touch(hosted);
             }
@@ -269,13 +271,12 @@ internal sealed class ShardLoop : ILoopWork
             return;
         }
 
-        if (TryTake(target))
+        if (TryAdopt(target))
         {
             // The first input may be a message, which needs the limits of disk and memory.
             UpdateConditions();
         }
 
-        // A new replica may have work at once, as at the loop's start.
         Touch(target);
         var replica = target.Replica;
         switch (input.Kind)
@@ -303,7 +304,7 @@ internal sealed class ShardLoop : ILoopWork
                 ((Action<Replica, ClockReading>)input.Payload!)(replica, clock);
                 break;
             case LoopInputKind.Host:
-                break;
+                break; // Its only purpose was to get the replica adopted and touched.
             default:
                 throw new InvalidOperationException($"An input of kind {input.Kind} names a replica.");
         }
@@ -322,7 +323,7 @@ internal sealed class ShardLoop : ILoopWork
 
                 break;
             case LoopInputKind.PeerProcess:
-                Meet((Hello)input.Payload!, clock);
+                HandlePeerConnected((Hello)input.Payload!, clock);
                 break;
             case LoopInputKind.Run:
                 ((Action)input.Payload!)();
@@ -333,12 +334,12 @@ internal sealed class ShardLoop : ILoopWork
     }
 
     /// <summary>
-    /// The stream to a process is open. Quiet groups that relied on an earlier process of that node wake. Register epochs may
-    /// continue without a voter that has lost its disk.
+    /// The stream to a process is open. Quiet groups that relied on an earlier process of that node wake. Replicas in mode quorum or
+    /// async learn the id of the node's data directory, so that they can continue without a voter that has lost its disk.
     /// </summary>
-    private void Meet(Hello process, ClockReading clock)
+    private void HandlePeerConnected(Hello process, ClockReading clock)
     {
-        _quiet.ProcessIs(process, clock.Now, _touch);
+        _quiet.NodeConnected(process, clock.Now, _touch);
         if (process.Incarnation.IsNone)
         {
             return;
@@ -350,14 +351,15 @@ internal sealed class ShardLoop : ILoopWork
         }
     }
 
-    private bool TryTake(HostedReplica replica)
+    /// <summary>Adds a replica to this loop's list. False if it was added before.</summary>
+    private bool TryAdopt(HostedReplica replica)
     {
         var isNew = replica.TryTake();
         if (isNew)
         {
             _replicas.Add(replica);
             replica.Replica.Turns = _turns;
-            _conditions = null; // The new replica needs them.
+            _conditions = null; // The new replica has not been told yet.
         }
 
         return isNew;
@@ -397,7 +399,9 @@ internal sealed class ShardLoop : ILoopWork
     private void FlushTouched(ClockReading clock, bool hasFewCalls)
     {
         _touched.RemoveAll(static hosted => hosted.IsGone);
-        LimitRecords();
+        ApplyMemoryLimits();
+
+        // The replicas take turns at applying entries. This call sorts them into the order in which they are flushed.
         _turns.Begin(_touched, static hosted => hosted.Replica);
         foreach (var hosted in _touched)
         {
@@ -418,7 +422,7 @@ internal sealed class ShardLoop : ILoopWork
     }
 
     /// <summary>Tells the replicas of this pass how much memory they have, and adds those whose checkpoints are due.</summary>
-    private void LimitRecords()
+    private void ApplyMemoryLimits()
     {
         foreach (var hosted in _touched)
         {
@@ -446,7 +450,8 @@ internal sealed class ShardLoop : ILoopWork
             return;
         }
 
-        (_hasEnded, _loop.Work) = (true, null);
+        _hasEnded = true;
+        _loop.Work = null;
         _quiet.End();
         LoopRequests.FailUnstarted(_inbox.Close());
         foreach (var hosted in _replicas)

@@ -17,7 +17,9 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <param name="replica">The replica.</param>
 internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
 {
+    /// <summary>How often a leader records until when it has heard from a majority.</summary>
     private const double HeardEveryMs = 50;
+
     private static readonly Instant LongAgo = new(long.MinValue / 2);
 
     private readonly MoveBook _moves = new();
@@ -26,9 +28,9 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private ulong _homeRingDigest; // The digest of the ring under which no slots have to move; 0 for none. One writer.
     private LogIndex _reportedCommitted;
     private Announcement? _reported;
-    private LogIndex? _republishAfter;
+    private LogIndex? _republishAfter; // Publish again once a later entry than this is applied; null if nobody has asked for that.
     private bool _isRepublishUrgent;
-    private Instant _ledUntil = LongAgo;
+    private Instant _ledUntil = LongAgo; // The last time at which the shard is known to have had a leader with a majority.
     private Instant _ledNotedAt = LongAgo;
 
     /// <summary>The moves, for users.</summary>
@@ -61,10 +63,10 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     public bool TakeReconfigured()
     {
         var committed = replica.Raft.CommittedConfiguration.Index;
-        var news = Reconfigured || committed != _reportedCommitted;
+        var hasChanged = Reconfigured || committed != _reportedCommitted;
         Reconfigured = false;
         _reportedCommitted = committed;
-        return news;
+        return hasChanged;
     }
 
     /// <summary>Returns the shard's applied state if it has changed since the last call, or must be published again; else null.</summary>
@@ -78,13 +80,11 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         _needsAllowance = replica.Moves.NeedsAllowance;
         _moves.Note(replica, leads, now);
         Meter.Note(replica, now);
-        var ledUntil = _ledUntil >= raft.LastLeaderContact ? _ledUntil : raft.LastLeaderContact;
+
+        // Read this before NoteLeading, which would count the time of this leader too.
+        var previousLeaderUntil = _ledUntil >= raft.LastLeaderContact ? _ledUntil : raft.LastLeaderContact;
         NoteLeading(leads, now);
-        var current = new Announcement(
-            leads, leads ? raft.Term : default, _reportedCommitted, ownership.State, ownership.Slots,
-            MoveBook.SignOf(ownership), ownership.Mode,
-            ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.Registers.EpochVoters,
-            (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion, Meter.Transfers.Length);
+        var current = CurrentAnnouncement(leads);
         var mustRepublish = leads && _republishAfter is { } index && replica.LastApplied > index;
         if (current == _reported && !mustRepublish)
         {
@@ -93,25 +93,46 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
 
         var isUrgent = current != _reported || _isRepublishUrgent;
         var hasTakenOver = leads && _reported?.Term != current.Term;
-        (_reported, _republishAfter, _isRepublishUrgent) = (current, null, false);
+        _reported = current;
+        _republishAfter = null;
+        _isRepublishUrgent = false;
         Volatile.Write(ref _homeRingDigest, 0);
         _state = ownership.State;
         TakenOver? takenOver = null;
         if (hasTakenOver)
         {
             // In the modes quorum and async, writes need no leader, so the change of leader was no pause.
-            var hasNoKnownPause = ledUntil <= LongAgo || replica.Registers.ServesByRegisters;
-            takenOver = new TakenOver(hasNoKnownPause ? null : now.MsSince(ledUntil));
+            var hasNoKnownPause = previousLeaderUntil <= LongAgo || replica.Registers.ServesByRegisters;
+            takenOver = new TakenOver(hasNoKnownPause ? null : now.MsSince(previousLeaderUntil));
         }
 
         return Applied() with { IsUrgent = isUrgent, TakenOver = takenOver };
+    }
+
+    private Announcement CurrentAnnouncement(bool leads)
+    {
+        var ownership = replica.Ownership;
+        return new Announcement(
+            Leads: leads,
+            Term: leads ? replica.Raft.Term : default,
+            Configuration: _reportedCommitted,
+            State: ownership.State,
+            Slots: ownership.Slots,
+            Moves: MoveBook.FingerprintOf(ownership),
+            Mode: ownership.Mode,
+            OutOfSync: ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync),
+            EpochVoters: replica.Registers.EpochVoters,
+            Ring: (ownership.RingVersion, ownership.IsPaused),
+            Access: ownership.AccessVersion,
+            Transfers: Meter.Transfers.Length);
     }
 
     /// <summary>Records that at this time the shard had a leader in contact with a majority.</summary>
     public void WasLedAt(Instant at) => _ledUntil = at >= _ledUntil ? at : _ledUntil;
 
     /// <summary>
-    /// Notes until when this leader hears a majority. If it loses and regains its majority, no follower knows how long that took.
+    /// Records until when this leader has heard from a majority. If it loses its majority and is then elected again, that time tells how
+    /// long the shard had no leader.
     /// </summary>
     private void NoteLeading(bool leads, Instant now)
     {
@@ -165,7 +186,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         _isRepublishUrgent |= isUrgent;
         if (replica.Raft.Log.LastIndex.Value <= version.Index)
         {
-            replica.ProposeTime(clock);
+            replica.ProposeTime(clock); // An entry that only carries the time is enough.
         }
     }
 
@@ -179,8 +200,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         ulong Access, int Transfers)
     {
         public bool Equals(Announcement other) =>
-            (Leads, Term, Configuration, State, Moves, Mode, OutOfSync, Ring) == (other.Leads, other.Term,
-                    other.Configuration, other.State, other.Moves, other.Mode, other.OutOfSync, other.Ring)
+            Leads == other.Leads && Term == other.Term && Configuration == other.Configuration && State == other.State
+            && Moves == other.Moves && Mode == other.Mode && OutOfSync == other.OutOfSync && Ring == other.Ring
             && Access == other.Access && Transfers == other.Transfers
             && ReferenceEquals(Slots, other.Slots) && ReferenceEquals(EpochVoters, other.EpochVoters);
 

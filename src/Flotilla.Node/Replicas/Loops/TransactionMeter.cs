@@ -7,26 +7,27 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <summary>Counts a replica's cross-shard transactions for operators. Only for its loop.</summary>
 internal sealed class TransactionMeter
 {
-    private (TransactionTable? Table, long Commits, bool Led) _seen; // The state at the last call.
-    private (LogIndex Index, Instant Since) _oldest;
+    private (TransactionTable? Table, long Commits, bool WasLeader) _lastCall;
+    private (LogIndex Index, Instant Since) _oldest; // The oldest open transaction's log entry, and when it became the oldest.
     private long _committed;
 
     /// <summary>
     /// Returns the counts; null if the replica has seen no transactions. Call it often, and when the role changes. The age of the oldest
-    /// prepared write (part) counts from the first call that finds it the oldest.
+    /// open transaction counts from the first call that finds it the oldest.
     /// </summary>
     public TransactionsStatus? Measure(Replica replica, Instant now)
     {
         var table = replica.Transactions;
         var oldest = table.Oldest;
 
-        // Only leaders count, so that the counts of all nodes add up. A new leader may first apply what others have counted.
-        if (_seen.Led && _seen.Table == table)
+        // Commits are counted only while this replica leads, so that the counts of all nodes can be added up. A new leader may still count
+        // a few that its predecessor has counted too. If the table was replaced, as by a snapshot, the two totals can't be compared.
+        if (_lastCall.WasLeader && _lastCall.Table == table)
         {
-            _committed += table.Commits - _seen.Commits;
+            _committed += table.Commits - _lastCall.Commits;
         }
 
-        _seen = (table, table.Commits, replica.Raft.Role == Role.Leader);
+        _lastCall = (table, table.Commits, replica.Raft.Role == Role.Leader);
         if (oldest is not null && oldest.Index != _oldest.Index)
         {
             _oldest = (oldest.Index, now);
@@ -38,8 +39,9 @@ internal sealed class TransactionMeter
             return null;
         }
 
+        // A transaction's parts are its prepared writes in each shard. Its anchor is the shard that decides its outcome.
         return new(
-            _committed, replica.Admission.Conflicts, table.Parts.Count,
+            _committed, replica.Admission.Conflicts, Open: table.Parts.Count,
             oldest is null ? null : (_oldest.Since, oldest.Attempt.Anchor.Shard));
     }
 }

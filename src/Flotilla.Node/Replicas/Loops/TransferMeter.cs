@@ -5,7 +5,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <summary>Measures the snapshots and moves that one leader sends, once a second. On the loop's thread.</summary>
+/// <summary>Measures the snapshots and slot moves that one leader sends, once a second. On the loop's thread.</summary>
 internal sealed class TransferMeter
 {
     private const double PeriodMs = 1000;
@@ -31,22 +31,22 @@ internal sealed class TransferMeter
         else if (now.MsSince(_sampledAt) >= PeriodMs)
         {
             _sampledAt = now;
-            Sample(Read(replica).Take(TransferProgress.MaxCount), now);
+            Sample(RunningTransfers(replica).Take(TransferProgress.MaxCount), now);
         }
     }
 
-    private static IEnumerable<TransferProgress> Read(Replica replica)
+    private static IEnumerable<TransferProgress> RunningTransfers(Replica replica)
     {
         foreach (var (node, bytes, total) in replica.Raft.SentSnapshots)
         {
             yield return new TransferProgress(new TransferTarget(node.Value, Shard: default), bytes, total, BytesPerSecond: 0);
         }
 
-        foreach (var moves in replica.Moves.MoveStatus().Where(static move => move.Slots > 0).GroupBy(static move => move.Target))
+        foreach (var movesToShard in replica.Moves.MoveStatus().Where(static move => move.Slots > 0).GroupBy(static move => move.Target))
         {
-            var bytes = moves.Sum(static move => move.BytesPassed);
-            var total = replica.Moves.BytesLeavingTo(moves.Key);
-            yield return new TransferProgress(new TransferTarget(Node: null, moves.Key), bytes, total, BytesPerSecond: 0);
+            var bytes = movesToShard.Sum(static move => move.BytesPassed);
+            var total = replica.Moves.BytesLeavingTo(movesToShard.Key);
+            yield return new TransferProgress(new TransferTarget(Node: null, movesToShard.Key), bytes, total, BytesPerSecond: 0);
         }
     }
 
@@ -58,11 +58,16 @@ internal sealed class TransferMeter
         foreach (var transfer in present)
         {
             // If the bytes have gone down, the transfer has begun again, and its earlier samples are dropped.
-            var samples = earlier.GetValueOrDefault(transfer.To) is { } known && known[^1].Bytes <= transfer.Bytes ? known : [];
+            var samples = earlier.GetValueOrDefault(transfer.To);
+            if (samples is null || transfer.Bytes < samples[^1].Bytes)
+            {
+                samples = [];
+            }
+
             if (samples is [var oldest, ..])
             {
                 var rate = (long)((transfer.Bytes - oldest.Bytes) * 1000 / now.MsSince(oldest.At));
-                var total = Math.Max(transfer.Bytes, transfer.BytesTotal);
+                var total = Math.Max(transfer.Bytes, transfer.BytesTotal); // The total is an estimate, and may be too low.
                 Transfers = Transfers.Add(transfer with { BytesTotal = total, BytesPerSecond = rate });
             }
 

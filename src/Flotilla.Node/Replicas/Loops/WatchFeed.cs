@@ -10,8 +10,8 @@ namespace Flotilla.Node.Replicas.Loops;
 internal sealed class WatchFeed
 {
     private volatile Published _published;
-    private TaskCompletionSource _news = NewSource();
-    private int _waiting;
+    private TaskCompletionSource _nextEvents = NewSource();
+    private int _waiterCount;
     private bool _inRegisters;
 
     public WatchFeed(EventLog events, LogIndex applied) => _published = new Published(events, applied);
@@ -59,28 +59,27 @@ internal sealed class WatchFeed
 
         // A waiter counts itself and then checks again. So either it sees the new index, or this thread sees the waiter.
         Interlocked.MemoryBarrier();
-        if (Volatile.Read(ref _waiting) > 0)
+        if (Volatile.Read(ref _waiterCount) > 0)
         {
-            Interlocked.Exchange(ref _news, NewSource()).TrySetResult();
+            Interlocked.Exchange(ref _nextEvents, NewSource()).TrySetResult();
         }
     }
 
     /// <summary>Waits until more than <paramref name="applied"/> is applied, but at most for this many milliseconds.</summary>
     public async ValueTask WaitAsync(LogIndex applied, double ms, CancellationToken cancellation)
     {
-        Interlocked.Increment(ref _waiting);
+        Interlocked.Increment(ref _waiterCount);
         try
         {
-            var news = Volatile.Read(ref _news).Task;
+            var nextEvents = Volatile.Read(ref _nextEvents).Task;
             if (_published.Applied == applied)
             {
-                await news
-                    .Within(TimeSpan.FromMilliseconds(Math.Max(1, ms)), cancellation).Quietly();
+                await nextEvents.Within(TimeSpan.FromMilliseconds(Math.Max(1, ms)), cancellation).Quietly();
             }
         }
         finally
         {
-            Interlocked.Decrement(ref _waiting);
+            Interlocked.Decrement(ref _waiterCount);
         }
     }
 

@@ -5,7 +5,8 @@ namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
 /// Divides a node's memory for cached records among its replicas. Each gets an equal share, but what a small replica does not need goes to
-/// the others (max-min fairness). Long values have a second limit, which is divided in the same way.
+/// the others (max-min fairness). Long values, which the cache keeps as separate objects on the heap, have a second limit.
+/// That limit is divided in the same way.
 /// </summary>
 internal sealed class CacheShares
 {
@@ -26,24 +27,31 @@ internal sealed class CacheShares
     {
         var needs = Array.ConvertAll(replicas, hosted => Math.Max(NeedOf(hosted.Cache), bytes / replicas.Length / MinShareDivisor));
         var (shares, spare) = Divide(bytes, needs);
+
         var longNeeds = Array.ConvertAll(replicas, static hosted => WithHeadroom(hosted.Cache.LongBytes));
         var (longShares, longSpare) = Divide(longBytes, longNeeds);
+
+        // A cache's goal is its share, plus an equal part of the memory that no replica needs.
         var goals = Array.ConvertAll(shares, share => share + (spare / replicas.Length));
-        var shrinking = replicas.Where((hosted, i) => hosted.Cache.CachedBytes > goals[i]).Count();
-        var step = MaxEvictedBytes / Math.Max(1, shrinking);
+        var cachesOverGoal = replicas.Where((hosted, i) => hosted.Cache.CachedBytes > goals[i]).Count();
+        var shrinkStepBytes = MaxEvictedBytes / Math.Max(1, cachesOverGoal);
         AreShrinking = false;
         for (var i = 0; i < replicas.Length; i++)
         {
             var cache = replicas[i].Cache;
 
             // A cache that is over its goal shrinks by one step at a time.
-            cache.MaxBytes = Math.Max(goals[i], Math.Min(cache.MaxBytes, cache.CachedBytes) - step);
+            var bytesAfterStep = Math.Min(cache.MaxBytes, cache.CachedBytes) - shrinkStepBytes;
+            cache.MaxBytes = Math.Max(goals[i], bytesAfterStep);
             AreShrinking |= cache.MaxBytes > goals[i];
 
             // Nobody knows which replica has long values on its disk. So each may take all that is spare until the next division.
             cache.MaxLongBytes = Math.Max(longShares[i] + longSpare, longBytes / replicas.Length);
             var mustEvict = cache.CachedBytes > cache.MaxBytes || cache.LongBytes > cache.MaxLongBytes;
-            var canWarmUp = shares[i] == needs[i] && !cache.IsWarm && !IsAtLongLimit(cache);
+
+            // To warm up, a cache loads its records from the disk ahead of requests. That is useful only if they all fit.
+            var getsAllItNeeds = shares[i] == needs[i];
+            var canWarmUp = getsAllItNeeds && !cache.IsWarm && !IsAtLongLimit(cache);
             if (mustEvict || canWarmUp)
             {
                 // This input has no effect of its own. It makes the loop flush the replica, which then applies the new limits.
@@ -52,9 +60,13 @@ internal sealed class CacheShares
         }
     }
 
-    // Long values beyond their limit can't be cached, so such a replica asks only for a little more than it has.
-    private static long NeedOf(CacheGauge cache) =>
-        WithHeadroom(Math.Max(IsAtLongLimit(cache) ? 0 : cache.WholeBytes, cache.CachedBytes));
+    /// <summary>The memory that a cache asks for: usually enough to hold all records of its replica.</summary>
+    private static long NeedOf(CacheGauge cache)
+    {
+        // Long values beyond their limit can't be cached, so such a replica asks only for a little more than it has.
+        var bytesForAllRecords = IsAtLongLimit(cache) ? 0 : cache.WholeBytes;
+        return WithHeadroom(Math.Max(bytesForAllRecords, cache.CachedBytes));
+    }
 
     /// <summary>Adds an eighth, so that a cache can grow until the next redistribution.</summary>
     private static long WithHeadroom(long bytes) => bytes / 8 * 9;
@@ -66,12 +78,12 @@ internal sealed class CacheShares
     private static (long[] Shares, long Spare) Divide(long bytes, long[] needs)
     {
         var shares = new long[needs.Length];
-        var waiting = needs.Length;
+        var unserved = needs.Length;
         foreach (var i in Enumerable.Range(0, needs.Length).OrderBy(i => needs[i]))
         {
-            shares[i] = Math.Min(needs[i], bytes / waiting);
+            shares[i] = Math.Min(needs[i], bytes / unserved);
             bytes -= shares[i];
-            waiting--;
+            unserved--;
         }
 
         return (shares, bytes);

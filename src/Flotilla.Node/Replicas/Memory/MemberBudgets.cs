@@ -8,8 +8,8 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Remembers how much working memory other nodes have, even across a restart, because an absent member must be able to apply what is
-/// committed meanwhile. Thread-safe.
+/// Remembers how much working memory other nodes have (their budgets), even across a restart. A leader must not commit a command that is
+/// too large for a member that is down, because that member has to apply the command when it returns. Thread-safe.
 /// </summary>
 /// <remarks>The file has a line with its version and the CRC-32C of the rest, and then a line <c>NODE BYTES</c> for each node.</remarks>
 internal sealed class MemberBudgets : PeriodicTask
@@ -50,30 +50,34 @@ internal sealed class MemberBudgets : PeriodicTask
         var known = _known;
         if (known != _stored)
         {
-            var lines = string.Concat(known.Select(static one => $"{one.Key} {one.Value}\n").Order(StringComparer.Ordinal));
-            _file.Write(Encoding.UTF8.GetBytes($"{HeadOf(lines)}\n{lines}"));
+            var lines = string.Concat(known.Select(static budget => $"{budget.Key} {budget.Value}\n").Order(StringComparer.Ordinal));
+            _file.Write(Encoding.UTF8.GetBytes($"{HeaderOf(lines)}\n{lines}"));
             _stored = known;
         }
 
         return new(Pause);
     }
 
-    private static string HeadOf(string lines) => $"{Version} {Crc32C.Compute(0, Encoding.UTF8.GetBytes(lines)):x8}";
+    private static string HeaderOf(string lines) => $"{Version} {Crc32C.Compute(0, Encoding.UTF8.GetBytes(lines)):x8}";
+
+    private static ImmutableDictionary<string, long> ParseLines(string lines) => lines
+        .Split('\n', StringSplitOptions.RemoveEmptyEntries)
+        .Select(static line => line.Split(' '))
+        .Select(static fields => (Node: fields[0], Bytes: long.Parse(fields[1], CultureInfo.InvariantCulture)))
+        .ToImmutableDictionary(static budget => budget.Node, static budget => budget.Bytes, StringComparer.Ordinal);
 
     private static ImmutableDictionary<string, long> Read(HintFile file)
     {
         try
         {
-            if (Encoding.UTF8.GetString(file.Read()).Split('\n', 2) is [var head, var lines] && head == HeadOf(lines))
+            if (Encoding.UTF8.GetString(file.Read()).Split('\n', 2) is [var header, var lines] && header == HeaderOf(lines))
             {
-                return lines.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => line.Split(' '))
-                    .ToImmutableDictionary(
-                        static line => line[0], static line => long.Parse(line[1], CultureInfo.InvariantCulture), StringComparer.Ordinal);
+                return ParseLines(lines);
             }
         }
         catch (IOException)
         {
-            // The members count as small until they report again.
+            // Without the file, each member counts as the smallest possible node until it reports its budget again.
         }
 
         return ImmutableDictionary.Create<string, long>(StringComparer.Ordinal);

@@ -6,7 +6,8 @@ namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
 /// The node's memory limits, computed from the limit of its heap (docs/operate/plan.md). Most limits have a default for large nodes, and
-/// shrink to a fixed fraction of the heap on small ones. The reserve is the part of the heap beyond <see cref="DataBytes"/>.
+/// shrink to a fixed fraction of the heap on small ones. The heap has two parts: the working memory (<see cref="DataBytes"/>), and the
+/// reserve, which is the remainder.
 /// </summary>
 /// <param name="HeapBytes">The limit of the heap.</param>
 public sealed record MemoryBudget(long HeapBytes)
@@ -23,29 +24,29 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The budget of the smallest node that can run.</summary>
     internal static MemoryBudget Least { get; } = new(new MemoryPlan(MemoryPlan.LeastTotal).MaxHeap);
 
-    /// <summary>The limit for live data. The rest is for garbage, requests under way, snapshots and the next start.</summary>
-    public long DataBytes => HeapBytes - Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
+    /// <summary>The working memory: the limit for live data.</summary>
+    public long DataBytes => HeapBytes - ReserveBytes;
 
     /// <summary>How many bytes of changed records all replicas may keep in memory before a checkpoint must write them to disk.</summary>
-    public long CheckpointBytes => AtMost(256L << 20, 24);
+    public long CheckpointBytes => AtMost(256L << 20, heapDivisor: 24);
 
     /// <summary>The limit for requests and answers under way with clients.</summary>
-    public long RequestBytes => AtMost(256L << 20, 8);
+    public long RequestBytes => AtMost(256L << 20, heapDivisor: 8);
 
     /// <summary>What the running Lua scripts may allocate.</summary>
-    public long ScriptBytes => AtMost(Scripts.ScriptEngine.DefaultMemoryBytes, 8);
+    public long ScriptBytes => AtMost(Scripts.ScriptEngine.DefaultMemoryBytes, heapDivisor: 8);
 
     /// <summary>
     /// The limit for messages that wait for one peer: twice the bytes that Raft has in flight to it. With less, the queue would
     /// drop messages that Raft has just sent again, and nothing would arrive.
     /// </summary>
-    public int PeerQueueBytes => (int)AtMost(64L << 20, 12);
+    public int PeerQueueBytes => (int)AtMost(64L << 20, heapDivisor: 12);
 
     /// <summary>The bytes that the unfinished commands of all replicas share. See <see cref="WorkingMemory"/>.</summary>
     internal long WorkingBytes => HeapBytes / 32;
 
     /// <summary>
-    /// The memory that one entry may hold: all working memory, and a part of the reserve. The node must still be able to answer.
+    /// The memory that applying one log entry may take: all of <see cref="DataBytes"/>, and a little more that comes out of the reserve.
     /// </summary>
     internal long EntryBytes => DataBytes + Math.Min(LeastReserve, HeapBytes / 4 * 3);
 
@@ -62,11 +63,17 @@ public sealed record MemoryBudget(long HeapBytes)
         {
             var limits = LoopLimits.Default;
             return new(
-                limits.Calls with { MaxBytes = AtMost(limits.Calls.MaxBytes, 16) },
-                limits.Messages with { MaxBytes = AtMost(limits.Messages.MaxBytes, 8) },
-                limits.Registers with { MaxBytes = AtMost(limits.Registers.MaxBytes, 8) });
+                limits.Calls with { MaxBytes = AtMost(limits.Calls.MaxBytes, heapDivisor: 16) },
+                limits.Messages with { MaxBytes = AtMost(limits.Messages.MaxBytes, heapDivisor: 8) },
+                limits.Registers with { MaxBytes = AtMost(limits.Registers.MaxBytes, heapDivisor: 8) });
         }
     }
+
+    /// <summary>
+    /// The memory for garbage, requests under way, snapshots and the next start: a quarter of the heap. A small node keeps
+    /// <see cref="LeastReserve"/> instead, but at most half of its heap.
+    /// </summary>
+    private long ReserveBytes => Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
 
     /// <summary>A round value of <c>--memory</c> for an entry of so many bytes, with a quarter more for all other data.</summary>
     internal static long MemoryForEntry(long bytes)
@@ -81,24 +88,29 @@ public sealed record MemoryBudget(long HeapBytes)
     }
 
     /// <summary>
-    /// The part of the live heap that counts as data. Buffers can't be measured apart. They empty by themselves and belong to the reserve,
-    /// but would make a small node full under any heavy load.
+    /// The part of the live heap that counts as data. The heap also has I/O buffers, which can't be measured separately, so an estimate
+    /// is subtracted. Buffers belong to the reserve. If they counted as data, any heavy load would make a small node full.
     /// </summary>
     internal static long WithoutBuffers(long liveBytes) => liveBytes - Math.Min(LeastReserve, liveBytes / 2);
 
-    /// <summary>The budget of a node that has reported its <see cref="DataBytes"/>.</summary>
-    internal static MemoryBudget OfData(long bytes) => new(bytes + Math.Max(bytes / 3, Math.Min(LeastReserve, bytes)));
+    /// <summary>The budget of a node that has reported its <see cref="DataBytes"/>. This inverts the formula of that property.</summary>
+    internal static MemoryBudget OfData(long dataBytes)
+    {
+        var reserveBytes = Math.Max(dataBytes / 3, Math.Min(LeastReserve, dataBytes));
+        return new(dataBytes + reserveBytes);
+    }
 
     /// <summary>
-    /// The limit for the idempotency keys of one of so many replicas. Deletes and increments continue when the memory is full, and store
-    /// keys and results. So all of those must fit besides full data. The limits travel with each write, so replicas agree.
+    /// The limit for the idempotency keys of one replica, if the node has this many. Deletes and increments are still accepted when the
+    /// working memory is full, and they store idempotency keys with their results. So all such keys must fit into the reserve. Each
+    /// write carries the limit in its log entry, so that all replicas enforce the same one.
     /// </summary>
     internal long IdempotencyBytes(int shards) => HeapBytes / (8 * shards);
 
     /// <summary>
     /// The limit for writes in the modes quorum and async that are not in a log yet: the wanted one, or less on a small heap.
     /// </summary>
-    internal long OverlayBytes(long wanted) => AtMost(wanted, 4);
+    internal long OverlayBytes(long wanted) => AtMost(wanted, heapDivisor: 4);
 
     /// <summary>Reduces a replica's options for a small heap.</summary>
     /// <param name="replica">The given options.</param>
@@ -107,14 +119,14 @@ public sealed record MemoryBudget(long HeapBytes)
         replica.WithIdempotencyBytes(IdempotencyBytes(shards)) with
         {
             MaxEntryMemoryBytes = Math.Min(replica.MaxEntryMemoryBytes, EntryBytes),
-            EventBytes = AtMost(replica.EventBytes, 32 * shards),
+            EventBytes = AtMost(replica.EventBytes, heapDivisor: 32 * shards),
             Raft = replica.Raft with
             {
-                MaxInflightBytes = (int)AtMost(replica.Raft.MaxInflightBytes, 24 * shards),
+                MaxInflightBytes = (int)AtMost(replica.Raft.MaxInflightBytes, heapDivisor: 24 * shards),
                 MaxUncommittedBytes = (int)Math.Max(
-                    AtMost(replica.Raft.MaxUncommittedBytes, 8 * shards),
+                    AtMost(replica.Raft.MaxUncommittedBytes, heapDivisor: 8 * shards),
                     Math.Min(replica.Raft.MaxUncommittedBytes, LeastUncommitted)),
-                LogCacheBytes = (int)AtMost(replica.Raft.LogCacheBytes, 16 * shards),
+                LogCacheBytes = (int)AtMost(replica.Raft.LogCacheBytes, heapDivisor: 16 * shards),
             },
         };
 

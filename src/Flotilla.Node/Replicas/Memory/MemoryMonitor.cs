@@ -10,15 +10,23 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Gives the memory that is left to the caches, and guards against full memory (docs/operate/plan.md). It measures how much of its budget
-/// this node uses, tells the other nodes, and knows which nodes are full. The replicas decide what to refuse.
+/// Guards against full memory (docs/operate/plan.md). It measures how much of its budget (the limit of its working memory) this node uses,
+/// tells the other nodes, and knows which nodes are full. The replicas decide what to refuse. Cached records do not count towards the
+/// budget: each measurement gives the caches the memory that is left.
 /// </summary>
 internal sealed class MemoryMonitor : PeriodicTask
 {
+    /// <summary>How long the process may use more than its total memory limit before a warning is logged.</summary>
     private const double TolerableExcessMs = 10_000;
 
+    /// <summary>If any node uses this much of its budget, the checks become more frequent.</summary>
+    private const int FrequentChecksPercent = 50;
+
+    /// <summary>What a peer without usable disk space reports, because 0 means "unknown" on the wire.</summary>
+    private const long ReportOfNoDiskSpace = 1;
+
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan PauseWithLittleSpace = TimeSpan.FromMilliseconds(25);
+    private static readonly TimeSpan ShortPause = TimeSpan.FromMilliseconds(25);
 
     private readonly NodeId _node;
     private readonly long _budget;
@@ -51,7 +59,7 @@ internal sealed class MemoryMonitor : PeriodicTask
         _status = new MemoryStatus(0, _budget) { Accounts = _plan.Divide(heap: 0, native: 0) };
         _replicas = replicas;
         SmallestBudget = Math.Min(_budget, MemoryBudget.Least.DataBytes);
-        _meter = Machine.Current.MeasureMemory(() => replicas().Sum(HeldBy));
+        _meter = Machine.Current.MeasureMemory(() => replicas().Sum(HeapOfRecords));
         _transport = transport;
         _log = log;
     }
@@ -77,67 +85,68 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>How many bytes of records may come to a node; unlimited if the node has not reported. Any thread.</summary>
     public long FreeSpaceAt(NodeId node)
     {
-        // Use this node's own figures, or those that a connected node has reported, or else assume no limit.
-        var (percent, budget, diskSpace) = node == _node ? (_percent, _budget, Disk().UsableSpace)
-            : _transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer ? (peer.MemoryPercent, peer.MemoryBudget, peer.DiskSpace)
-            : (0, long.MaxValue, long.MaxValue);
+        var (percent, budget, diskSpace) = UsageAt(node);
+        var spaceOnDisk = diskSpace / 2; // Records that arrive are on the disk twice for a while.
+        if (_replicas().Any(static hosted => hosted.Cache.HasCheckpoints))
+        {
+            return spaceOnDisk;
+        }
 
-        // With checkpoints only the disk limits the records. Without them (before an upgrade is finished) they must fit in memory too.
-        return _replicas().Any(static hosted => hosted.Cache.HasCheckpoints)
-            ? diskSpace / 2 // Records that arrive are on the disk twice for a while.
-            : Math.Min(diskSpace / 2, Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100));
+        // Until an upgrade is finished, no checkpoints write records to the disk. So the records must fit in memory too.
+        var freePercent = Math.Max(0, MemoryLevels.FullPercent - percent);
+        var spaceInMemory = freePercent * (budget / 100);
+        return Math.Min(spaceOnDisk, spaceInMemory);
     }
 
     /// <summary>A warning for operators; null while there is enough free memory. Any thread.</summary>
-    public string? Warning => _percent < MemoryLevels.WarningPercent
-        ? null
-        : $"node {_node} uses {_percent} % of its working memory ({_budget >> 20} MiB){(_levels.Full.Contains(_node)
-            ? ": no shard with a replica there takes new records"
-            : $"; from {MemoryLevels.FullPercent} % on no shard with a replica there takes new records")}. "
-            + "Delete records, or start the node with more memory (--memory)";
+    public string? Warning
+    {
+        get
+        {
+            if (_percent < MemoryLevels.WarningPercent)
+            {
+                return null;
+            }
+
+            var consequence = _levels.Full.Contains(_node)
+                ? ": no shard with a replica there takes new records"
+                : $"; from {MemoryLevels.FullPercent} % on no shard with a replica there takes new records";
+            return $"node {_node} uses {_percent} % of its working memory ({_budget >> 20} MiB){consequence}. "
+                + "Delete records, or start the node with more memory (--memory)";
+        }
+    }
 
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        var (percent, smallest) = (Measure(), _budget);
-        var reports = new List<(NodeId, int)> { (_node, percent) };
+        var percent = Measure();
+        List<(NodeId Node, int Percent)> reports = [(_node, percent)];
         List<NodeId> lowDisks = Disk().UsableSpace == 0 ? [_node] : [];
-        foreach (var link in _transport.Links)
-        {
-            if (link is { IsRouter: false, Session: { } session })
-            {
-                session.ReportSpace(percent, _budget, Disk().UsableSpace);
-                if (session.MemoryBudget > 0)
-                {
-                    Members.Learn(link.Peer, session.MemoryBudget);
-                    smallest = Math.Min(smallest, session.MemoryBudget);
-                }
+        var smallest = ExchangeWithPeers(percent, reports, lowDisks);
 
-                if (_transport.IsAlive(link.Peer))
-                {
-                    reports.Add((link.Peer, session.MemoryPercent));
-                    lowDisks.AddRange(session.DiskSpace == 1 ? [link.Peer] : []); // A frame encodes "no free space" as 1.
-                }
-            }
-        }
-
-        // A member that was never heard may be the smallest possible node. That guess bounds only large commands: a lower limit of
-        // idempotency keys would stop ordinary writes.
-        var members = OtherMembers().Select(Members.Of).ToList();
-        var smallestMember = members.Min() ?? _budget;
+        // A null stands for a member that has never reported its budget. Min ignores the nulls.
+        var memberBudgets = OtherMembers().Select(Members.Of).ToList();
+        var smallestMember = memberBudgets.Min() ?? _budget;
         SmallerMember = smallestMember < _budget ? MemoryBudget.OfData(smallestMember) : null;
         smallest = Math.Min(smallest, smallestMember);
-        if (members.Contains(null))
+        if (memberBudgets.Contains(null))
         {
+            // That member may be the smallest possible node, so large commands are limited accordingly. SmallerMember does not use this
+            // guess, because it sets the limit of idempotency keys, and a limit that is too low would stop ordinary writes.
             smallest = Math.Min(smallest, MemoryBudget.Least.DataBytes);
         }
 
-        var (before, wasFull) = (_percent, _levels.Full.Contains(_node));
-        (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(lowDisks), smallest);
-        LogLevelChange(before, wasFull);
-        CheckTotal();
-        var hasLittleSpace = _shares.AreShrinking || lowDisks.Count > 0 || reports.Exists(static report => report.Item2 >= 50);
-        return ValueTask.FromResult<TimeSpan?>(hasLittleSpace ? PauseWithLittleSpace : Pause);
+        var percentBefore = _percent;
+        var wasFull = _levels.Full.Contains(_node);
+        var levels = _levels.After(reports).WithLowDisks(lowDisks);
+        _percent = percent;
+        _levels = levels;
+        SmallestBudget = smallest;
+        LogLevelChange(percentBefore, wasFull);
+        WarnIfProcessExceedsLimit();
+
+        var hasLittleSpace = lowDisks.Count > 0 || reports.Exists(static report => report.Percent >= FrequentChecksPercent);
+        return ValueTask.FromResult<TimeSpan?>(_shares.AreShrinking || hasLittleSpace ? ShortPause : Pause);
     }
 
     /// <summary>The approximate bytes of a replica's records, including its overlay (see <see cref="OverlayOf"/>).</summary>
@@ -147,7 +156,59 @@ internal sealed class MemoryMonitor : PeriodicTask
     public static long OverlayOf(ReplicaStatus replica) =>
         replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
 
-    private static long HeldBy(HostedReplica hosted) => hosted.Cache.LongBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.Status);
+    /// <summary>
+    /// Reports this node's memory and disk space to the connected nodes, and adds what the living ones have reported to the two lists.
+    /// </summary>
+    /// <returns>The smallest budget among this node and the connected ones.</returns>
+    private long ExchangeWithPeers(int percent, List<(NodeId Node, int Percent)> reports, List<NodeId> lowDisks)
+    {
+        var smallest = _budget;
+        foreach (var link in _transport.Links)
+        {
+            if (link is not { IsRouter: false, Session: { } session })
+            {
+                continue;
+            }
+
+            session.ReportSpace(percent, _budget, Disk().UsableSpace);
+            if (session.MemoryBudget > 0)
+            {
+                Members.Learn(link.Peer, session.MemoryBudget);
+                smallest = Math.Min(smallest, session.MemoryBudget);
+            }
+
+            if (_transport.IsAlive(link.Peer))
+            {
+                reports.Add((link.Peer, session.MemoryPercent));
+                if (session.DiskSpace == ReportOfNoDiskSpace)
+                {
+                    lowDisks.Add(link.Peer);
+                }
+            }
+        }
+
+        return smallest;
+    }
+
+    /// <summary>A node's use of its budget, that budget, and its usable disk space. A node that has not reported has no limits.</summary>
+    private (int Percent, long Budget, long DiskSpace) UsageAt(NodeId node)
+    {
+        if (node == _node)
+        {
+            return (_percent, _budget, Disk().UsableSpace);
+        }
+
+        if (_transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer)
+        {
+            return (peer.MemoryPercent, peer.MemoryBudget, peer.DiskSpace);
+        }
+
+        return (Percent: 0, Budget: long.MaxValue, DiskSpace: long.MaxValue);
+    }
+
+    /// <summary>The heap that a replica's records take: long values in its cache, changes that await a checkpoint, its overlay.</summary>
+    private static long HeapOfRecords(HostedReplica hosted) =>
+        hosted.Cache.LongBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.Status);
 
     // A replica that was removed hears of no later changes, so its members don't count.
     private IEnumerable<NodeId> OtherMembers() => _replicas()
@@ -156,17 +217,18 @@ internal sealed class MemoryMonitor : PeriodicTask
         .Select(static member => member.Id)
         .Where(member => member != _node);
 
+    /// <summary>Updates the limits of the caches and <see cref="Status"/>. Returns the percentage of the budget that is in use.</summary>
     private int Measure()
     {
         var caches = _replicas().Select(static hosted => hosted.Cache).ToList();
         var accounts = _meter.Divide(caches.Sum(static cache => cache.SlabBytes));
         _shares.Assign([.. _replicas()], CachedStore.MaxBytesWithin(accounts.Cache), _plan.LongValues);
 
-        // Neither the cache nor the changes make a node full, since both have their own limits.
-        var besideRecords = Math.Max(0, _meter.Read() - _replicas().Sum(HeldBy));
+        // Cached records and unwritten changes have their own limits, so they do not count towards the budget. The overlays do.
+        var besideRecords = Math.Max(0, _meter.Read() - _replicas().Sum(HeapOfRecords));
         var bytes = MemoryBudget.WithoutBuffers(besideRecords) + _replicas().Sum(static hosted => OverlayOf(hosted.Status));
 
-        // Until an upgrade is finished, all records count. The earlier release must be able to load them.
+        // Until an upgrade is finished, all records count, because the earlier release must be able to load them all into memory.
         var withoutCheckpoints = caches.FindAll(static cache => !cache.HasCheckpoints);
         bytes += withoutCheckpoints.Sum(static cache => cache.WholeBytes);
         var percent = PercentOf(bytes);
@@ -192,7 +254,7 @@ internal sealed class MemoryMonitor : PeriodicTask
 
     private int PercentOf(long bytes) => (int)Math.Clamp(bytes * 100 / _budget, 1, 1000);
 
-    private void CheckTotal()
+    private void WarnIfProcessExceedsLimit()
     {
         if (_meter.ResidentBytes <= _plan.MaxResident)
         {
@@ -205,7 +267,7 @@ internal sealed class MemoryMonitor : PeriodicTask
         }
     }
 
-    private void LogLevelChange(int before, bool wasFull)
+    private void LogLevelChange(int percentBefore, bool wasFull)
     {
         var isFull = _levels.Full.Contains(_node);
         if (isFull && !wasFull)
@@ -216,7 +278,7 @@ internal sealed class MemoryMonitor : PeriodicTask
         {
             _log.MemoryTakesAgain(_percent, _budget >> 20);
         }
-        else if (_percent >= MemoryLevels.WarningPercent && before < MemoryLevels.WarningPercent)
+        else if (_percent >= MemoryLevels.WarningPercent && percentBefore < MemoryLevels.WarningPercent)
         {
             _log.MemoryHigh(_percent, _budget >> 20);
         }

@@ -1,8 +1,9 @@
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Limits the bytes of all requests and answers under way with clients (docs/internals/overload.md). Only long values and pages count, so
-/// small requests cost nothing. Clients that do not read their answers are disconnected before others must do without memory. Thread-safe.
+/// Limits the bytes of all requests and answers under way with clients (docs/internals/overload.md). Only long values and pages of a
+/// listing count, so small requests cost nothing. If the limit is reached, clients that do not read their answers are disconnected before
+/// other clients are refused. Thread-safe.
 /// </summary>
 /// <param name="maxBytes">The limit in bytes.</param>
 /// <param name="clock">Tells how long answers have waited; null for that of this machine.</param>
@@ -18,6 +19,8 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>The most bytes of a page while it is copied from the records and written as JSON.</summary>
     private const long PageBytes = 4 << 20;
 
+    private const int MaxConcurrentPages = 64;
+
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     /// <summary>A client whose answer has been unread for this long is disconnected if that avoids refusing another's request.</summary>
@@ -28,8 +31,8 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
 
     private readonly TimeProvider _clock = clock ?? Machine.Current;
     private readonly Lock _gate = new();
-    private readonly LinkedList<Unread> _unread = []; // The oldest first.
-    private readonly SemaphoreSlim _pages = new((int)Math.Clamp(maxBytes / PageBytes, 1, 64));
+    private readonly LinkedList<UnreadAnswer> _unread = []; // The oldest first.
+    private readonly SemaphoreSlim _pagePermits = new((int)Math.Clamp(maxBytes / PageBytes, 1, MaxConcurrentPages));
     private long _held;
 
     /// <summary>The limit in bytes.</summary>
@@ -45,22 +48,22 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     public async ValueTask<IDisposable?> BeginPageAsync(CancellationToken cancellation = default)
     {
         // The semaphore's own wait with a timeout or a token would bypass Machine.Current.
-        var turn = _pages.WaitAsync(CancellationToken.None);
-        await turn.Within(Timeout, cancellation).Quietly();
-        if (turn.IsCompleted)
+        var permit = _pagePermits.WaitAsync(CancellationToken.None);
+        await permit.Within(Timeout, cancellation).Quietly();
+        if (permit.IsCompleted)
         {
-            return new Page(_pages);
+            return new PagePermit(_pagePermits);
         }
 
-        // The wait can't be cancelled, so its turn will still come. That turn must then be given back.
-        _ = PassOnAsync();
+        // The wait can't be cancelled, so the semaphore will still grant a permit. That permit must then be released.
+        _ = ReleaseWhenGrantedAsync();
         cancellation.ThrowIfCancellationRequested();
         return null;
 
-        async Task PassOnAsync()
+        async Task ReleaseWhenGrantedAsync()
         {
-            await turn;
-            _pages.Release();
+            await permit;
+            _pagePermits.Release();
         }
     }
 
@@ -80,13 +83,13 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <param name="bytes">Returns how much the client has reserved. Called from any thread.</param>
     /// <param name="disconnect">Makes the client free those bytes soon. Called from any thread, but not after the result is
     /// disposed.</param>
-    /// <param name="isSpared">Exempts the client from being disconnected for others, as long as all exempt clients leave half of the memory
-    /// to the others.</param>
+    /// <param name="isSpared">Spares the client from being disconnected for others, as long as all spared clients together hold at most
+    /// half of the memory.</param>
     public IDisposable AwaitClient(Func<long> bytes, Action disconnect, bool isSpared = false)
     {
         lock (_gate)
         {
-            var unread = new Unread(this, _clock.GetTimestamp(), bytes, disconnect) { IsSpared = isSpared };
+            var unread = new UnreadAnswer(this, _clock.GetTimestamp(), bytes, disconnect) { IsSpared = isSpared };
             unread.Node = _unread.AddLast(unread);
             return unread;
         }
@@ -95,10 +98,10 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>Returns reserved bytes.</summary>
     public void Return(long bytes) => Interlocked.Add(ref _held, -bytes);
 
-    private bool TryTake(long bytes, long limit, TimeSpan stalled)
+    private bool TryTake(long bytes, long limit, TimeSpan minUnreadTime)
     {
         var excess = Interlocked.Add(ref _held, bytes) - limit;
-        if (excess <= 0 || TryDisconnect(excess, stalled))
+        if (excess <= 0 || TryDisconnect(excess, minUnreadTime))
         {
             return true;
         }
@@ -107,33 +110,37 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
         return false;
     }
 
-    /// <summary>Disconnects the clients that have waited longest, if that frees so many bytes. They return them a moment later.</summary>
-    private bool TryDisconnect(long bytes, TimeSpan stalled)
+    /// <summary>
+    /// Disconnects the clients whose answers have been unread longest, if together they hold the missing bytes. Otherwise it disconnects
+    /// nobody, and returns false. The clients return their bytes a moment later.
+    /// </summary>
+    private bool TryDisconnect(long missingBytes, TimeSpan minUnreadTime)
     {
         lock (_gate)
         {
-            List<Unread> chosen = [];
-            var exemptBytesLeft = maxBytes / 2; // What the exempt clients may still hold together.
-            for (var next = _unread.First; bytes > 0 && next is not null; next = next.Next)
+            List<UnreadAnswer> chosen = [];
+            var sparedBytesLeft = maxBytes / 2; // What the spared clients may still hold together.
+            for (var node = _unread.First; missingBytes > 0 && node is not null; node = node.Next)
             {
-                if (_clock.GetElapsedTime(next.Value.Since) < stalled)
+                var answer = node.Value;
+                if (_clock.GetElapsedTime(answer.Since) < minUnreadTime)
                 {
                     break;
                 }
 
-                var held = next.Value.Bytes();
-                if (next.Value.IsSpared && held <= exemptBytesLeft)
+                var held = answer.Bytes();
+                if (answer.IsSpared && held <= sparedBytesLeft)
                 {
-                    exemptBytesLeft -= held;
+                    sparedBytesLeft -= held;
                 }
                 else if (held > 0)
                 {
-                    chosen.Add(next.Value);
-                    bytes -= held;
+                    chosen.Add(answer);
+                    missingBytes -= held;
                 }
             }
 
-            if (bytes > 0)
+            if (missingBytes > 0)
             {
                 return false;
             }
@@ -148,9 +155,9 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
         }
     }
 
-    private sealed class Unread(RequestMemory memory, long since, Func<long> bytes, Action disconnect) : IDisposable
+    private sealed class UnreadAnswer(RequestMemory memory, long since, Func<long> bytes, Action disconnect) : IDisposable
     {
-        public LinkedListNode<Unread>? Node { get; set; }
+        public LinkedListNode<UnreadAnswer>? Node { get; set; }
 
         public bool IsSpared { get; init; }
 
@@ -169,7 +176,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
         }
     }
 
-    private sealed class Page(SemaphoreSlim pages) : IDisposable
+    private sealed class PagePermit(SemaphoreSlim pages) : IDisposable
     {
         public void Dispose() => pages.Release();
     }

@@ -20,7 +20,7 @@ internal sealed class BulkThrottle
     private Instant _paidUntil;
     private Instant _windowBegan = NodeClock.Now;
     private long _windowBytes;
-    private Latencies _beforeWindow;
+    private Latencies _latenciesBeforeWindow;
     private long _requests;
     private long _waitedUs;
 
@@ -46,7 +46,7 @@ internal sealed class BulkThrottle
         Interlocked.Add(ref _waitedUs, clients.SumUs);
     }
 
-    /// <summary>Pays for work, and returns when the worker may go on.</summary>
+    /// <summary>Pays for work without waiting. Returns the time at which the worker may go on.</summary>
     public Instant Pay(long bytes)
     {
         NodeMetrics.BulkBytes.Add(bytes);
@@ -60,11 +60,13 @@ internal sealed class BulkThrottle
             }
 
             _paidUntil = _paidUntil.PlusMs(bytes * 1000 / _rule.Rate);
+
+            // After each window of time, the rule adapts the rate to the latency that clients had during that window.
             if (now.MsSince(_windowBegan) >= ThrottleRule.WindowMs)
             {
                 var waited = Waited;
-                _rule.EndWindow(now.MsSince(_windowBegan), _windowBytes, waited.Since(_beforeWindow), now);
-                _beforeWindow = waited;
+                _rule.EndWindow(now.MsSince(_windowBegan), _windowBytes, waited.Since(_latenciesBeforeWindow), now);
+                _latenciesBeforeWindow = waited;
                 _windowBegan = now;
                 _windowBytes = 0;
             }

@@ -10,15 +10,15 @@ namespace Flotilla.Node.Replicas.Pacing;
 /// </summary>
 internal sealed class MoveAllowances(BulkThrottle throttle)
 {
-    /// <summary>A byte of small records passes the log of every replica, and so costs about as much as 32 bytes of a snapshot.</summary>
+    /// <summary>The throttle counts a moved byte as this many, because moved records go through the log of every replica.</summary>
     private const int Weight = 32;
 
-    /// <summary>After a longer pause, the missed bytes are not sent later.</summary>
-    private const double MaxStepMs = 20;
+    /// <summary>One grant covers at most this much time, so that a long pause between two grants is not followed by a burst.</summary>
+    private const double MaxGrantMs = 20;
 
     private Instant _lastGrantAt;
     private Instant _nextGrantAt;
-    private long _unpaid;
+    private long _unpaidBytes;
 
     /// <summary>Pays for what the replicas have spent, and divides a new allowance among them.</summary>
     public void Grant(IReadOnlyList<HostedReplica> moving)
@@ -29,20 +29,21 @@ internal sealed class MoveAllowances(BulkThrottle throttle)
             return;
         }
 
-        var stepBytes = (long)(throttle.Rate * Math.Min(now.MsSince(_lastGrantAt), MaxStepMs) / 1000 / Weight);
+        var grantMs = Math.Min(now.MsSince(_lastGrantAt), MaxGrantMs);
+        var grantBytes = (long)(throttle.Rate * grantMs / 1000 / Weight);
         _lastGrantAt = now;
 
-        // Charge at most one step now, and the rest with the next steps. A replica that has overspent pauses by itself meanwhile.
-        var paid = Math.Min(Volatile.Read(ref _unpaid), stepBytes);
-        Interlocked.Add(ref _unpaid, -paid);
+        // Pay at most one grant now, and the rest with the next grants. A replica that has overspent pauses by itself meanwhile.
+        var paid = Math.Min(Volatile.Read(ref _unpaidBytes), grantBytes);
+        Interlocked.Add(ref _unpaidBytes, -paid);
         _nextGrantAt = throttle.Pay(Weight * paid);
-        var bytes = stepBytes / moving.Count;
+        var bytesPerReplica = grantBytes / moving.Count;
 
         // AllowMoveBytes gives a replica its new allowance, and returns what the replica has spent.
         foreach (var hosted in moving)
         {
             hosted.Loop.Inbox.Post(
-                LoopInput.ForAct(hosted, (replica, _) => Interlocked.Add(ref _unpaid, replica.Moves.AllowMoveBytes(bytes))));
+                LoopInput.ForAct(hosted, (replica, _) => Interlocked.Add(ref _unpaidBytes, replica.Moves.AllowMoveBytes(bytesPerReplica))));
         }
     }
 }

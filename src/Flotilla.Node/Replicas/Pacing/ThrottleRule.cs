@@ -7,8 +7,8 @@ namespace Flotilla.Node.Replicas.Pacing;
 /// <list type="number">
 /// <item>The rate is never below <see cref="LeastRate"/>, so all work finishes. Without clients it is <see cref="FullRate"/>.</item>
 /// <item>A <em>probe</em> is a window at the lowest rate. It shows the latency that clients cause themselves. Probes repeat, because the
-/// clients' load changes. The median of the last probes counts, since compactions and garbage collections outlast the work that caused
-/// them.</item>
+/// clients' load changes. The median of the last probes is used, because a single probe may be slowed by a compaction or a garbage
+/// collection that earlier bulk work has caused.</item>
 /// <item>In other windows the rate halves if the latency is well above that of the probes, and grows otherwise.</item>
 /// </list>
 /// </remarks>
@@ -31,10 +31,11 @@ internal sealed class ThrottleRule
     /// <summary>Clients count as gone after this long without an answer. Until then they may still be waiting for one.</summary>
     private const double GoneAfterMs = 1000;
 
+    // Clients are slowed down if their latency exceeds that of the probes by this factor, plus these milliseconds.
     private const double ToleratedFactor = 1.3;
     private const double ToleratedMs = 0.1;
 
-    /// <summary>The rate rises until a window is too fast. A small factor keeps such windows too rare to decide the p99.</summary>
+    /// <summary>The rate grows by this factor until clients slow down. It is small, so slow windows are too rare to set the p99.</summary>
     private const double Growth = 1.1;
 
     private readonly Queue<double> _probesMs = [];
@@ -56,6 +57,8 @@ internal sealed class ThrottleRule
         // Clients count as present if there are enough requests, or if a few requests have waited for much of the window.
         var hasManyRequests = clients.Count * 1000 >= FewRequestsPerSecond * lengthMs;
         var hasClients = hasManyRequests || clients.SumUs / 1000.0 >= LittleWaitingShare * lengthMs;
+
+        // After a very long window, the earlier probes are out of date, as they are after a time without clients.
         var hadClients = _withoutClientsMs < GoneAfterMs && lengthMs < ProbeEveryMs;
         _withoutClientsMs = hasClients ? 0 : _withoutClientsMs + lengthMs;
         if (!hasClients)
@@ -66,6 +69,7 @@ internal sealed class ThrottleRule
         }
         else if (!hadClients)
         {
+            // Clients have just arrived, so start over with a probe.
             _probesMs.Clear();
             _rate = LeastRate;
             _isProbing = true;
@@ -76,13 +80,21 @@ internal sealed class ThrottleRule
         }
         else
         {
-            // Work that was slower than allowed has not shown what the allowed rate would do.
-            var usedRate = Math.Min(_rate, bytes * 1000 / lengthMs);
-            var medianProbeMs = _probesMs.Order().ElementAt((_probesMs.Count - 1) / 2);
-            var isLate = clients.MeanMs > (medianProbeMs * ToleratedFactor) + ToleratedMs;
-            _rate = Math.Clamp(isLate ? usedRate / 2 : Math.Min(_rate * Growth, 2 * usedRate), LeastRate, FullRate);
+            AdaptRate(usedRate: Math.Min(_rate, bytes * 1000 / lengthMs), clients.MeanMs);
             _isProbing = now.MsSince(_probedAt) >= ProbeEveryMs;
         }
+    }
+
+    /// <summary>
+    /// Halves or raises the rate, depending on the clients' latency. It starts from the rate that the work has really used, because work
+    /// that was slower than allowed has not shown what the allowed rate would do to clients.
+    /// </summary>
+    private void AdaptRate(double usedRate, double meanMs)
+    {
+        var medianProbeMs = _probesMs.Order().ElementAt((_probesMs.Count - 1) / 2);
+        var areClientsSlowed = meanMs > (medianProbeMs * ToleratedFactor) + ToleratedMs;
+        var wantedRate = areClientsSlowed ? usedRate / 2 : Math.Min(_rate * Growth, 2 * usedRate);
+        _rate = Math.Clamp(wantedRate, LeastRate, FullRate);
     }
 
     private void EndProbe(double meanMs, Instant now)

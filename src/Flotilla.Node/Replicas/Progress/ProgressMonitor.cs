@@ -35,7 +35,7 @@ internal sealed class ProgressMonitor(
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(250);
 
     private volatile string? _problem;
-    private bool _isSuspected;
+    private bool _lastCheckFoundStall;
 
     /// <summary>Why the node makes no progress; null while it does. Any thread.</summary>
     public string? Problem => _problem;
@@ -43,11 +43,11 @@ internal sealed class ProgressMonitor(
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        var stall = stalls().OfType<Stall>().FirstOrDefault(one => !(one.LacksSpace && disk.IsLow));
+        var stall = stalls().OfType<Stall>().FirstOrDefault(found => !IsLeftToDiskMonitor(found));
 
         // Two checks in a row must find a stall, since all work appears overdue just after a pause of the whole process.
-        var problem = stall is not null && _isSuspected ? $"node {cluster.Self} makes no progress: {stall.Cause}" : null;
-        _isSuspected = stall is not null;
+        var problem = stall is not null && _lastCheckFoundStall ? $"node {cluster.Self} makes no progress: {stall.Cause}" : null;
+        _lastCheckFoundStall = stall is not null;
         if (problem is not null && _problem is null)
         {
             log.MakesNoProgress(stall!.Cause);
@@ -66,4 +66,6 @@ internal sealed class ProgressMonitor(
 
         return new(Pause);
     }
+
+    private bool IsLeftToDiskMonitor(Stall stall) => stall.LacksSpace && disk.IsLow;
 }

@@ -4,7 +4,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Replicas.Progress;
 
-/// <summary>What may stall one replica while the others on its disk go on. Thread-safe.</summary>
+/// <summary>Tracks the work that may stall one replica while the other replicas on the same disk go on. Thread-safe.</summary>
 internal sealed class ReplicaProgress(ShardId shard)
 {
     private volatile Stall? _lackOfMemory;

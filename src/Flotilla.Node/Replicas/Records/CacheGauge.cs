@@ -10,16 +10,18 @@ namespace Flotilla.Node.Replicas.Records;
 /// </summary>
 internal sealed class CacheGauge
 {
-    /// <summary>The limit until the memory is shared out again.</summary>
+    /// <summary>The limit of a new cache, until <see cref="Memory.CacheShares"/> gives it a share of the memory.</summary>
     private const long FirstMaxBytes = 1 << 20;
 
     /// <summary>Operators are warned of checkpoints that lag for so long.</summary>
     public const double LongLagMs = 4500;
 
-    private long _lagsLongAtUs = Instant.Never.Microseconds;
+    private long _warnsOfLagAtUs = Instant.Never.Microseconds;
 
+    /// <summary>The limit of the cache.</summary>
     public long MaxBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = FirstMaxBytes;
 
+    /// <summary>The separate limit of the cache's long values.</summary>
     public long MaxLongBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = FirstMaxBytes;
 
     /// <inheritdoc cref="Data.Cache.RecordCache.LongBytes"/>
@@ -47,7 +49,7 @@ internal sealed class CacheGauge
     public long CheckpointBytes { get => Volatile.Read(ref field); private set; }
 
     /// <summary>Writes have been waiting for checkpoints for several seconds.</summary>
-    public bool LagsLong => NodeClock.Now.Microseconds > Volatile.Read(ref _lagsLongAtUs);
+    public bool LagsLong => NodeClock.Now.Microseconds > Volatile.Read(ref _warnsOfLagAtUs);
 
     /// <summary>The number of reads so far that were served from memory, and of those that waited for the disk.</summary>
     public (long Hits, long Misses) Lookups { get; private set; }
@@ -63,7 +65,9 @@ internal sealed class CacheGauge
     public void Note(Replica replica, Instant now)
     {
         var cache = replica.Cache!;
-        (CachedBytes, WholeBytes, UnwrittenBytes) = (cache.CachedBytes, cache.WholeBytes, cache.UnwrittenBytes);
+        CachedBytes = cache.CachedBytes;
+        WholeBytes = cache.WholeBytes;
+        UnwrittenBytes = cache.UnwrittenBytes;
         LongBytes = cache.Records.LongBytes;
         SlabBytes = cache.SlabBytes;
         IsWarm = cache.IsWarm;
@@ -72,8 +76,8 @@ internal sealed class CacheGauge
         CheckpointBytes = UnwrittenBytes + replica.Saves.HeadBytes;
 
         // The warning becomes due a fixed time after writes began to wait, and is cancelled when they no longer wait.
-        var holdsWrites = replica.Saves.Lag >= CheckpointLag.HoldsWrites;
-        var lagsLongAt = holdsWrites ? Instant.Min(new(_lagsLongAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
-        Volatile.Write(ref _lagsLongAtUs, lagsLongAt.Microseconds);
+        var writesAreWaiting = replica.Saves.Lag >= CheckpointLag.HoldsWrites;
+        var warnsAt = writesAreWaiting ? Instant.Min(new(_warnsOfLagAtUs), now.PlusMs(LongLagMs)) : Instant.Never;
+        Volatile.Write(ref _warnsOfLagAtUs, warnsAt.Microseconds);
     }
 }

@@ -10,9 +10,9 @@ namespace Flotilla.Node.Replicas.Records;
 /// too many files await compaction. The class also tells slow compactions from stalled ones.
 /// </summary>
 /// <remarks>
-/// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being compacted. Clients do not wait
-/// that long. So a commit goes ahead after a few seconds if some compaction is advancing, until the backlog is full or the disk is nearly
-/// low.
+/// The backlog of files may stay high for a minute, because new files can't be compacted while a compaction of all files runs. Clients do
+/// not wait that long. So a commit goes ahead after a few seconds if some compaction is advancing, unless the backlog has reached its
+/// maximum or the disk is short of space.
 /// </remarks>
 internal sealed class CompactionWait
 {
@@ -49,8 +49,8 @@ internal sealed class CompactionWait
         var beganAt = NodeClock.Now;
         var checkedAt = beganAt;
         var advancedAt = beganAt;
-        var bytes = 0L;
-        _ = TryMeasure(disk, ref bytes); // A change of this figure shows that compactions are advancing.
+        var fileBytes = 0L; // The size of the store's files. Any change shows that a compaction is advancing.
+        _ = TryMeasure(disk, ref fileBytes);
         while (disk.Backlog != CompactionBacklog.Usual)
         {
             await lane.PauseAsync(Pause);
@@ -61,12 +61,13 @@ internal sealed class CompactionWait
             }
 
             checkedAt = NodeClock.Now;
-            var before = bytes;
-            var failure = disk.CompactionFailure ?? TryMeasure(disk, ref bytes);
-            if (bytes != before)
+            var fileBytesBefore = fileBytes;
+            var failure = disk.CompactionFailure ?? TryMeasure(disk, ref fileBytes);
+            if (fileBytes != fileBytesBefore)
             {
                 advancedAt = checkedAt;
-                if (checkedAt.MsSince(queuedAt) >= GoesAheadAfterMs && disk.Backlog == CompactionBacklog.High && !space.IsShort)
+                var hasWaitedLong = checkedAt.MsSince(queuedAt) >= GoesAheadAfterMs;
+                if (hasWaitedLong && CanTakeAnotherFile(disk, space))
                 {
                     break;
                 }
@@ -79,6 +80,9 @@ internal sealed class CompactionWait
         WaitedMs = 0;
     }
 
+    // A backlog that is high has not reached its maximum yet.
+    private static bool CanTakeAnotherFile(IRecordDisk disk, DiskMonitor space) => disk.Backlog == CompactionBacklog.High && !space.IsShort;
+
     private static Stall? StallOf(Exception? failure, double idleMs)
     {
         if (failure is not null)
@@ -89,11 +93,12 @@ internal sealed class CompactionWait
         return idleMs >= ProgressMonitor.HangsAfterMs ? Stall.Hangs(What) : null;
     }
 
-    private static Exception? TryMeasure(IRecordDisk disk, ref long bytes)
+    /// <summary>Updates the size of the store's files. Returns null on success, and otherwise the transient failure.</summary>
+    private static Exception? TryMeasure(IRecordDisk disk, ref long fileBytes)
     {
         try
         {
-            bytes = disk.MeasureFiles();
+            fileBytes = disk.MeasureFiles();
             return null;
         }
         catch (Exception e) when (Obstacles.MayPass(e))

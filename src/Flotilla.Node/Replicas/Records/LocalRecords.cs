@@ -21,7 +21,9 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <param name="fatal">Called when the node can't continue.</param>
     public LocalRecords(RecordStores stores, DiskMonitor disk, Obstacles obstacles, Action<Exception> fatal)
     {
-        (Stores, _obstacles, _fatal) = (stores, obstacles, fatal);
+        Stores = stores;
+        _obstacles = obstacles;
+        _fatal = fatal;
         Space = disk;
         Readers = new RecordReaders(stores, obstacles, Fail);
         Writer = new RecordWriter(stores, disk, obstacles, Fail);
@@ -42,7 +44,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <summary>The most bytes of one loop's changes for which the disk has space in each checkpoint.</summary>
     public long MaxCheckpointBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = long.MaxValue;
 
-    /// <summary>Starts the upkeep.</summary>
+    /// <summary>Starts the background task that reclaims the space of deleted records, and scrubs the files.</summary>
     public void Start() => _upkeep.Start(_obstacles, _fatal);
 
     /// <summary>Checks that a snapshot of this size fits. If deleted records occupy the needed space, a compaction follows.</summary>
@@ -54,7 +56,8 @@ internal sealed class LocalRecords : IAsyncDisposable
             return;
         }
 
-        if (Space.HasSpaceFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
+        var garbageBytes = Stores.Disk.Bytes - Stores.LiveBytes;
+        if (Space.HasSpaceFor(bytes - garbageBytes))
         {
             _upkeep.RequestCompaction();
         }
@@ -63,7 +66,7 @@ internal sealed class LocalRecords : IAsyncDisposable
             $"The disk has no space for {bytes} bytes of a snapshot in addition to the reserve for the log.", NoSpace.DiskFull);
     }
 
-    /// <summary>Frees the space of evicted records before the disk is low, if they take a tenth of the files.</summary>
+    /// <summary>Requests a compaction if the disk is short of space, and more than a tenth of the files is garbage.</summary>
     public void CompactIfShortOfSpace()
     {
         if (Space.IsShort && Stores.LiveBytes < Space.RecordBytes / 10 * 9)
@@ -80,6 +83,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <param name="hosted">The replica; null if it ended before this start.</param>
     public async Task<bool> TryRemoveAsync(GroupId group, HostedReplica? hosted)
     {
+        // Each replica keeps its records in a numbered store, which is a range of keys in the node's one database.
         var store = hosted?.Replica.Cache!.Number;
         var isRemoved = await Writer.TryRemoveAsync(group, store);
         if (isRemoved && store is { } number)

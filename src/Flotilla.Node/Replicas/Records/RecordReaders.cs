@@ -11,7 +11,8 @@ namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>
 /// Threads that read records for the loops. A failed read is retried, so it never counts as a missing record. A damaged file terminates the
-/// node. Thread-safe.
+/// node. A job is a few reads of one replica. Its answers are unused until the replica's loop has taken them, and the memory of unused
+/// answers is limited. Thread-safe.
 /// </summary>
 internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Action<Exception> failed) : IDisposable
 {
@@ -44,22 +45,22 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     private volatile bool _hasEnded;
     private long _unusedBytes;
 
-    /// <summary>Why a read gets no answer, or null. To wait behind other reads that advance is no stall.</summary>
+    /// <summary>Why a read gets no answer, or null. A read that only waits behind other advancing reads is not stalled.</summary>
     public Stall? Stall
     {
         get
         {
             lock (_gate)
             {
-                var overdue = NodeClock.Now.PlusMs(-ProgressMonitor.FailsForMs);
-                var old = _unanswered.TakeWhile(job => job.Since < overdue).ToList();
-                if (old.Find(job => job.FailsSince < overdue) is { Failure: { } failure })
+                var cutoff = NodeClock.Now.PlusMs(-ProgressMonitor.FailsForMs);
+                var overdueJobs = _unanswered.TakeWhile(job => job.Since < cutoff).ToList();
+                if (overdueJobs.Find(job => job.FailsSince < cutoff) is { Failure: { } failure })
                 {
                     return Stall.Fails(Reading, failure);
                 }
 
-                // A job that no thread has taken waits for one that hangs, or only for a busy loop.
-                return old.Exists(job => job.TakenAt < overdue) ? Stall.Hangs(Reading) : null;
+                // Only a job that a thread has been running for long counts as hanging. A queued job may just be waiting for a busy loop.
+                return overdueJobs.Exists(job => job.TakenAt < cutoff) ? Stall.Hangs(Reading) : null;
             }
         }
     }
@@ -70,9 +71,9 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         NodeMetrics.RecordReads.Add(reads.Count);
         lock (_gate)
         {
-            foreach (var some in reads.Chunk(ReadsPerJob))
+            foreach (var readsOfJob in reads.Chunk(ReadsPerJob))
             {
-                Enqueue(_unanswered.AddLast(new Job(hosted, now) { Reads = some }));
+                Enqueue(_unanswered.AddLast(new Job(hosted, now) { Reads = readsOfJob }));
             }
         }
     }
@@ -93,14 +94,14 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             job.Value.TakenAt = null;
             _waiting.Enqueue(job);
-            Wake(usedBytes: 0);
+            DispatchJobs(usedBytes: 0);
         }
     }
 
     /// <summary>
     /// Notes that a loop has used answers of this size, and gives waiting jobs to a thread if the limit on unused answers allows.
     /// </summary>
-    private void Wake(long usedBytes)
+    private void DispatchJobs(long usedBytes)
     {
         lock (_gate)
         {
@@ -133,12 +134,12 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             }
             catch (IOException) when (stores.IsDropped(job.Value.Reads[0].Cache.Store!.Number))
             {
-                End(job); // The job's replica has another store by now, or is gone.
+                End(job); // The store was deleted, since a snapshot has replaced it or the replica is gone. Nobody needs the answer.
             }
             catch (IOException e) when (e is not DamagedRecordsException)
             {
                 obstacles.Note(Reading, e);
-                _ = RepeatAsync(job, e);
+                _ = RetryAsync(job, e);
             }
             catch (Exception e)
             {
@@ -150,6 +151,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
     }
 
+    /// <summary>Returns the next job for a thread. If no job may begin, it marks the thread as idle and returns null.</summary>
     private LinkedListNode<Job>? Take(Executor thread)
     {
         lock (_gate)
@@ -170,13 +172,15 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     {
         var hosted = job.Value.Hosted;
         var reads = job.Value.Reads;
-        var count = 0;
+        var executed = 0;
         var bytes = 0L;
-        for (; count < reads.Count && bytes < AnswerBytes; count++)
+        for (; executed < reads.Count && bytes < AnswerBytes; executed++)
         {
             try
             {
-                bytes += Math.Max(LeastAnswerBytes, reads[count].Execute(stores.RecordsOf(reads[count].Cache)));
+                var read = reads[executed];
+                var answerBytes = read.Execute(stores.RecordsOf(read.Cache));
+                bytes += Math.Max(LeastAnswerBytes, answerBytes);
             }
             catch (OutOfMemoryException e)
             {
@@ -185,17 +189,19 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             }
         }
 
-        job.Value.Reads = reads[count..];
+        job.Value.Reads = reads[executed..];
         Interlocked.Add(ref _unusedBytes, bytes);
         hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
         {
-            foreach (var read in reads[..count])
+            foreach (var read in reads[..executed])
             {
                 replica.RecordsFetched(read);
             }
         }));
-        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Wake(bytes)));
-        if (count == reads.Count)
+
+        // This is a separate input because the one above is dropped if the replica is gone, and the bytes must be released in any case.
+        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => DispatchJobs(bytes)));
+        if (executed == reads.Count)
         {
             End(job);
         }
@@ -206,7 +212,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     }
 
     // Retries the reads one by one, so that a bad block delays only the reads that need it.
-    private async Task RepeatAsync(LinkedListNode<Job> job, IOException failure)
+    private async Task RetryAsync(LinkedListNode<Job> job, IOException failure)
     {
         lock (_gate)
         {

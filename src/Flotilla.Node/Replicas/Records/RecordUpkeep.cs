@@ -9,9 +9,9 @@ namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>
 /// Reclaims the space of deleted records, which RocksDB by itself does only while it receives writes. Also scrubs all records slowly, once
-/// a day, to find a damaged file while the other replicas are still intact. <para>An open view (read snapshot) keeps the records that were
-/// deleted after it was taken. <see cref="RecordWriter.Changes"/> counts the commits, and so tells which views are older than a
-/// deletion.</para>
+/// a day, to find a damaged file while the other replicas are still intact.
+/// <para>An open view (read snapshot) keeps the records that were deleted after it was taken. <see cref="RecordWriter.Changes"/> counts the
+/// commits, and so tells which views are older than a deletion. A store is the range of keys that holds one replica's records.</para>
 /// </summary>
 /// <param name="stores">The records.</param>
 /// <param name="writer">Says whether the records change.</param>
@@ -20,11 +20,11 @@ namespace Flotilla.Node.Replicas.Records;
 internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, DiskMonitor disk, Action<Exception> failed)
     : PeriodicTask("the check of the records on disk")
 {
-    private const long CheckedBytesPerTick = 16 << 20;
-    private const double CheckEveryMs = 24 * 3_600_000;
-    private const double FirstCheckMs = 60_000;
+    private const long ScrubbedBytesPerTick = 16 << 20;
+    private const double ScrubEveryMs = 24 * 3_600_000;
+    private const double FirstScrubMs = 60_000;
 
-    /// <summary>Longer than the time between the checkpoints of a node that gets writes.</summary>
+    /// <summary>The node counts as idle after this long without a commit. A node that gets writes commits more often.</summary>
     private const double IdleMs = 15_000;
 
     /// <summary>Less garbage is not worth a compaction.</summary>
@@ -32,15 +32,15 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(4);
 
-    private readonly ConcurrentQueue<(uint Store, long Bytes, long Changes)> _dropped = new();
-    private Instant _scrubAt = NodeClock.Now.PlusMs(FirstCheckMs);
+    private readonly ConcurrentQueue<(uint Store, long Bytes, long Commits)> _dropped = new();
+    private Instant _scrubAt = NodeClock.Now.PlusMs(FirstScrubMs);
     private byte[] _scrubResumeKey = [];
     private Instant _idleAt;
-    private long _seenChanges;
-    private long _compactedChanges = -1;
+    private long _commitsAtLastTick;
+    private long _commitsAtLastCompaction = -1;
     private long _mostLiveBytes; // since the last compaction
-    private long? _dueChanges; // The changes whose garbage the next compaction must free; null if none is due.
-    private volatile bool _isRequested;
+    private long? _commitsWhenDue; // The number of commits when the next compaction became due; null if none is due.
+    private volatile bool _isCompactionRequested;
 
     /// <summary>The bytes of the stores that wait for <see cref="Reclaim"/>. Any thread.</summary>
     public long UnreclaimedBytes => _dropped.Sum(static store => store.Bytes);
@@ -52,8 +52,8 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         Wake();
     }
 
-    /// <summary>Something waits for the space of deleted records. Any thread.</summary>
-    public void RequestCompaction() => _isRequested = true;
+    /// <summary>Requests a compaction, because some work needs the space of deleted records. Any thread.</summary>
+    public void RequestCompaction() => _isCompactionRequested = true;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -67,7 +67,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
             Obstacles.End(CompactionWait.What);
         }
 
-        while (_dropped.TryPeek(out var dropped) && !writer.Views.HasAnyBefore(dropped.Changes) && disk.IsInPlace())
+        while (_dropped.TryPeek(out var dropped) && !writer.Views.HasAnyBefore(dropped.Commits) && disk.IsInPlace())
         {
             await RunOnOwnThreadAsync(() => stores.Reclaim(dropped.Store, stop));
             _dropped.TryDequeue(out _);
@@ -75,19 +75,22 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
         if (IsCompactionDue())
         {
-            _dueChanges ??= _seenChanges;
+            _commitsWhenDue ??= _commitsAtLastTick;
         }
         else
         {
-            _dueChanges = null;
+            _commitsWhenDue = null;
         }
 
         // Only views from before the compaction became due must close first. So overlapping backups can't put it off for ever.
-        var compacts = _dueChanges is { } due && !writer.Views.HasAnyBefore(due) && disk.IsInPlace();
-        var scrubs = NodeClock.Now >= _scrubAt;
-        if (compacts || scrubs)
+        var mayCompact = _commitsWhenDue is { } commits && !writer.Views.HasAnyBefore(commits) && disk.IsInPlace();
+        if (mayCompact)
         {
-            await RunOnOwnThreadAsync(compacts ? () => Compact(stop) : Scrub);
+            await RunOnOwnThreadAsync(() => Compact(stop));
+        }
+        else if (NodeClock.Now >= _scrubAt)
+        {
+            await RunOnOwnThreadAsync(Scrub);
         }
 
         return Pause;
@@ -99,37 +102,42 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         await thread.Run(work);
     }
 
-    // A compaction may rewrite everything. So it must free a third, unless records were deleted to free space.
+    /// <summary>Updates the figures that are tracked from tick to tick, and decides whether a full compaction is worth its cost.</summary>
     private bool IsCompactionDue()
     {
-        var (changes, live) = (writer.Changes, stores.LiveBytes);
-        if (changes != _seenChanges)
+        var commits = writer.Changes;
+        var liveBytes = stores.LiveBytes;
+        if (commits != _commitsAtLastTick)
         {
             _idleAt = NodeClock.Now.PlusMs(IdleMs);
         }
 
         // While writes go on, RocksDB compacts by itself, so more garbage is tolerated.
-        var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.CompactionBytes;
-        _seenChanges = changes;
-        _mostLiveBytes = Math.Max(_mostLiveBytes, live);
-        return _isRequested || HasMuchGarbage() || WasSpaceFreedOnLowDisk();
+        var isIdle = NodeClock.Now >= _idleAt;
+        var toleratedBytes = isIdle || disk.IsLow ? LeastGarbage : IRecordDisk.CompactionBytes;
+        _commitsAtLastTick = commits;
+        _mostLiveBytes = Math.Max(_mostLiveBytes, liveBytes);
+        return _isCompactionRequested || HasMuchGarbage() || WasSpaceFreedOnLowDisk();
 
-        bool HasMuchGarbage() => changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack;
-        bool WasSpaceFreedOnLowDisk() => disk.IsLow && live < _mostLiveBytes - (_mostLiveBytes / 32);
+        // A compaction may rewrite all files, so it should free at least a third of them.
+        bool HasMuchGarbage() => commits != _commitsAtLastCompaction && stores.Disk.Bytes > liveBytes + (liveBytes / 2) + toleratedBytes;
+
+        // On a low disk, users delete records to free space. So a compaction is due once they have deleted 1/32 of the data.
+        bool WasSpaceFreedOnLowDisk() => disk.IsLow && liveBytes < _mostLiveBytes - (_mostLiveBytes / 32);
     }
 
     private void Compact(CancellationToken stop)
     {
-        // If a view keeps later garbage, another compaction may be due after it.
-        if (!writer.Views.HasAnyBefore(_seenChanges))
+        // An open view may keep some of the garbage alive. Then this compaction is not recorded, so that another one can follow.
+        if (!writer.Views.HasAnyBefore(_commitsAtLastTick))
         {
-            _compactedChanges = _seenChanges;
+            _commitsAtLastCompaction = _commitsAtLastTick;
         }
 
         _mostLiveBytes = 0;
-        _dueChanges = null;
-        stores.Disk.Compact([], [], stop);
-        _isRequested = false;
+        _commitsWhenDue = null;
+        stores.Disk.Compact([], [], stop); // Empty bounds mean all keys.
+        _isCompactionRequested = false;
     }
 
     private void Scrub()
@@ -137,10 +145,10 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         try
         {
             // An empty key means that the scrub has reached the end, and that the next one starts from the beginning.
-            _scrubResumeKey = stores.Check(_scrubResumeKey, CheckedBytesPerTick) ?? [];
+            _scrubResumeKey = stores.Check(_scrubResumeKey, ScrubbedBytesPerTick) ?? [];
             if (_scrubResumeKey.Length == 0)
             {
-                _scrubAt = NodeClock.Now.PlusMs(CheckEveryMs);
+                _scrubAt = NodeClock.Now.PlusMs(ScrubEveryMs);
             }
         }
         catch (DamagedRecordsException e)

@@ -14,7 +14,8 @@ namespace Flotilla.Node.Replicas.Records;
 /// <summary>
 /// Writes the checkpoints of all replicas to the record store (RocksDB), on one thread and in the order of the calls. Thread-safe.
 /// <para>A checkpoint has the records that a replica has changed since its last one. Once it is durable, the replica no longer needs the
-/// log entries behind those changes. A view is a read snapshot of the store, for a backup or a transfer.</para>
+/// log entries behind those changes. A view is a read snapshot of the store, for a backup or a transfer. A checkpoint's
+/// head is the replica's state apart from its records.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -32,15 +33,15 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     /// <summary>
     /// How long the lag is still reported after a checkpoint stopped waiting for compactions. This bridges the time to the next checkpoint.
     /// </summary>
-    private const double LagsOnForMs = 10_000;
+    private const double ReportsLagForMs = 10_000;
 
     private readonly Lock _gate = new();
     private readonly WorkLane _lane = new("record-writer", failed);
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private readonly CompactionWait _compactions = new();
-    private List<(HostedReplica, StateCheckpoint)>? _lastBatch; // The end of the queue, if checkpoints can still join it.
+    private List<(HostedReplica, StateCheckpoint)>? _joinableBatch; // The last queued work, if checkpoints can still join it.
     private long _changes;
-    private long _lagsUntilUs = long.MinValue;
+    private long _reportsLagUntilUs = long.MinValue;
     private int _waitingCheckpoints;
 
     /// <summary>
@@ -49,7 +50,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     /// </summary>
     public Func<int, bool> KeepLevel { get; set; } = static _ => true;
 
-    /// <summary>Rises whenever there may be more garbage on the disk.</summary>
+    /// <summary>The number of commits of checkpoints and deletions so far. Each may leave more garbage on the disk.</summary>
     public long Changes => Volatile.Read(ref _changes);
 
     /// <summary>The views from <see cref="Open"/>.</summary>
@@ -64,24 +65,24 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     /// <summary>Whether a checkpoint has been waiting several seconds for compactions, or did so recently.</summary>
     public bool LagsLong =>
         (WaitedForCompactionsMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0)
-        || NodeClock.Now.Microseconds < Volatile.Read(ref _lagsUntilUs);
+        || NodeClock.Now.Microseconds < Volatile.Read(ref _reportsLagUntilUs);
 
     /// <summary>Writes checkpoints in one commit, and tells their replicas.</summary>
     public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
     {
         lock (_gate)
         {
-            if (_lastBatch is not null)
+            if (_joinableBatch is not null)
             {
-                _lastBatch.AddRange(batch);
+                _joinableBatch.AddRange(batch);
                 return;
             }
 
             var queuedAt = NodeClock.Now;
-            List<(HostedReplica, StateCheckpoint)> joined = [.. batch];
-            _lastBatch = joined;
+            List<(HostedReplica, StateCheckpoint)> newBatch = [.. batch];
+            _joinableBatch = newBatch;
             Interlocked.Increment(ref _waitingCheckpoints);
-            _lane.Add(() => WriteAsync(joined, queuedAt));
+            _lane.Add(() => WriteAsync(newBatch, queuedAt));
         }
     }
 
@@ -107,17 +108,21 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         return ended.Task;
     }
 
-    /// <summary>Saves the next start the work of applying the log. Call it once the loops and this writer have ended.</summary>
+    /// <summary>
+    /// Writes a final checkpoint of each replica, so that the next start need not replay the log. Call it once the loops and this writer
+    /// have ended.
+    /// </summary>
     public void WriteLast(IEnumerable<HostedReplica> replicas)
     {
         try
         {
+            // A replica that has nothing to write returns a null checkpoint, which the next line leaves out.
             var batch = replicas.Select(static hosted => (hosted, Checkpoint: hosted.Replica.Saves.TakeLastCheckpoint()!));
-            _ = TryCommit([.. batch.Where(static one => one.Checkpoint is not null)]);
+            _ = TryCommit([.. batch.Where(static item => item.Checkpoint is not null)]);
         }
         catch (IOException e)
         {
-            obstacles.Note(Writing, e); // The log has everything.
+            obstacles.Note(Writing, e); // Nothing is lost, because the log still has every write.
         }
     }
 
@@ -138,11 +143,13 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     public void Open(StoreCheckpoint changes, Action<IDisposable> opened) => Add(() =>
     {
         var view = stores.Disk.TakeView();
+
+        // The checkpoint has only the changed records. From now on it reads all other records from the view.
         _ = changes.Records.Over(stores.RecordsOf(changes.Store.Records, view));
         opened(Views.Add(view, Changes));
     });
 
-    /// <summary>No replica uses a store any more.</summary>
+    /// <summary>Deletes a store (the records of one replica) that no replica uses any more.</summary>
     public void Abandon(CachedStore store) => Add(() =>
     {
         stores.Abandon(store.Number);
@@ -189,7 +196,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     {
         lock (_gate)
         {
-            _lastBatch = null;
+            _joinableBatch = null;
             _lane.Add(work);
         }
     }
@@ -198,21 +205,24 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     {
         var start = Machine.Current.GetTimestamp();
         await _compactions.WaitAsync(stores.Disk, disk, _lane, queuedAt);
+
+        // Checkpoints could join this batch during the wait. From now on they must begin a new one.
         lock (_gate)
         {
-            if (_lastBatch == batch)
+            if (_joinableBatch == batch)
             {
-                _lastBatch = null;
+                _joinableBatch = null;
             }
         }
 
+        // If the backlog is still there, the wait was cut short, and the next checkpoint will have to wait again.
         if (stores.Disk.Backlog != CompactionBacklog.Usual)
         {
-            Volatile.Write(ref _lagsUntilUs, NodeClock.Now.PlusMs(LagsOnForMs).Microseconds);
+            Volatile.Write(ref _reportsLagUntilUs, NodeClock.Now.PlusMs(ReportsLagForMs).Microseconds);
         }
 
         Interlocked.Decrement(ref _waitingCheckpoints);
-        _lane.BeginStep(batch.Sum(static one => one.Hosted.Cache.CheckpointBytes));
+        _lane.BeginStep(batch.Sum(static item => item.Hosted.Cache.CheckpointBytes));
         var isWritten = TryCommit(batch);
         NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
         foreach (var (hosted, taken) in batch)
@@ -227,17 +237,18 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         {
             if (!disk.IsInPlace())
             {
-                return false; // The open files stay readable, so that an operator can take a backup.
+                // The data directory was deleted or replaced. The node keeps running, so that a backup can still read the open files.
+                return false;
             }
 
-            var highestFormatLevel = batch.Max(static one => one.Checkpoint.Head?.Level);
+            var highestFormatLevel = batch.Max(static item => item.Checkpoint.Head?.Level);
             if (highestFormatLevel is { } level && !KeepLevel(level))
             {
                 NoteFailure(batch, new IOException("The new format level can't be stored in identity.json."));
                 return false;
             }
 
-            stores.Commit([.. batch.Select(one => ReplicaCheckpoint.Of(one.Hosted.Genesis.Group, one.Checkpoint, _buffer))]);
+            stores.Commit([.. batch.Select(item => ReplicaCheckpoint.Of(item.Hosted.Genesis.Group, item.Checkpoint, _buffer))]);
             Interlocked.Increment(ref _changes);
             obstacles.End(Writing);
             foreach (var (hosted, _) in batch)

@@ -24,34 +24,37 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     /// <summary>The rate at which changes may grow when a wait for compactions begins.</summary>
     private const double FirstBytesPerMs = 10 << 10;
 
-    private readonly Dictionary<HostedReplica, Backlog> _noted = [];
-    private Backlog _sum;
+    private readonly Dictionary<HostedReplica, Backlog> _backlogs = [];
+    private Backlog _total;
     private long _bytesBeforeWait;
     private double _withheldBytes;
 
     /// <summary>The size of changes at which checkpoints are due because the disk has no space for larger files.</summary>
     public long DiskBytes { get; set; } = long.MaxValue;
 
-    /// <summary>Whether checkpoints should begin.</summary>
-    public bool AreDue => _sum.Writes == 0 && (_sum.Bytes >= MaxDueBytes || _sum.FileBytes >= UsualFileBytes + _sum.HeadBytes);
+    /// <summary>Whether checkpoints should begin: none is running, and the changes have reached their limit or fill a file.</summary>
+    public bool AreDue => _total.RunningCheckpoints == 0 && (_total.Bytes >= MaxDueBytes || FillsFile);
+
+    // Each checkpoint also writes its head, whatever has changed. So a large head must be matched by more changes.
+    private bool FillsFile => _total.FileBytes >= UsualFileBytes + _total.HeadBytes;
 
     private long MaxDueBytes => Math.Min(memoryBytes, DiskBytes);
 
     /// <summary>The size of changes at which new writes are held up: half a checkpoint below the limit.</summary>
     private double WritableBytes => (MaxCheckpoints - 0.5) * MaxDueBytes;
 
-    /// <summary>A replica had an input or a flush.</summary>
+    /// <summary>Updates the totals with a replica's present backlog. Call it after the replica's inputs, and after its flush.</summary>
     public void Note(HostedReplica hosted)
     {
         var backlog = hosted.IsGone ? default : Backlog.Of(hosted.Replica);
-        _sum = _sum.Replace(_noted.GetValueOrDefault(hosted), backlog);
+        _total = _total.Replace(_backlogs.GetValueOrDefault(hosted), backlog);
         if (hosted.IsGone)
         {
-            _noted.Remove(hosted);
+            _backlogs.Remove(hosted);
         }
         else
         {
-            _noted[hosted] = backlog;
+            _backlogs[hosted] = backlog;
         }
     }
 
@@ -63,29 +66,31 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     {
         if (waitedForCompactionsMs == 0)
         {
-            _bytesBeforeWait = _sum.Bytes;
+            _bytesBeforeWait = _total.Bytes;
             _withheldBytes = 0;
             return;
         }
 
-        // The withheld bytes follow a hyperbola: all remaining capacity at first, and then ever less, without reaching zero.
-        var space = Math.Max(0, WritableBytes - _bytesBeforeWait);
-        _withheldBytes = space * space / (space + (FirstBytesPerMs * waitedForCompactionsMs));
+        // At first all remaining capacity is withheld. The withheld part then shrinks along a hyperbola, which never reaches zero.
+        var remainingBytes = Math.Max(0, WritableBytes - _bytesBeforeWait);
+        _withheldBytes = remainingBytes * remainingBytes / (remainingBytes + (FirstBytesPerMs * waitedForCompactionsMs));
     }
 
     /// <summary>What a replica should do in its next flush.</summary>
     public CheckpointLag LagOf(HostedReplica hosted)
     {
         // Few means at most a quarter of the mean of all replicas.
-        var hasFewChanges = 4 * _noted.Count * hosted.Replica.Cache!.UnwrittenBytes <= _sum.Bytes;
+        var hasFewChanges = 4 * _backlogs.Count * hosted.Replica.Cache!.UnwrittenBytes <= _total.Bytes;
         if (hasFewChanges)
         {
             return CheckpointLag.None;
         }
 
-        if (_sum.Bytes >= WritableBytes)
+        if (_total.Bytes >= WritableBytes)
         {
-            return _sum.Bytes >= MaxCheckpoints * memoryBytes ? CheckpointLag.HoldsEntries : CheckpointLag.HoldsWrites;
+            // New writes must wait. At the hard limit, even the entries that are already committed must wait to be applied.
+            var isAtHardLimit = _total.Bytes >= MaxCheckpoints * memoryBytes;
+            return isAtHardLimit ? CheckpointLag.HoldsEntries : CheckpointLag.HoldsWrites;
         }
 
         if (AreDue)
@@ -93,15 +98,15 @@ internal sealed class UnwrittenChanges(long memoryBytes)
             return CheckpointLag.Due;
         }
 
-        return _sum.Bytes >= WritableBytes - _withheldBytes ? CheckpointLag.Throttled : CheckpointLag.None;
+        return _total.Bytes >= WritableBytes - _withheldBytes ? CheckpointLag.Throttled : CheckpointLag.None;
     }
 
     /// <summary>What one replica has yet to write, or all together.</summary>
     /// <param name="Bytes">The memory of the changes.</param>
     /// <param name="FileBytes">About what a checkpoint writes of them.</param>
-    /// <param name="HeadBytes">What a checkpoint writes beside the changes.</param>
-    /// <param name="Writes">The checkpoints under way.</param>
-    private readonly record struct Backlog(long Bytes, long FileBytes, long HeadBytes, int Writes)
+    /// <param name="HeadBytes">The size of a checkpoint's head: the replica's state apart from its records.</param>
+    /// <param name="RunningCheckpoints">The checkpoints under way.</param>
+    private readonly record struct Backlog(long Bytes, long FileBytes, long HeadBytes, int RunningCheckpoints)
     {
         public static Backlog Of(Replica replica) => new(
             replica.Cache!.UnwrittenBytes,
@@ -113,6 +118,6 @@ internal sealed class UnwrittenChanges(long memoryBytes)
             Bytes - old.Bytes + next.Bytes,
             FileBytes - old.FileBytes + next.FileBytes,
             HeadBytes - old.HeadBytes + next.HeadBytes,
-            Writes - old.Writes + next.Writes);
+            RunningCheckpoints - old.RunningCheckpoints + next.RunningCheckpoints);
     }
 }

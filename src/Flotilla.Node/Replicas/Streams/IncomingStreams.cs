@@ -18,6 +18,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
     /// <summary>More than one, so that a slow or silent sender does not hold up all others.</summary>
     public const int MaxRunning = 2;
 
+    /// <summary>How long a failure is shown as a warning.</summary>
     private const double WarningMs = 11_000;
 
     private readonly WorkLane _lane = new("stream-imports", records.Fail);
@@ -40,47 +41,52 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
             await ImportAsync(import, chunk);
         }
 
-        await AdmitAsync();
+        await BeginWaitingImportsAsync();
     });
 
-    /// <summary>Ends the import of a replica, if it has one. The store is deleted unless it was installed. On its loop.</summary>
+    /// <summary>
+    /// Ends the import of a replica, if it has one. An import writes into a new record store, which is deleted unless the replica has
+    /// installed it. Call it on the replica's loop.
+    /// </summary>
     public void End(HostedReplica hosted)
     {
-        var installed = hosted.Replica.Cache;
+        var storeInUse = hosted.Replica.Cache;
         _lane.Add(() =>
         {
-            _waiting.RemoveAll(one => one.Hosted == hosted);
+            _waiting.RemoveAll(waiting => waiting.Hosted == hosted);
             if (_running.Find(import => import.Hosted == hosted) is { } import)
             {
-                End(import, import.Store == installed);
+                End(import, isInstalled: import.Store == storeInUse);
             }
 
-            return AdmitAsync();
+            return BeginWaitingImportsAsync();
         });
     }
 
     /// <summary>Ends the thread. The next start deletes unfinished imports.</summary>
     public ValueTask DisposeAsync() => _lane.DisposeAsync();
 
-    private async Task AdmitAsync()
+    /// <summary>Begins the waiting imports in order, as far as the limit on running ones allows.</summary>
+    private async Task BeginWaitingImportsAsync()
     {
-        while (_running.Count < MaxRunning && _waiting is [var (hosted, first), ..])
+        while (_running.Count < MaxRunning && _waiting.Count > 0)
         {
+            var (hosted, firstChunk) = _waiting[0];
             _waiting.RemoveAt(0);
             try
             {
                 // An import begins only if the disk has space to finish it and all running ones.
-                records.RequireSpace(first.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
+                records.RequireSpace(firstChunk.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
             }
             catch (IOException e)
             {
                 records.Writer.Tidy(); // The store of an import from before the last start may be occupying the space.
-                Refuse(hosted, first.Stream, e);
+                Refuse(hosted, firstChunk.Stream, e);
                 continue;
             }
 
-            _running.Add(new StreamImport(hosted, first.Snapshot, records, _lane));
-            await ImportAsync(_running[^1], first);
+            _running.Add(new StreamImport(hosted, firstChunk.Snapshot, records, _lane));
+            await ImportAsync(_running[^1], firstChunk);
         }
     }
 

@@ -28,7 +28,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttl
     /// <summary>Opens the view of a stream, and reads its first chunk. On the loop that has just begun it.</summary>
     public void Open(HostedReplica hosted, ImageStream stream)
     {
-        // The view waits behind checkpoints. Other streams go on meanwhile.
+        // The record writer opens the view only after its queued checkpoints. The lane does not wait for that, so other streams go on.
         var source = new Source(hosted, stream);
         _lane.Add(() => _open.Add(source));
         records.Writer.Open(stream.Image.Changes!, view => _lane.Add(() => BeginAsync(source, view)));
@@ -51,6 +51,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttl
     {
         if (!_open.Contains(source))
         {
+            // The stream was closed while its view was being opened.
             view.Dispose();
             return Task.CompletedTask;
         }
@@ -69,7 +70,8 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttl
             var chunk = source.Stream.Read(_buffer);
             var crc = Crc32C.Compute(0, chunk);
             hosted.Tell((replica, _) => replica.Raft.StreamSender.ChunkRead(id, chunk, crc));
-            if (chunk.Length == 0)
+            var isAtEnd = chunk.Length == 0;
+            if (isAtEnd)
             {
                 hosted.Progress.SnapshotRead.End();
             }
@@ -87,9 +89,9 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttl
         }
     }
 
-    private void Close(Predicate<Source> which)
+    private void Close(Predicate<Source> shouldClose)
     {
-        foreach (var source in _open.FindAll(which))
+        foreach (var source in _open.FindAll(shouldClose))
         {
             _open.Remove(source);
             source.View?.Dispose();

@@ -17,9 +17,10 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     /// <summary>The size limit of a file, because checkpoints wait while one is written.</summary>
     private const long MaxFileBytes = 16 << 20;
 
+    // Each running import holds two files in memory: the one that it collects, and the one that is being written.
     private readonly long _fileBytes = Math.Min(MaxFileBytes, MemoryBudget.OfProcess.CheckpointBytes / (2 * IncomingStreams.MaxRunning));
     private readonly ImageImport _import = new(records.Stores, hosted.Genesis.Group, snapshot, "The leader's snapshot");
-    private PendingFile? _writing;
+    private PendingFile? _pendingFile;
 
     public HostedReplica Hosted => hosted;
 
@@ -42,12 +43,13 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
         MissingBytes = _import.IsComplete ? 0 : Math.Max(0, MissingBytes - chunk.Data.Length);
 
         // Begin the next file at the end of the snapshot, or once enough records have come beyond those of the file being written.
-        if (_import.IsComplete || Store.UnwrittenBytes - (_writing?.Bytes ?? 0) >= _fileBytes)
+        var collectedBytes = Store.UnwrittenBytes - (_pendingFile?.Bytes ?? 0);
+        if (_import.IsComplete || collectedBytes >= _fileBytes)
         {
-            await EndFileAsync();
+            await AwaitPendingFileAsync();
             records.RequireSpace(Store.FileBytes + MissingBytes);
             var part = _import.TakePart();
-            _writing = new PendingFile(part.Changes, Store.UnwrittenBytes, records.Writer.WriteAsync(part, _fileBytes));
+            _pendingFile = new PendingFile(part.Changes, Store.UnwrittenBytes, records.Writer.WriteAsync(part, _fileBytes));
         }
 
         if (!_import.IsComplete)
@@ -55,24 +57,25 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
             return null;
         }
 
-        await EndFileAsync();
+        await AwaitPendingFileAsync();
         return _import.Finish();
     }
 
-    private async Task EndFileAsync()
+    private async Task AwaitPendingFileAsync()
     {
-        if (_writing is { } file)
+        if (_pendingFile is { } file)
         {
-            await lane.WaitAsync(file.Failure);
-            if (await file.Failure is { } failure)
+            await lane.WaitAsync(file.Written);
+            if (await file.Written is { } failure)
             {
                 throw failure;
             }
 
             file.Changes.Committed();
-            _writing = null;
+            _pendingFile = null;
         }
     }
 
-    private sealed record PendingFile(StoreCheckpoint Changes, long Bytes, Task<IOException?> Failure);
+    /// <summary>A file that is being written. Its task completes with null on success, or with the reason why there was no space.</summary>
+    private sealed record PendingFile(StoreCheckpoint Changes, long Bytes, Task<IOException?> Written);
 }

@@ -10,12 +10,14 @@ namespace Flotilla.Shards;
 /// lowest goes first. Replicas without a backlog have the number 0. They share a second budget, so that a backlog elsewhere does not delay
 /// them.</para>
 /// </summary>
-/// <param name="workPerPass">The budget of each of the two groups. The flush that exceeds it is the last one that applies.</param>
+/// <param name="workPerPass">The size of each of the two budgets. The replica that exhausts a budget may exceed it.</param>
 public sealed class ApplyTurns(long workPerPass = 64 << 10)
 {
+    private const long NoBacklog = 0;
+
     private long _lastTurn;
-    private long _workBehind;
-    private long _workOfOthers;
+    private long _workWithBacklog;
+    private long _workWithoutBacklog;
 
     /// <summary>The turn for long reads, which the replicas of a loop also share.</summary>
     internal LongReadTurn LongReads { get; } = new();
@@ -25,12 +27,13 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
     {
         ArgumentNullException.ThrowIfNull(flushed);
         ArgumentNullException.ThrowIfNull(replicaOf);
-        (_workBehind, _workOfOthers) = (0, 0);
+        _workWithBacklog = 0;
+        _workWithoutBacklog = 0;
 
         // The order only matters if some replica has a backlog.
-        foreach (var one in flushed)
+        foreach (var item in flushed)
         {
-            if (replicaOf(one).Turn != 0)
+            if (replicaOf(item).Turn != NoBacklog)
             {
                 Sort(flushed, replicaOf);
                 return;
@@ -39,24 +42,24 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
     }
 
     /// <summary>Whether a replica may apply entries in this pass.</summary>
-    internal bool MayApply(Replica replica) => (replica.Turn == 0 ? _workOfOthers : _workBehind) < workPerPass;
+    internal bool MayApply(Replica replica) => (replica.Turn == NoBacklog ? _workWithoutBacklog : _workWithBacklog) < workPerPass;
 
     /// <summary>Accounts for a replica's flush. If it has had its turn and is still behind, it goes to the end of the queue.</summary>
     internal void Applied(Replica replica, long work)
     {
-        var wasQueued = replica.Turn != 0;
+        var wasQueued = replica.Turn != NoBacklog;
         if (wasQueued)
         {
-            _workBehind += work;
+            _workWithBacklog += work;
         }
         else
         {
-            _workOfOthers += work;
+            _workWithoutBacklog += work;
         }
 
         if (!replica.IsBehind)
         {
-            replica.Turn = 0;
+            replica.Turn = NoBacklog;
         }
         else if (!wasQueued || work > 0)
         {
@@ -65,7 +68,7 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
         }
     }
 
-    // A method of its own, so that other passes allocate no closure.
+    // A method of its own, so that passes without a sort do not allocate the lambda's closure.
     private static void Sort<T>(List<T> flushed, Func<T, Replica> replicaOf) =>
         flushed.Sort((a, b) => replicaOf(a).Turn.CompareTo(replicaOf(b).Turn));
 }

@@ -4,7 +4,7 @@ namespace Flotilla.Shards;
 
 /// <summary>One of the nodes that created a cluster, as it was at that time.</summary>
 /// <param name="Node">The node's name.</param>
-/// <param name="Incarnation">The node's data directory. None once the cluster knows that this directory has started.</param>
+/// <param name="Incarnation">Identifies the node's data directory. It is cleared once the node is known to have started.</param>
 /// <param name="Zone">The node's zone at that time; null for none.</param>
 public readonly record struct FirstNode(NodeId Node, Incarnation Incarnation, string? Zone);
 

@@ -16,54 +16,58 @@ internal static class FirstVoters
     public static NodeId[][] Of(NodeId[] nodes, int shards, int replicas, Bootstrap? bootstrap)
     {
         var zones = ZonesToSpreadOver(nodes, bootstrap);
-        var replicasAt = nodes.ToDictionary(static node => node, static _ => 0);
+        var replicasByNode = nodes.ToDictionary(static node => node, static _ => 0);
         var voters = new NodeId[shards][];
         for (var shard = 0; shard < shards; shard++)
         {
-            var candidates = InTurn(shard, nodes);
+            var candidates = CandidatesFor(shard, nodes);
             var count = Math.Min(replicas, nodes.Length);
-            voters[shard] = zones is null ? candidates[..count] : Spread(candidates, count, zones, replicasAt);
+            voters[shard] = zones is null ? candidates[..count] : Spread(candidates, count, zones, replicasByNode);
         }
 
         return voters;
     }
 
-    // The first voters go round the nodes, so that leaders are balanced. The other voters follow in order, and begin
-    // one node further in each full round. So each round gives every node equally many replicas. The shards that one
-    // node leads have different second voters, so a failure of the node does not burden a single neighbour.
-    private static NodeId[] InTurn(int shard, NodeId[] nodes)
+    // Orders all nodes by preference for one shard; the first is its preferred leader. That node rotates from shard to shard, so that
+    // leaders are balanced. One full rotation is a round. The other nodes follow in circular order, and begin one node further in each
+    // round. So each round gives every node equally many replicas. And the shards that one node leads have different second voters, so
+    // a failure of that node does not burden a single neighbour.
+    private static NodeId[] CandidatesFor(int shard, NodeId[] nodes)
     {
         var first = shard % nodes.Length;
         var round = shard / nodes.Length;
+        var otherNodes = nodes.Length - 1;
         var order = new NodeId[nodes.Length];
         order[0] = nodes[first];
-        for (var k = 1; k < order.Length; k++)
+        for (var place = 1; place < order.Length; place++)
         {
-            var distance = 1 + ((round + k - 1) % (nodes.Length - 1));
-            order[k] = nodes[(first + distance) % nodes.Length];
+            var distance = 1 + ((round + place - 1) % otherNodes); // Never 0, so the first node is not repeated.
+            order[place] = nodes[(first + distance) % nodes.Length];
         }
 
         return order;
     }
 
     /// <summary>Takes each voter from a zone that has the fewest so far, and there from a node with the fewest replicas.</summary>
-    private static NodeId[] Spread(NodeId[] candidates, int count, Dictionary<NodeId, string> zones, Dictionary<NodeId, int> replicasAt)
+    private static NodeId[] Spread(
+        NodeId[] candidates, int count, Dictionary<NodeId, string> zones, Dictionary<NodeId, int> replicasByNode)
     {
         var voters = new List<NodeId>();
         while (voters.Count < count)
         {
             // Tuples compare by their first item first, so the zone counts before the node's load.
-            var next = candidates.Except(voters).MinBy(node => (voters.Count(voter => zones[voter] == zones[node]), replicasAt[node]));
+            var next = candidates.Except(voters)
+                .MinBy(node => (voters.Count(voter => zones[voter] == zones[node]), replicasByNode[node]));
             voters.Add(next);
-            replicasAt[next]++;
+            replicasByNode[next]++;
         }
 
         return [.. voters];
     }
 
     /// <summary>
-    /// The zone of each node; null if zones give no reason to choose other voters. Two zones of different sizes do not: spreading would
-    /// overload the smaller one, and a shard still could not survive the loss of either zone.
+    /// The zone of each node; null if the choice of voters should ignore zones. That includes the case of two zones of different sizes:
+    /// spreading would overload the smaller zone, and a shard still could not survive the loss of either zone.
     /// </summary>
     private static Dictionary<NodeId, string>? ZonesToSpreadOver(NodeId[] nodes, Bootstrap? bootstrap)
     {

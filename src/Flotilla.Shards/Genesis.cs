@@ -16,8 +16,9 @@ public readonly record struct ClusterMember(NodeId Node, string Rpc);
 /// </summary>
 /// <remarks>
 /// <para>Suppose that the first nodes lose their disks and restart with the same flags. They must not begin the same groups again, in
-/// the same terms, while other nodes still hold the decisions of the first ones (hazard 17). So the random bootstrap id is part of the
-/// cluster id and of every group id. A second bootstrap is then another cluster, and nodes of the first one refuse its messages.</para>
+/// the same terms, while other nodes still hold entries of the original groups: two different entries would then have the same term and
+/// index (hazard 17). So the random bootstrap id is part of the cluster id and of every group id. A second bootstrap is then another
+/// cluster, and nodes of the first cluster refuse its messages.</para>
 /// <para>Clusters of earlier releases have no bootstrap. A newer cluster never gets the id of such a cluster, since the format level is
 /// part of the id. These older clusters are told apart by a <em>nonce</em>: a random number if the cluster began with one node, and
 /// otherwise a hash of <c>--initial-cluster-token</c>.</para>
@@ -31,6 +32,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
     public const int MaxShards = 1000;
 
     private const int MaxNodeIdLength = 64;
+    private const int MaxAddressLength = 300;
     private const ulong ClusterSeed = 4; // Raise it if the rules below change, so that old and new clusters never mix.
     private const ulong GroupSeed = 2;
     private const ulong LateGroupSeed = 5;
@@ -55,14 +57,13 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         var clusterId = ComputeId(members, shards, replicas, nonce, mode, ring, level, bootstrap);
         ClusterMember[] sorted = [.. members.OrderBy(m => m.Node)];
         level = LevelOf(ring, level);
-        var slots = SlotsByShard(
-            new Ring([.. Enumerable.Range(1, shards).Select(s => new ShardId(s))], ring), shards);
+        ShardId[] shardIds = [.. Enumerable.Range(1, shards).Select(number => new ShardId(number))];
+        var slots = SlotsByShard(new Ring([.. shardIds], ring), shards);
         var voters = FirstVoters.Of([.. sorted.Select(static member => member.Node)], shards, replicas, bootstrap);
         var shardsAtGenesis = new ShardGenesis[shards];
-        for (var s = 1; s <= shards; s++)
+        for (var i = 0; i < shards; i++)
         {
-            shardsAtGenesis[s - 1] = new ShardGenesis(
-                new ShardId(s), GroupOf(clusterId, new ShardId(s)), voters[s - 1], slots[s - 1])
+            shardsAtGenesis[i] = new ShardGenesis(shardIds[i], GroupOf(clusterId, shardIds[i]), voters[i], slots[i])
             {
                 Mode = mode,
                 Ring = ring,
@@ -73,7 +74,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         return new Genesis(clusterId, sorted, shardsAtGenesis);
     }
 
-    /// <summary>The cluster id that <see cref="Compute"/> gives. It needs no ring, which takes long for many shards.</summary>
+    /// <summary>The cluster id that <see cref="Compute"/> gives. It is faster, because it does not build the hash ring.</summary>
     /// <exception cref="GenesisException">The flags are invalid.</exception>
     public static ulong ComputeId(
         IReadOnlyList<ClusterMember> members, int shards, int replicas, ulong nonce, ShardMode mode, int ring, int level,
@@ -85,8 +86,8 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
     }
 
     /// <summary>
-    /// The format level with which logs begin. With the first version of the ring it is the first level. Later versions
-    /// need at least the level that introduced them.
+    /// The format level (the version of the log's format) with which logs begin. A cluster with the first version of the hash ring always
+    /// begins at the first level. With a later ring, it begins at the requested level, but at least at the one that introduced such rings.
     /// </summary>
     public static int LevelOf(int ring, int level) => ring == Ring.First ? FormatLevel.First : Math.Max(level, FormatLevel.Ring);
 
@@ -168,6 +169,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         return hash.Value == 0 ? 1 : hash.Value;
     }
 
+    // Shards are numbered from 1, so the slots of shard n are at index n - 1.
     private static List<Slot>[] SlotsByShard(Ring ring, int shards)
     {
         var slots = new List<Slot>[shards];
@@ -251,7 +253,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
 
     private static bool IsAddress(string? address)
     {
-        if (address is null || address.Length > 300)
+        if (address is null || address.Length > MaxAddressLength)
         {
             return false;
         }

@@ -26,16 +26,16 @@ using Flotilla.Topology;
 namespace Flotilla.Shards;
 
 /// <summary>
-/// One replica of one shard as a deterministic state machine. It takes inputs, and <see cref="Flush"/> steps its parts in order. Not
-/// thread-safe: one shard loop owns it.
+/// One replica of one shard as a deterministic state machine without I/O. The node passes in inputs, and then calls <see cref="Flush"/>,
+/// which runs the replica's components in order and returns what to store, send and answer. Not thread-safe: one shard loop owns it.
 /// </summary>
 /// <remarks>
 /// <para>Requests enter through the <see cref="Admission"/>, which puts writes into the log, many to an entry. <see cref="Raft"/> decides
 /// which entries are committed. The <see cref="LogApplier"/> has an <see cref="EntryRun"/> apply them to the
 /// <see cref="StateMachine"/>.</para>
 /// <para>A leader stamps its entries with the time (<c>LogClock</c>). All state that depends on time follows from the
-/// stamps, so it is the same on every replica although their clocks differ (hazard 8). Reads check the clock to find out whether the stamps
-/// are too old.</para>
+/// stamps, so it is the same on every replica although their clocks differ. Reads compare the clock with the last stamp, to find out
+/// whether a record has expired since.</para>
 /// </remarks>
 public sealed class Replica
 {
@@ -48,7 +48,7 @@ public sealed class Replica
     private readonly TimeEntries _timeEntries;
     private readonly OverdueTransactions _overdue;
 
-    /// <summary>Starts a replica from its disk. It applies entries up to the commit hint through <see cref="Effect.Fetch"/>.</summary>
+    /// <summary>Starts a replica from its disk. It then reads and applies the entries that the disk records as committed.</summary>
     /// <param name="genesis">The shard.</param>
     /// <param name="self">This node, one of the voters.</param>
     /// <param name="incarnation">This node's data directory.</param>
@@ -79,8 +79,11 @@ public sealed class Replica
         machine.KeepEvents(options.EventBytes);
         registers ??= new RegisterRecovery();
         recovered = ReplicaRegisters.CommittedThrough(recovered, registers.Milestones);
-        var raft = options.Raft with { FirstLevel = genesis.Level };
-        Raft = new Raft.Raft(self, incarnation, genesis.Voters, raft, recovered, seed, clock.Now) { HoldsMembers = true };
+        var raftOptions = options.Raft with { FirstLevel = genesis.Level };
+        Raft = new Raft.Raft(self, incarnation, genesis.Voters, raftOptions, recovered, seed, clock.Now)
+        {
+            HoldsMembers = true, // Membership changes stay blocked until the EpochDriver allows them.
+        };
         _context = new ReplicaContext(options, self, genesis.Group, Raft, machine, clock.Now);
         _registerHost = new RegisterHost(self, incarnation, options.Registers, boot, registers);
         _registerHost.Restore(machine, Raft, clock);
@@ -103,7 +106,7 @@ public sealed class Replica
         _overdue = new OverdueTransactions(_context, Modes);
         Clocks = new ReplicaClocks(_context);
 
-        // A replica that joins has no configuration before the log's first one, but applies the entries before it as all others do.
+        // The format level is recorded in configurations. A replica that joins has none yet, so it begins at the level of genesis.
         Machine.Level = Math.Max(genesis.Level, Raft.ConfigurationAt(LastApplied).Level);
         Raft.NoteChecksum(Machine.Checksum);
     }
@@ -147,7 +150,7 @@ public sealed class Replica
     /// <summary>The term of the last applied entry; 0 before the first.</summary>
     public Term LastTerm => Machine.LastTerm;
 
-    /// <summary>The newest events. Another object after a snapshot was installed.</summary>
+    /// <summary>The latest changes of records, for watches. Installing a snapshot replaces this object.</summary>
     public EventLog Events => Machine.Events!;
 
     /// <summary>The log time: the highest stamp applied, in milliseconds since the Unix epoch.</summary>
@@ -165,7 +168,7 @@ public sealed class Replica
     /// <summary>The count of the <see cref="Records"/> that belong to Redis databases.</summary>
     public RecordCount InDatabases => Machine.Level < FormatLevel.RedisDatabases ? default : Machine.Store.Counts.Databases.Total;
 
-    /// <summary>The cache in front of the records on disk; null if all are in memory. Another one after a snapshot was installed.</summary>
+    /// <summary>The cache in front of the records on disk; null if all are in memory. Installing a snapshot replaces it.</summary>
     public CachedStore? Cache => Machine.Store.Cache?.Store;
 
     /// <summary>
@@ -173,7 +176,7 @@ public sealed class Replica
     /// </summary>
     public Ownership Ownership => Machine.Ownership;
 
-    /// <summary>The last renewal of versions, as applied here.</summary>
+    /// <summary>The last renewal, as applied here. A renewal keeps record versions from repeating after a recovery.</summary>
     public Renewal Renewal => Machine.Renewal;
 
     /// <summary>
@@ -187,7 +190,7 @@ public sealed class Replica
 
     /// <summary>
     /// Whether the entry after <see cref="LastApplied"/> is partly applied, so that the records match no log index. The flush that ends
-    /// this entry begins no other. So whatever needs a whole entry gets its turn, however long the backlog is.
+    /// this entry begins no other. So work that must run between two entries, such as a checkpoint, is never starved.
     /// </summary>
     public bool IsPaused => Machine.IsPaused;
 
@@ -200,7 +203,7 @@ public sealed class Replica
     /// <inheritdoc cref="CacheKeeper.OversizedEntryBytes"/>
     public long? OversizedEntryBytes => _cache.OversizedEntryBytes;
 
-    /// <summary>The work that the replicas of one loop share; null if this replica shares none.</summary>
+    /// <summary>Shares the time for applying entries among the replicas of one loop; null if this replica does not take part.</summary>
     public ApplyTurns? Turns
     {
         get;
@@ -215,7 +218,11 @@ public sealed class Replica
     public bool HasNoSpace
     {
         get => Raft.HasNoSpace;
-        set => Raft.HasNoSpace = _registerHost.Registers.HasNoSpace = value;
+        set
+        {
+            _registerHost.Registers.HasNoSpace = value;
+            Raft.HasNoSpace = value;
+        }
     }
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>
@@ -270,6 +277,8 @@ public sealed class Replica
     public void EntriesFetched(NodeId to, IReadOnlyList<Entry> entries, ClockReading clock)
     {
         ArgumentNullException.ThrowIfNull(entries);
+
+        // Entries are read either for this replica to apply, or to be sent to a follower.
         if (to == _context.Self)
         {
             _committed.Fetched(entries, clock.Now);
@@ -284,6 +293,8 @@ public sealed class Replica
     public void RecordsFetched(RecordRead read)
     {
         ArgumentNullException.ThrowIfNull(read);
+
+        // A snapshot may have replaced the cache while the read was under way.
         if (read.Cache.Store == Cache)
         {
             read.Cache.Fill(read);
@@ -348,15 +359,18 @@ public sealed class Replica
             Admission.Fetched(clock);
         }
 
+        // Propose the writes of clients.
         Admission.Advance(IsBehind, CauseToHoldWrites(), clock);
         _inSync.FollowChain();
         CarryOut(Raft.TakeEffects());
 
+        // Apply committed entries.
         var work = _applier.Apply(hasTurn: Turns?.MayApply(this) ?? true, clock);
         Turns?.Applied(this, work);
         Admission.NoteEndedObstacles();
         Clocks.Follow(clock);
 
+        // Do all that depends on the newly applied state.
         ProposeOwnEntries(clock);
         Registers.TakeEffects(clock);
         Raft.StateBytes = Records.Bytes;

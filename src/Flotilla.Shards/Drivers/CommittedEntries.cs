@@ -33,9 +33,12 @@ internal sealed class CommittedEntries(NodeId self)
         if (_fromDisk.TryPeek(out entry) && entry.Index == index)
         {
             _fromDisk.Dequeue();
-            return entry.Term == raft.Log.TermAt(index)
-                ? true
-                : throw new InvalidOperationException($"The disk holds {entry}, but the log says {index}/{raft.Log.TermAt(index)}.");
+            if (entry.Term != raft.Log.TermAt(index))
+            {
+                throw new InvalidOperationException($"The disk holds {entry}, but the log says {index}/{raft.Log.TermAt(index)}.");
+            }
+
+            return true;
         }
 
         // A committed entry is never replaced, so entries that were read ahead stay valid.
@@ -51,7 +54,12 @@ internal sealed class CommittedEntries(NodeId self)
         }
 
         entry = _fromMemory[_nextFromMemory++];
-        return entry.Index == index ? true : throw new InvalidOperationException($"Entry {entry} was read where {index} was asked for.");
+        if (entry.Index != index)
+        {
+            throw new InvalidOperationException($"Entry {entry} was read where {index} was asked for.");
+        }
+
+        return true;
     }
 
     /// <summary>The entries after this one that are in memory, up to about so many bytes. Some may not be committed yet.</summary>
@@ -60,7 +68,18 @@ internal sealed class CommittedEntries(NodeId self)
         var bytes = 0L;
 
         // First the entries that have come from the disk, as far as they fit. If bytes are left, continue in Raft's memory.
-        var after = _fromDisk.SkipWhile(entry => entry.Index <= index).TakeWhile(entry => (bytes += entry.Cost) <= maxBytes).ToList();
+        var after = new List<Entry>();
+        foreach (var entry in _fromDisk.SkipWhile(fetched => fetched.Index <= index))
+        {
+            bytes += entry.Cost;
+            if (bytes > maxBytes)
+            {
+                break;
+            }
+
+            after.Add(entry);
+        }
+
         var last = after.Count > 0 ? after[^1].Index : index;
         if (bytes < maxBytes && last < raft.Log.LastIndex)
         {
@@ -81,7 +100,7 @@ internal sealed class CommittedEntries(NodeId self)
         }
     }
 
-    /// <summary>Drops the entries that were read ahead. Called when a flush has applied its share.</summary>
+    /// <summary>Drops the entries that were taken from Raft's memory but not handed out. Called after each round of applying.</summary>
     public void Forget()
     {
         _fromMemory.Clear();

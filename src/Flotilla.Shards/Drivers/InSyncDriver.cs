@@ -18,7 +18,7 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncTracker inSync,
 {
     private readonly List<NodeId> _membersOfChain = [];
 
-    /// <summary>Rebuilds the chain only when the set has changed, because each flush calls this.</summary>
+    /// <summary>Updates Raft's chain of followers if the in-sync set has changed. Only a leader in mode chain has a chain.</summary>
     public void FollowChain()
     {
         if (!Leads || Ownership.Mode != ShardMode.Chain)
@@ -37,7 +37,7 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncTracker inSync,
         {
             _membersOfChain.Clear();
             _membersOfChain.AddRange(members);
-            Raft.Chain = [.. ChainOrder.Of(Context.Self, members).Skip(1)];
+            Raft.Chain = [.. ChainOrder.Of(Context.Self, members).Skip(1)]; // The first in the order is this leader.
         }
     }
 

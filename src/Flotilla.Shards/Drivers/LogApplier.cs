@@ -25,17 +25,18 @@ internal sealed class LogApplier(
 {
     private readonly List<CommandResult> _results = [];
     private readonly ReadAhead _readAhead = new(context, committed);
-    private bool _wantsResults;
-    private long _bytesBeforeEntry;
+    private bool _wantsResults; // Clients wait at this replica for the results of the current entry.
+    private long _bytesBeforeEntry; // The size of all records when the current entry began.
 
     /// <summary>The last flush has left committed entries that it could have applied.</summary>
-    public bool IsBehind => Context.BehindSince != Instant.Never && Run.Pause != Pause.ForRecords && !saves.AwaitsCheckpoint && HasMemory;
+    public bool IsBehind =>
+        Context.BehindSince != Instant.Never && Run.Pause != Pause.ForRecords && !saves.AwaitsCheckpoint && HasMemoryToApply;
 
     private EntryRun Run => Context.Run;
 
-    private bool HasMemory => !cache.AwaitsMemory && !cache.IsHalted;
+    private bool HasMemoryToApply => !cache.AwaitsMemory && !cache.IsHalted;
 
-    /// <summary>Continues the paused entry, or else begins the next ones. Returns the work.</summary>
+    /// <summary>Continues the paused entry, or else begins the next ones. Returns the amount of work done.</summary>
     /// <param name="hasTurn">False if other replicas have used up the time of the loop.</param>
     /// <param name="clock">The time.</param>
     public long Apply(bool hasTurn, ClockReading clock)
@@ -44,13 +45,14 @@ internal sealed class LogApplier(
         var appliedBefore = LastApplied;
         var awaitsEntries = false;
         var work = Machine.IsPaused ? Resume(budget, clock) : BeginEntries(budget, clock, out awaitsEntries);
-        if (HasMemory)
+        if (HasMemoryToApply)
         {
             _readAhead.Request();
         }
 
         committed.Forget();
-        Context.BehindSince = HasUnapplied && !awaitsEntries ? Instant.Min(Context.BehindSince, Now) : Instant.Never;
+        var hasBacklog = HasUnapplied && !awaitsEntries; // Entries that must first be read from the disk do not count.
+        Context.BehindSince = hasBacklog ? Instant.Min(Context.BehindSince, Now) : Instant.Never;
         if (LastApplied > appliedBefore)
         {
             Raft.Applied(LastApplied);
@@ -88,7 +90,7 @@ internal sealed class LogApplier(
     {
         // Records that have arrived are used at once, before they can be evicted.
         var mayResume = Run.Pause == Pause.ForRecords ? Context.HasFetched : budget > 0;
-        if (!mayResume || !HasMemory)
+        if (!mayResume || !HasMemoryToApply)
         {
             return 0;
         }
@@ -99,7 +101,11 @@ internal sealed class LogApplier(
         var pause = Run.Resume(Options.ApplyBytesPerFlush);
 
         // The writes of the entry may have reached their deadlines during the pause. Then nobody needs the results any more.
-        _wantsResults = _wantsResults && writes.Applying(entry.Index, entry.Term, Output);
+        if (_wantsResults)
+        {
+            _wantsResults = writes.Applying(entry.Index, entry.Term, Output);
+        }
+
         AfterRun(in entry, pause, epochBefore, clock);
         return Run.WorkDone - workBefore;
     }
@@ -134,11 +140,11 @@ internal sealed class LogApplier(
     {
         if (Context.AwaitsRecovery)
         {
-            writes.Doubt(Output);
+            writes.Doubt(Output); // A forced recovery follows, so the outcome of these writes is uncertain.
         }
         else if (Machine.Ownership.NeedsAllInSync)
         {
-            writes.Hold(_results, Output);
+            writes.Hold(_results, Output); // The answers wait until all in-sync members have stored the entry.
         }
         else
         {

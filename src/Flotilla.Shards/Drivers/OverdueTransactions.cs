@@ -31,15 +31,23 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
         _samples.Add((now, LastApplied));
 
         // Of the samples that are older than the longest possible timeout, only the newest is still needed.
-        _samples.RemoveRange(0, Math.Max(0, _samples.FindLastIndex(sample => now.MsSince(sample.At) >= TransactionAttempt.MaxTimeoutMs)));
-        return !Leads ? ([], []) : (
-            [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index) || IsOld(part))],
-            [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
+        var oldestNeeded = _samples.FindLastIndex(sample => now.MsSince(sample.At) >= TransactionAttempt.MaxTimeoutMs);
+        _samples.RemoveRange(0, Math.Max(0, oldestNeeded));
+        if (!Leads)
+        {
+            return ([], []);
+        }
 
-        // An entry is overdue if it was already applied at a sample that is at least one timeout old.
+        Part[] parts = [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index) || IsOld(part))];
+        Decision[] decisions = [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))];
+        return (parts, decisions);
+
+        // An entry is overdue if it was already applied at a sample that is at least one timeout old. Without such a sample, FindLast
+        // returns the index 0, so nothing is overdue.
         bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
             index <= storedByAll && index <= _samples.FindLast(sample => now.MsSince(sample.At) >= attempt.TimeoutMs).Applied;
 
+        // The samples are lost in a restart, but the log time is not.
         bool IsOld(Part part) => part.Index <= storedByAll && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs;
     }
 }

@@ -54,7 +54,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
 
         if (_hitsLeft <= 0 || Machine.Store.Cache is not { IsWhole: false } cache)
         {
-            return;
+            return; // Read-ahead is off, or all records are in memory.
         }
 
         while (_unapplied.TryPeek(out var oldest) && oldest.Index <= LastApplied)
@@ -62,12 +62,11 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             _requestedKeys -= _unapplied.Dequeue().Keys;
         }
 
-        // First finish the keys that the last flush has left. Then find out how many records may be requested ahead.
+        // First finish the keys that the last flush has left.
         var lookups = LookUp(cache, KeysPerFlush);
+        var maxKeys = MaxKeysAhead(cache);
 
-        var averageRecordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
-        var readAheadBytes = Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache;
-        var maxKeys = (int)Math.Clamp(readAheadBytes / averageRecordBytes, 1, MaxKeys);
+        // Skip the entries that are applied, or partly applied.
         _lastScanned = LogIndex.Max(_lastScanned, Machine.IsPaused ? LastApplied.Next : LastApplied);
 
         // Wait until half of the requested records are used, so that many reads are batched.
@@ -84,6 +83,8 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             }
 
             QueueKeysOf(in entry, maxKeys - _requestedKeys);
+
+            // An entry without keys counts as one key, so that the limits also bound the number of entries.
             var keys = Math.Max(1, _keysToLookUp.Count);
             lookups += Math.Max(1, LookUp(cache, KeysPerFlush - lookups));
             _unapplied.Enqueue((entry.Index, keys));
@@ -92,14 +93,23 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
         }
     }
 
+    private static int MaxKeysAhead(RecordCache cache)
+    {
+        var averageRecordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
+        var readAheadBytes = Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache;
+        return (int)Math.Clamp(readAheadBytes / averageRecordBytes, 1, MaxKeys);
+    }
+
     // Returns how many keys it has looked up.
     private int LookUp(RecordCache cache, int maxKeys)
     {
         var keys = 0;
-        for (; keys < maxKeys && _keysToLookUp.TryDequeue(out var key); keys++)
+        while (keys < maxKeys && _keysToLookUp.TryDequeue(out var key))
         {
-            // Fetch requests a record that is not in memory. Such a miss keeps read-ahead on.
-            _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilIdle;
+            // Fetch requests a record that is not in memory, and then returns false. Such a miss keeps read-ahead on.
+            var isHit = key.IsEmpty || cache.Fetch(key.Span);
+            _hitsLeft = isHit ? _hitsLeft - 1 : HitsUntilIdle;
+            keys++;
         }
 
         return keys;

@@ -36,7 +36,7 @@ public sealed class ReplicaClocks : ReplicaPart
     /// <summary>Whether this flush began with writes that wait until the log time is certain.</summary>
     internal bool HoldsWrites { get; private set; }
 
-    /// <summary>Writes that have waited need another flush.</summary>
+    /// <summary>Now, if writes were held back and the log time has become certain since; otherwise never.</summary>
     internal Instant NextDeadline => HoldsWrites && !Context.LogClock.IsUncertain ? Now : Instant.Never;
 
     // Whether no correction by another leader can still be waiting to be applied. A leader knows that once it has applied all entries of
@@ -50,8 +50,13 @@ public sealed class ReplicaClocks : ReplicaPart
     {
         Follow(clock);
         HoldsWrites = Context.LogClock.IsUncertain;
-        var isUnderWay = _lastCorrection.Term == Raft.Term && _lastCorrection.Index > LastApplied;
-        if (SkewMs != 0 && !isUnderWay && Raft.AcceptsProposals && Context.LogClock.Correction(VoteAt(clock), clock) is { } offsetMs)
+        var isCorrectionUnderWay = _lastCorrection.Term == Raft.Term && _lastCorrection.Index > LastApplied;
+        if (SkewMs == 0 || isCorrectionUnderWay || !Raft.AcceptsProposals)
+        {
+            return;
+        }
+
+        if (Context.LogClock.Correction(VoteAt(clock), clock) is { } offsetMs)
         {
             var stampMs = Context.LogClock.Stamp(clock);
             var index = Context.Propose(ShardLogCodec.Encode(stampMs, new ShardLogEntry.SetOffset(offsetMs)), stampMs, Now);
@@ -68,13 +73,17 @@ public sealed class ReplicaClocks : ReplicaPart
         {
             Context.LogClock.Saw(Machine.LogTimeMs, Now);
 
-            // False while _caughtUpAtMs is null.
-            if (Machine.LogTimeMs > _caughtUpAtMs)
+            // A stamp that was made after this replica started is recent, unlike those that it has replayed.
+            if (_caughtUpAtMs is { } caughtUpAtMs && Machine.LogTimeMs > caughtUpAtMs)
             {
                 Context.LogClock.Confirm(Machine.LogTimeMs, clock);
             }
 
-            _caughtUpAtMs ??= Raft.InitialCatchUp.IsDone ? Machine.LogTimeMs : null;
+            if (_caughtUpAtMs is null && Raft.InitialCatchUp.IsDone)
+            {
+                _caughtUpAtMs = Machine.LogTimeMs;
+            }
+
             Context.LogClock.Follow(vote, position, clock);
         }
 
@@ -91,7 +100,8 @@ public sealed class ReplicaClocks : ReplicaPart
             _vote = Peers.Vote(voters, Context.Self, clock.OriginMs);
         }
 
-        // The two clocks of a reading are rounded separately. A healthy node must stamp exactly its wall clock.
+        // The own origin jitters by 1 ms, because the wall clock and the monotonic clock are rounded separately. If the vote has chosen
+        // this node's clock, use the current reading, so that a healthy node stamps exactly its wall time.
         return _vote.OriginMs == _inputs.OwnOriginMs ? _vote with { OriginMs = clock.OriginMs } : _vote;
     }
 }

@@ -12,7 +12,8 @@ namespace Flotilla.Shards.Drivers;
 /// </summary>
 internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : ReplicaPart(context)
 {
-    private const double ExpiryHorizonMs = 3_600_000;
+    private const double MaxSleepMs = 3_600_000;
+    private const long NothingDue = long.MaxValue;
 
     private Instant _earliestNextEntry = context.Now;
 
@@ -24,7 +25,7 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
     {
         if (Raft.AcceptsProposals)
         {
-            Propose(Context.LogClock.Stamp(clock), clock);
+            ProposeStamp(Context.LogClock.Stamp(clock), clock);
         }
     }
 
@@ -37,13 +38,14 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
     {
         NextDeadline = Instant.Never;
         var dueMs = Math.Min(Machine.NextTimeMs, reads.AwaitedTimeMs);
-        if (dueMs == long.MaxValue || !Raft.AcceptsProposals || Context.LogClock.IsUncertain)
+        if (dueMs == NothingDue || !Raft.AcceptsProposals || Context.LogClock.IsUncertain)
         {
             return false;
         }
 
         var last = Context.LastProposed;
-        if (last.Term == Raft.Term && last.Index > Machine.LastApplied && last.StampMs >= dueMs)
+        var isLastUnderWay = last.Term == Raft.Term && last.Index > Machine.LastApplied;
+        if (isLastUnderWay && last.StampMs >= dueMs)
         {
             return false;
         }
@@ -51,20 +53,20 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
         var stampMs = Context.LogClock.Stamp(clock);
         if (stampMs < dueMs)
         {
-            // The wall clock may be set meanwhile. So the deadline is computed again, after the horizon at the latest.
-            var dueAt = Instant.Min(Context.LogClock.When(dueMs, clock), clock.Now.PlusMs(ExpiryHorizonMs));
+            // The wall clock may be set meanwhile. So the deadline is computed again, after an hour at the latest.
+            var dueAt = Instant.Min(Context.LogClock.When(dueMs, clock), clock.Now.PlusMs(MaxSleepMs));
             NextDeadline = Later(dueAt, _earliestNextEntry);
             return false;
         }
 
-        if (clock.Now < _earliestNextEntry && reads.AwaitedTimeMs == long.MaxValue)
+        if (clock.Now < _earliestNextEntry && reads.AwaitedTimeMs == NothingDue)
         {
             NextDeadline = _earliestNextEntry;
             return false;
         }
 
         _earliestNextEntry = clock.Now.PlusMs(Options.TimeEntrySpacingMs);
-        if (!Propose(stampMs, clock))
+        if (!ProposeStamp(stampMs, clock))
         {
             NextDeadline = _earliestNextEntry;
             return false;
@@ -75,6 +77,6 @@ internal sealed class TimeEntries(ReplicaContext context, WaitingReads reads) : 
 
     private static Instant Later(Instant a, Instant b) => a >= b ? a : b;
 
-    private bool Propose(long stampMs, ClockReading clock) =>
+    private bool ProposeStamp(long stampMs, ClockReading clock) =>
         Context.Propose(CommandCodec.Encode(stampMs, []), stampMs, clock.Now) is not null;
 }

@@ -7,7 +7,7 @@ namespace Flotilla.Shards.Requests;
 
 /// <summary>
 /// The payload of a command entry: a time stamp and a batch of commands. It is on disk and on the wire, so the format
-/// is versioned and append-only. In this file, <c>once</c> stands for a command's <see cref="WriteIdentity"/>: the session or idempotency
+/// is versioned and append-only. In the grammar, <c>once</c> stands for a command's <see cref="WriteIdentity"/>: the session or idempotency
 /// key that makes a retried write take effect only once.
 /// </summary>
 /// <remarks>
@@ -44,7 +44,7 @@ namespace Flotilla.Shards.Requests;
 ///   Check                version (in an Atomic only)
 ///
 /// Since format level 7:
-///   Run                  longestValue:varint (bytes, below 2^31)   Redis batch:bytes (RedisBatch)
+///   RedisBatch           longestValue:varint (bytes, below 2^31)   Redis batch:bytes (RedisBatch)
 ///
 /// Since format level 8:
 ///   Expire               ttl:varint
@@ -70,13 +70,16 @@ public static class CommandCodec
     /// <summary>The longest header without limits in bytes: format, stamp and the largest count.</summary>
     public const int MaxHeaderBytes = 1 + sizeof(long) + 5;
 
+    private const int StampAt = 1;
+    private const int StampEnd = StampAt + sizeof(long);
     private const int MinCommandBytes = 3; // a delete with a key of one byte, or the closing of session 1.0
 
     // The bits of a command's first byte: flags that say how retries are recognized, and below them the kind.
     private const byte InSession = 0x80;
     private const byte ByKey = 0x40;
     private const byte Retry = 0x20;
-    private const byte Until = 0x20; // with ByKey alone
+    private const byte OfOtherGroup = 0x40; // Together with InSession, the bit of ByKey has this meaning.
+    private const byte Until = 0x20; // Together with ByKey alone, the bit of Retry means that the key has an end time.
     private const byte KindBits = 0x1F;
     private const byte KeepsExpiryBit = 0x10;
 
@@ -88,7 +91,7 @@ public static class CommandCodec
     {
         ArgumentOutOfRangeException.ThrowIfNegative(stampMs);
         var encodedLimits = limits is null ? [] : limits.Encode().Span;
-        var size = 1 + sizeof(long) + encodedLimits.Length + Encoded.VarintSize((uint)commands.Length);
+        var size = StampEnd + encodedLimits.Length + Encoded.VarintSize((uint)commands.Length);
         foreach (ref readonly var command in commands)
         {
             size = checked(size + SizeOf(in command));
@@ -97,9 +100,9 @@ public static class CommandCodec
         // Every byte is written below, so the buffer need not be cleared.
         var payload = GC.AllocateUninitializedArray<byte>(size);
         payload[0] = limits is null ? Format : FormatWithLimits;
-        BinaryPrimitives.WriteInt64LittleEndian(payload.AsSpan(1), stampMs);
-        encodedLimits.CopyTo(payload.AsSpan(1 + sizeof(long)));
-        var at = Encoded.WriteVarint(payload, 1 + sizeof(long) + encodedLimits.Length, (uint)commands.Length);
+        BinaryPrimitives.WriteInt64LittleEndian(payload.AsSpan(StampAt), stampMs);
+        encodedLimits.CopyTo(payload.AsSpan(StampEnd));
+        var at = Encoded.WriteVarint(payload, StampEnd + encodedLimits.Length, (uint)commands.Length);
         foreach (ref readonly var command in commands)
         {
             at = Write(payload, at, in command);
@@ -117,7 +120,8 @@ public static class CommandCodec
             size = checked(size + SizeUnchecked(in command));
         }
 
-        var (bytes, at) = (new byte[size], 0);
+        var bytes = new byte[size];
+        var at = 0;
         foreach (var command in commands)
         {
             at = Write(bytes, at, in command);
@@ -224,7 +228,7 @@ public static class CommandCodec
         return stampMs;
     }
 
-    private static int SizeOf(WriteIdentity? once) => once switch
+    private static int SizeOf(WriteIdentity? identity) => identity switch
     {
         null => 0,
         WriteIdentity.InSession s => (s.Origin == default ? 0 : Encoded.VarintSize(s.Origin.Value))
@@ -235,7 +239,7 @@ public static class CommandCodec
         WriteIdentity.Opening o => Encoded.VarintSize((ulong)o.Terms.IdleMs) + Encoded.VarintSize((uint)o.Terms.Window)
             + Encoded.VarintSize((uint)o.Terms.MaxSessions) + Encoded.VarintSize((uint)o.Terms.MaxResults),
         WriteIdentity.Closing c => SizeOf(c.Session),
-        _ => throw new InvalidOperationException($"{once.GetType().Name} is not encoded."),
+        _ => throw new InvalidOperationException($"{identity.GetType().Name} is not encoded."),
     };
 
     private static int SizeOf(SessionId session) => Encoded.VarintSize(session.Index.Value) + Encoded.VarintSize(session.Offset);
@@ -268,22 +272,23 @@ public static class CommandCodec
             case CommandKind.LearnKeys or CommandKind.Atomic or CommandKind.Settle:
                 return Encoded.WriteBytes(to, at, command.Value.Span);
             case CommandKind.RedisBatch or CommandKind.Transact:
-                return Encoded.WriteBytes(to, Encoded.WriteVarint(to, at, (ulong)command.MaxValueBytes), command.Value.Span);
+                at = Encoded.WriteVarint(to, at, (ulong)command.MaxValueBytes);
+                return Encoded.WriteBytes(to, at, command.Value.Span);
             default:
                 return at;
         }
     }
 
-    private static byte FlagsOf(WriteIdentity? once) => once switch
+    private static byte FlagsOf(WriteIdentity? identity) => identity switch
     {
-        WriteIdentity.InSession s => (byte)(InSession | (s.IsRetry ? Retry : 0) | (s.Origin == default ? 0 : ByKey)),
+        WriteIdentity.InSession s => (byte)(InSession | (s.IsRetry ? Retry : 0) | (s.Origin == default ? 0 : OfOtherGroup)),
         WriteIdentity.ByKey k => (byte)(ByKey | (k.UntilMs == 0 ? 0 : Until)),
         _ => 0,
     };
 
-    private static int Write(Span<byte> to, int at, WriteIdentity? once)
+    private static int Write(Span<byte> to, int at, WriteIdentity? identity)
     {
-        switch (once)
+        switch (identity)
         {
             case WriteIdentity.InSession s:
                 at = s.Origin == default ? at : Encoded.WriteVarint(to, at, s.Origin.Value);
@@ -318,6 +323,8 @@ public static class CommandCodec
         var at = reader.At;
         var firstByte = reader.Byte();
         var kind = (CommandKind)(format == 1 ? firstByte : firstByte & KindBits);
+
+        // A kind that can keep a record's expiry has a second code for that variant: its own plus KeepsExpiryBit.
         var keepsExpiry = format >= 5 && CommandRules.CanKeepExpiry(kind - KeepsExpiryBit);
         kind = keepsExpiry ? kind - KeepsExpiryBit : kind;
         var isKnown = isInner ? IsAllowedInAtomicBatch(kind, firstByte) : IsAllowedInEntry(kind, firstByte, format);
@@ -331,7 +338,7 @@ public static class CommandCodec
             return Command.Settle(reader.Bytes());
         }
 
-        var once = kind switch
+        var identity = kind switch
         {
             CommandKind.OpenSession => new WriteIdentity.Opening(ReadSessionTerms(ref reader)),
             CommandKind.CloseSession => new WriteIdentity.Closing(ReadSession(ref reader)),
@@ -340,7 +347,7 @@ public static class CommandCodec
         if (kind is CommandKind.OpenSession or CommandKind.CloseSession)
         {
             reader.Require(firstByte == (byte)kind, "a session's own command carries flags");
-            return new Command(kind, default, default, default, 0, 0, once);
+            return new Command(kind, default, default, default, 0, 0, identity);
         }
 
         var key = reader.Bytes();
@@ -349,31 +356,32 @@ public static class CommandCodec
         switch (kind)
         {
             case CommandKind.Delete:
-                return new Command(kind, key, default, default, 0, 0, once);
+                return new Command(kind, key, default, default, 0, 0, identity);
             case CommandKind.Increment:
                 var delta = Encoded.UnZigZag(reader.Varint(ulong.MaxValue));
                 var lifeMs = keepsExpiry ? (long)reader.Varint(long.MaxValue) : 0;
-                return new Command(kind, key, default, default, lifeMs, delta, once) { KeepsExpiry = keepsExpiry };
+                return new Command(kind, key, default, default, lifeMs, delta, identity) { KeepsExpiry = keepsExpiry };
             case CommandKind.Expire:
-                return new Command(kind, key, default, default, (long)reader.Varint(long.MaxValue), 0, once);
+                return new Command(kind, key, default, default, (long)reader.Varint(long.MaxValue), 0, identity);
             case CommandKind.CompareAndDelete or CommandKind.Check:
-                return new Command(kind, key, default, reader.Version(), 0, 0, once);
+                return new Command(kind, key, default, reader.Version(), 0, 0, identity);
             case CommandKind.LearnKeys:
-                var learning = new Command(kind, key, reader.Bytes(), default, 0, 0, once);
+                var learning = new Command(kind, key, reader.Bytes(), default, 0, 0, identity);
                 reader.Require(RestoredKeys.Refusal(in learning) is null, "what should be idempotency keys is not");
                 return learning;
             case CommandKind.Atomic:
-                return new Command(kind, key, reader.Bytes(), default, 0, 0, once);
+                return new Command(kind, key, reader.Bytes(), default, 0, 0, identity);
             case CommandKind.RedisBatch or CommandKind.Transact:
                 var longestValue = (int)reader.Varint(int.MaxValue);
-                return new Command(kind, key, reader.Bytes(), default, 0, 0, once) { MaxValueBytes = longestValue };
+                return new Command(kind, key, reader.Bytes(), default, 0, 0, identity) { MaxValueBytes = longestValue };
             case CommandKind.CompareAndSwap:
                 expected = reader.Version();
                 break;
         }
 
+        // Put, PutIfAbsent and CompareAndSwap all end with a time to live and a value.
         var ttlMs = (long)reader.Varint(long.MaxValue);
-        return new Command(kind, key, reader.Bytes(), expected, ttlMs, 0, once) { KeepsExpiry = keepsExpiry };
+        return new Command(kind, key, reader.Bytes(), expected, ttlMs, 0, identity) { KeepsExpiry = keepsExpiry };
     }
 
     private static bool IsAllowedInAtomicBatch(CommandKind kind, byte firstByte)
@@ -394,35 +402,45 @@ public static class CommandCodec
         return (kind >= CommandKind.Put && kind <= lastKind && kind != CommandKind.Check) || (format >= 5 && isOfTransaction);
     }
 
-    // The `when` clauses reject flags that the format does not have yet: a session of another group (InSession with ByKey) needs format 3,
-    // and an end time (Until) needs format 4.
     private static WriteIdentity? ReadWriteIdentity(ref EncodedReader<MalformedPayloadException> reader, byte firstByte, byte format)
     {
         switch (firstByte & ~KindBits)
         {
             case 0:
                 return null;
-            case InSession or (InSession | Retry) or (InSession | ByKey) or (InSession | ByKey | Retry)
-                when format > 2 || (firstByte & (InSession | ByKey)) == InSession:
-                var origin = new GroupId((firstByte & ByKey) == 0 ? 0 : reader.Varint(ulong.MaxValue));
-                reader.Require((firstByte & ByKey) == 0 || origin != default, "a session is of no group");
-                var session = ReadSession(ref reader);
-                var mark = reader.Varint(ulong.MaxValue);
-                var ahead = reader.Varint(ulong.MaxValue);
-                reader.Require(ahead <= ulong.MaxValue - mark, "a sequence is beyond 64 bits");
-                return new WriteIdentity.InSession(session, mark + ahead, mark, (firstByte & Retry) != 0, origin);
-            case ByKey or (ByKey | Until) when format > 3 || firstByte == (firstByte & ~Until):
-                var key = reader.Bytes();
-                reader.Require(key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes, "an idempotency key is empty or too long");
-                var terms = new KeyTerms((long)reader.Varint(long.MaxValue), (long)reader.Varint(long.MaxValue));
-                reader.Require(terms.IsValid, "the terms of an idempotency key cannot be");
-                var untilMs = (firstByte & Until) == 0 ? 0 : (long)reader.Varint(long.MaxValue);
-                reader.Require((firstByte & Until) == 0 || untilMs > 0, "an idempotency key ends before it begins");
-                return new WriteIdentity.ByKey(key, terms, untilMs);
+            case InSession or (InSession | Retry):
+            case (InSession | OfOtherGroup) or (InSession | OfOtherGroup | Retry) when format >= 3:
+                return ReadInSession(ref reader, firstByte);
+            case ByKey:
+            case ByKey | Until when format >= 4:
+                return ReadByKey(ref reader, hasEndTime: (firstByte & Until) != 0);
             default:
                 reader.Require(false, $"flags {firstByte:X2} do not go together");
                 return null;
         }
+    }
+
+    private static WriteIdentity.InSession ReadInSession(ref EncodedReader<MalformedPayloadException> reader, byte firstByte)
+    {
+        var isOfOtherGroup = (firstByte & OfOtherGroup) != 0;
+        var origin = new GroupId(isOfOtherGroup ? reader.Varint(ulong.MaxValue) : 0);
+        reader.Require(!isOfOtherGroup || origin != default, "a session is of no group");
+        var session = ReadSession(ref reader);
+        var mark = reader.Varint(ulong.MaxValue);
+        var ahead = reader.Varint(ulong.MaxValue);
+        reader.Require(ahead <= ulong.MaxValue - mark, "a sequence is beyond 64 bits");
+        return new WriteIdentity.InSession(session, Sequence: mark + ahead, mark, IsRetry: (firstByte & Retry) != 0, origin);
+    }
+
+    private static WriteIdentity.ByKey ReadByKey(ref EncodedReader<MalformedPayloadException> reader, bool hasEndTime)
+    {
+        var key = reader.Bytes();
+        reader.Require(key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes, "an idempotency key is empty or too long");
+        var terms = new KeyTerms((long)reader.Varint(long.MaxValue), (long)reader.Varint(long.MaxValue));
+        reader.Require(terms.IsValid, "the terms of an idempotency key cannot be");
+        var untilMs = hasEndTime ? (long)reader.Varint(long.MaxValue) : 0;
+        reader.Require(!hasEndTime || untilMs > 0, "an idempotency key ends before it begins");
+        return new WriteIdentity.ByKey(key, terms, untilMs);
     }
 
     private static SessionId ReadSession(ref EncodedReader<MalformedPayloadException> reader) =>

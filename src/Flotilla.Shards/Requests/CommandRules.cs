@@ -45,7 +45,7 @@ internal static class CommandRules
     private static bool IsValid(RegisterName name) => name is { Version: { IsNone: false, Counter: < HybridClock.End }, ExpiresAtMs: >= 0 };
 
     // The arms that return null are the valid identities. The arms after them give the reason for each invalid kind.
-    private static string? Refusal(WriteIdentity once) => once switch
+    private static string? Refusal(WriteIdentity identity) => identity switch
     {
         WriteIdentity.InSession { } s when s.Sequence >= s.Mark => null,
         WriteIdentity.InSession => "A sequence must not be below the mark that comes with it.",

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Requests;
 /// Bounds the time and memory for applying one entry. Since <see cref="FormatLevel.EntryLimits"/> a leader writes its
 /// limits into the entry, so replicas agree whatever their own settings are.
 /// </summary>
-/// <remarks>Errors name the default numbers, which only tests change.</remarks>
+/// <remarks>Error messages quote the default limits, because only tests change them.</remarks>
 public sealed record EntryLimits
 {
     /// <summary>The limits for an entry that specifies none. They are part of the format, and never change.</summary>
@@ -40,7 +40,7 @@ public sealed record EntryLimits
     /// <summary>The most bytes of pages that one Redis command reads, and of elements that it writes.</summary>
     public required int CommandBytes { get; init; }
 
-    /// <summary>The most steps of a Redis transaction before its last command.</summary>
+    /// <summary>The most steps that a Redis transaction may have taken when it begins another command.</summary>
     public required int BatchSteps { get; init; }
 
     /// <summary>The most bytes of values that a script writes, or a Redis transaction before its last command.</summary>
@@ -99,7 +99,7 @@ public sealed record EntryLimits
     internal EntryLimits For(long maxBatchBytes, int replicas) => this with
     {
         BatchBytes = (int)Math.Min(BatchBytes, Math.Max(Unnamed.BatchBytes, maxBatchBytes / 4)),
-        NamedBytes = 2 * Math.Min(maxBatchBytes, long.MaxValue / 2),
+        NamedBytes = 2 * Math.Min(maxBatchBytes, long.MaxValue / 2), // The minimum prevents an overflow.
         BudgetBytes = Math.Min(BudgetBytes, maxBatchBytes / 4),
         PartBytes = Math.Min(PartBytes, maxBatchBytes / replicas),
     };

@@ -58,7 +58,7 @@ public readonly record struct ParsedCommand
         CommandKind.Transact when Step?.Overwritten.Count > 0 => FormatLevel.MergedWrites,
         CommandKind.Transact or CommandKind.Settle => FormatLevel.Transactions,
         CommandKind.Expire => FormatLevel.Expiries,
-        CommandKind.Atomic => Atomic?.Exists(static one => one.KeepsExpiry) == true ? FormatLevel.Expiries : FormatLevel.Batches,
+        CommandKind.Atomic => Atomic?.Exists(static item => item.KeepsExpiry) == true ? FormatLevel.Expiries : FormatLevel.Batches,
         CommandKind.LearnKeys when RestoredKeys.Refusal(Command) is null => RestoredKeys.Read(Command).Max(KeyRecordCodec.LevelOf),
         _ => Command.KeepsExpiry ? FormatLevel.Expiries : FormatLevel.First,
     };
@@ -104,15 +104,15 @@ public readonly record struct ParsedCommand
     {
         if (Redis is not null)
         {
-            return [Command.Key, .. Redis.Watched.Select(static one => one.Key), .. Redis.Keys().Select(static one => one.Key)];
+            return [Command.Key, .. Redis.Watched.Select(static item => item.Key), .. Redis.Keys().Select(static item => item.Key)];
         }
 
-        return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static one => one.Key)];
+        return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static item => item.Key)];
     }
 
     /// <summary>The keys whose records must be in memory together when the command begins.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> KeysToBegin() => Redis is { FetchesAsItRuns: true }
-        ? [Command.Key, .. Redis.Watched.Select(static one => one.Key), .. Redis.KeysToBegin().Select(static one => one.Key)]
+        ? [Command.Key, .. Redis.Watched.Select(static item => item.Key), .. Redis.KeysToBegin().Select(static item => item.Key)]
         : Keys();
 
     /// <summary>The slots of the command's keys. At a replica, only a transaction step can have more than one.</summary>
@@ -124,11 +124,11 @@ public readonly record struct ParsedCommand
     {
         if (Redis is { Head.Prefix: var database })
         {
-            return Redis.Commands.Any(one =>
-                Growth.IsPossible(one.Command, one.Arguments, key => exists(RedisDatabase.KeyOf(database, key))));
+            return Redis.Commands.Any(item =>
+                Growth.IsPossible(item.Command, item.Arguments, key => exists(RedisDatabase.KeyOf(database, key))));
         }
 
-        return Atomic?.Exists(one => MayGrow(in one, exists)) ?? MayGrow(Command, exists);
+        return Atomic is null ? MayGrow(Command, exists) : Atomic.Exists(item => MayGrow(in item, exists));
     }
 
     /// <summary>Whether a command that is not a batch may increase the space that records take.</summary>

@@ -20,11 +20,14 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     public long? Count { get; init; }
 
     /// <summary>
-    /// Whether the scan found an expired record that a script may still renew. The scan must then wait until the hold ends.
+    /// Whether the scan found an expired record that a script may still renew. The scan must wait until that is decided.
     /// </summary>
     internal bool MeetsHold { get; init; }
 
-    /// <summary>An encoded <c>ShardMoment</c>, if it was asked for. Empty from earlier releases, and in the register modes.</summary>
+    /// <summary>
+    /// If it was asked for: an encoded <c>ShardMoment</c>, which identifies the state that was read. Empty from earlier releases, and in
+    /// the modes quorum and async.
+    /// </summary>
     public ReadOnlyMemory<byte> Moment { get; init; }
 
     /// <summary>
@@ -33,7 +36,7 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     /// </summary>
     public ulong Absences { get; init; }
 
-    /// <summary>The shard's wall time at the read, in Unix milliseconds. 0 from earlier releases, and in the register modes.</summary>
+    /// <summary>The shard's wall time at the read, in Unix milliseconds. 0 from earlier releases, and in quorum and async.</summary>
     public long TimeMs { get; init; }
 
     /// <summary>The page for a client: its expiry times are wall times instead of log times.</summary>

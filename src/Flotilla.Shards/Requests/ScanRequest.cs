@@ -38,7 +38,15 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
 
     /// <summary>False if the scan certainly neither reads nor counts any record of this slot.</summary>
-    internal bool MayRead(Slot slot) => Keys is { } keys
-        ? keys.Any(key => Slot.Of(key.Span) == slot)
-        : RedisDatabase.PrefixLength(Prefix.Span) == 0 || Slot.Of(Prefix.Span) == slot;
+    internal bool MayRead(Slot slot)
+    {
+        if (Keys is { } keys)
+        {
+            return keys.Any(key => Slot.Of(key.Span) == slot);
+        }
+
+        // All keys of a Redis database with a prefix are in one slot. Any other range may have keys in every slot.
+        var isInOneDatabase = RedisDatabase.PrefixLength(Prefix.Span) != 0;
+        return !isInOneDatabase || Slot.Of(Prefix.Span) == slot;
+    }
 }

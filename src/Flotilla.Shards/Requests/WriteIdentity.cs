@@ -18,7 +18,7 @@ public abstract record WriteIdentity
 
     /// <summary>A write that belongs to a session (RIFL: Lee et al., SOSP 2015).</summary>
     /// <param name="Session">Opened by a <see cref="CommandKind.OpenSession"/> of this shard, or of <paramref name="Origin"/>.</param>
-    /// <param name="Sequence">The name of the write within the session, the same for all its attempts. Any order, gaps
+    /// <param name="Sequence">The number of the write within the session, the same for all its attempts. Any order, gaps
     /// allowed; not below <paramref name="Mark"/>.</param>
     /// <param name="Mark">The client has the results of all sequences below this one and will never ask for them again.</param>
     /// <param name="IsRetry">An earlier attempt may have been executed. So a refusal says something about this attempt only.</param>
@@ -104,8 +104,8 @@ public readonly record struct SessionId(LogIndex Index, uint Offset) : IComparab
     /// <inheritdoc/>
     public int CompareTo(SessionId other)
     {
-        var c = Index.CompareTo(other.Index);
-        return c != 0 ? c : Offset.CompareTo(other.Offset);
+        var byIndex = Index.CompareTo(other.Index);
+        return byIndex != 0 ? byIndex : Offset.CompareTo(other.Offset);
     }
 
     /// <inheritdoc/>

@@ -35,20 +35,31 @@ namespace Flotilla.Shards.Drivers.Epochs;
 /// or when this replica no longer leads. A step without effect is proposed again after a pause. Each step sets the next deadline
 /// in the future, or to never if only an entry, an answer or a message can change anything. Each of these leads to a step.</para>
 /// </remarks>
-internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], LogIndex?> propose, Func<ShardMode, LogIndex?> setMode)
+internal sealed class EpochDriver(ReplicaOptions options, Func<byte[], LogIndex?> propose, Func<ShardMode, LogIndex?> setMode)
 {
-    private const double AgainMs = 200; // The pause before a step is proposed again.
-    private const double SealMs = 10; // How long a merge waits for all voters to apply the Seal.
+    private const double RetryMs = 200; // The pause before a step is proposed again.
+    private const double FullLogRetryMs = RetryMs / 10; // The pause before a part of the merge is offered to a full log again.
+    private const double SealWaitMs = 10; // How long a merge waits for all voters to apply the Seal.
     private const double SwitchMs = 5000; // How long a request for another mode stays in force.
     private const double AfterReopenMs = 2000; // How long a reopened epoch is not sealed again.
-    private const double StrangerMs = 1000; // A voter heard so long under another data directory (a stranger) has lost its data.
-    private const double StrangerLastsMs = 5000; // That conclusion expires if the node is not heard for so long.
+
+    private static readonly Instant Past = new(long.MinValue / 2);
+
+    private readonly ReplacedDirectories _replacedDirectories = new();
+    private EpochLeadership? _leading; // Null while this replica does not lead.
+    private RegisterEpoch _epochToRenew; // The epoch that a caller has asked to restart.
+    private bool _isLogRequested; // A caller needs log entries that an epoch forbids.
+
+    // Cooldowns: when this driver may repeat what it has just done or undone. Other leaders do not know these times.
+    private Instant _logNeededUntil = Past; // No epoch should run before this time.
+    private Instant _openAgainAt;
+    private Instant _sealAgainAt = Past;
 
     /// <summary>When <see cref="Step"/> has work, if nothing is applied, received or requested before.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
 
     /// <summary>An Open is under way. A write that enters the log now would follow it.</summary>
-    public bool IsOpening => _leading?.Work is Work.Awaiting { IsOpen: true };
+    public bool IsOpening => _leading?.Work is EpochWork.Awaiting { IsOpen: true };
 
     /// <summary>The open epoch is about to be sealed.</summary>
     public bool IsSealing { get; private set; }
@@ -57,7 +68,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     public bool IsBusy { get; private set; }
 
     /// <summary>A part of the merge waits to be proposed.</summary>
-    public bool HasPart => _leading?.Work is Work.Reading { Part: not null };
+    public bool HasPart => _leading?.Work is EpochWork.Reading { Part: not null };
 
     /// <summary>
     /// The voters that a switch waits for; otherwise those that the merge does not read. After the epoch,
@@ -66,18 +77,21 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     public IReadOnlyList<NodeId> Missing => _leading switch
     {
         { Silent: { Count: > 0 } silent } => silent,
-        { Work: Work.Reading reading } => reading.Lost,
-        { Work: Work.Merged merged } => merged.Lost,
+        { Work: EpochWork.Reading reading } => reading.Lost,
+        { Work: EpochWork.Merged merged } => merged.Lost,
         _ => [],
     };
+
+    // After so long without progress, a forced merge starts over without the voters that can't be read.
+    private double GiveUpMs => 2.0 * options.MergeTimeoutMs;
 
     private double RoundMs => 2.0 * options.Raft.ElectionTimeoutMs;
 
     /// <summary>Requests entries that an epoch forbids: the running epoch ends, and none opens for a while.</summary>
-    public void WishForLog() => _isLogWished = true;
+    public void WishForLog() => _isLogRequested = true;
 
     /// <summary>Restarts this epoch.</summary>
-    public void Renew(RegisterEpoch epoch) => _renewed = epoch;
+    public void Renew(RegisterEpoch epoch) => _epochToRenew = epoch;
 
     /// <summary>
     /// Requests another mode. Only for a leader that has applied an entry of its term. Repeat the call until it returns done.
@@ -90,10 +104,10 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         var state = machine.Epochs.State;
-        var kind = StateMachine.KindOf(mode);
-        // Without slots, no epoch can be open.
-        var isInRequestedMode = kind is null ? !state.IsRunning
-            : (state.IsRunning && !state.IsSealed && state.Kind == kind) || machine.Ownership.State != ShardState.Active;
+        var kind = StateMachine.KindOf(mode); // Null for a mode that uses the log.
+        var isOpenInKind = state.IsRunning && !state.IsSealed && state.Kind == kind;
+        var canOpenEpoch = machine.Ownership.State == ShardState.Active;
+        var isInRequestedMode = kind is null ? !state.IsRunning : isOpenInKind || !canOpenEpoch;
         if (machine.Ownership.Mode == mode && isInRequestedMode)
         {
             leading.Switch = null;
@@ -106,40 +120,27 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             : SwitchState.UnderWay;
     }
 
-    /// <summary>
-    /// Notes the data directory of a node. A node that is heard for a while under another one than the member's has lost its data.
-    /// </summary>
-    public void Heard(NodeId node, Incarnation incarnation, Incarnation named, Instant now)
-    {
-        if (named.IsNone || incarnation == named)
-        {
-            _ = _strangers.Count > 0 && _strangers.Remove(node);
-        }
-        else
-        {
-            var isKnown = _strangers.TryGetValue(node, out var known)
-                && known.Incarnation == incarnation && now.MsSince(known.Last) < StrangerLastsMs;
-            _strangers[node] = (incarnation, isKnown ? known.First : now, now);
-        }
-    }
+    /// <inheritdoc cref="ReplacedDirectories.Observe"/>
+    public void Heard(NodeId node, Incarnation heard, Incarnation configured, Instant now) =>
+        _replacedDirectories.Observe(node, heard, configured, now);
 
     /// <summary>Receives a part of the merge from the registers.</summary>
     public void ReceiveMerged(RegisterEffect.Merged part)
     {
-        if (_leading?.Work is Work.Reading reading && part.Epoch == reading.Epoch)
+        if (_leading?.Work is EpochWork.Reading reading && part.Epoch == reading.Epoch)
         {
             reading.Part = part;
         }
     }
 
-    /// <summary>Takes the next step, after each batch of inputs and the entries that it applied. True if it proposed an entry.</summary>
+    /// <summary>Takes the next step. Call it after each batch of inputs. True if it proposed an entry or sent heartbeats.</summary>
     public bool Step(StateMachine machine, Raft.Raft raft, RegisterHost host, ClockReading clock)
     {
         var state = machine.Epochs.State;
         NextDeadline = Instant.Never;
         if (raft.Role != Role.Leader || _leading?.Term != raft.Term)
         {
-            Begin(raft, host, clock);
+            ResetForTerm(raft, host, clock);
         }
 
         _leading?.NoteApplied(machine.LastApplied);
@@ -155,31 +156,38 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         var now = clock.Now;
-        leading.Switch = leading.Switch is { } wish && wish.Until > now ? wish : null;
-        if (_isLogWished || (state.IsRunning && raft.IsHeldBack))
+        if (leading.Switch is { } request && request.Until <= now)
         {
-            (_isLogWished, _logUntil) = (false, now.PlusMs(options.LogWishMs));
+            leading.Switch = null;
         }
 
-        IsBusy |= now < _logUntil || leading.Switch is not null || leading.Work is Work.Awaiting;
-        if (leading.Work is Work.Awaiting)
+        if (_isLogRequested || (state.IsRunning && raft.IsHeldBack))
+        {
+            _isLogRequested = false;
+            _logNeededUntil = now.PlusMs(options.LogWishMs);
+        }
+
+        IsBusy |= now < _logNeededUntil || leading.Switch is not null || leading.Work is EpochWork.Awaiting;
+        if (leading.Work is EpochWork.Awaiting)
         {
             IsSealing = state is { IsRunning: true, IsSealed: false };
             return false;
         }
 
         var hasNotified = NotifyFollowers(leading, state, raft, now);
-        var proposed = hasNotified | ( // Not ||: one of the three steps always runs.
-            !state.IsRunning ? StepBetweenEpochs(leading, machine, raft, now)
-            : !state.IsSealed ? StepOpenEpoch(leading, state, machine, raft, host, now)
-            : StepSealedEpoch(leading, state, raft, host, clock));
+        var hasProposed = state switch
+        {
+            { IsRunning: false } => StepBetweenEpochs(leading, machine, raft, now),
+            { IsSealed: false } => StepOpenEpoch(leading, state, machine, raft, host, now),
+            _ => StepSealedEpoch(leading, state, raft, host, clock),
+        };
         raft.HoldsMembers |= IsOpening;
         NextDeadline = Instant.Min(NextDeadline, leading.Switch?.Until ?? Instant.Never);
-        return proposed;
+        return hasNotified || hasProposed;
     }
 
     // Tells the followers at once what to apply, and not with the next heartbeat, because requests wait meanwhile.
-    private static bool NotifyFollowers(Leading leading, EpochState state, Raft.Raft raft, Instant now)
+    private static bool NotifyFollowers(EpochLeadership leading, EpochState state, Raft.Raft raft, Instant now)
     {
         if (leading.Reported == (state.Epoch, state.IsSealed))
         {
@@ -187,29 +195,30 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         leading.Reported = (state.Epoch, state.IsSealed);
-        leading.Round = new Round(raft.BeginRound(now), now, leading.Silent);
+        leading.Round = new HeartbeatRound(raft.BeginRound(now), now, leading.Silent);
         return true;
     }
 
     // The term has changed, or this replica no longer leads. Steps from before may not be in the log.
-    private void Begin(Raft.Raft raft, RegisterHost host, ClockReading clock)
+    private void ResetForTerm(Raft.Raft raft, RegisterHost host, ClockReading clock)
     {
         if (_leading is not null)
         {
             StopReading(_leading, host, clock);
         }
 
-        _leading = raft.Role == Role.Leader ? new Leading(raft.Term) : null;
-        _isLogWished &= _leading is not null;
+        _leading = raft.Role == Role.Leader ? new EpochLeadership(raft.Term) : null;
+        _isLogRequested &= _leading is not null;
     }
 
     // No epoch runs, so the log serves. A switch of the mode comes first, then other requests for the log.
-    private bool StepBetweenEpochs(Leading leading, StateMachine machine, Raft.Raft raft, Instant now)
+    private bool StepBetweenEpochs(EpochLeadership leading, StateMachine machine, Raft.Raft raft, Instant now)
     {
-        (leading.Work, leading.Round) = (Work.None, null); // The applied state has the names of the lost voters now.
-        if (leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode && machine.Ownership.Allows(wish.Mode))
+        leading.Work = EpochWork.None; // The applied state has the names of the lost voters now.
+        leading.Round = null;
+        if (leading.Switch is { } request && request.Mode != machine.Ownership.Mode && machine.Ownership.Allows(request.Mode))
         {
-            return leading.Await(setMode(wish.Mode)) || RetryLater(now);
+            return AwaitOrRetry(leading, setMode(request.Mode), now);
         }
 
         if (StateMachine.KindOf(machine.Ownership.Mode) is not { } kind)
@@ -217,36 +226,38 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return false;
         }
 
-        if (now < _logUntil || now < _openAgainAt)
+        if (now < _logNeededUntil || now < _openAgainAt)
         {
-            NextDeadline = _logUntil > _openAgainAt ? _logUntil : _openAgainAt;
+            NextDeadline = _logNeededUntil > _openAgainAt ? _logNeededUntil : _openAgainAt;
             return false;
         }
 
         var configuration = raft.ConfigurationAt(machine.LastApplied);
-        if (!machine.MayOpen(kind) || raft.ConfigurationIndex > machine.LastApplied
-            || configuration.IsJoint || configuration.Voters.Count == 0 || raft.ReplicasDiffer)
+        var isChangingMembers = raft.ConfigurationIndex > machine.LastApplied || configuration.IsJoint;
+        if (!machine.MayOpen(kind) || isChangingMembers || configuration.Voters.Count == 0 || raft.ReplicasDiffer)
         {
             return false; // Later entries will remove the obstacle.
         }
 
+        // If Raft proposes an entry that records the voters' data directories, that entry must be applied first.
         if (raft.NameIncarnations(now))
         {
             return leading.Await(raft.Log.LastIndex);
         }
 
-        _openAgainAt = now.PlusMs(AgainMs);
+        _openAgainAt = now.PlusMs(RetryMs);
         var open = new EpochStep.Open(kind, [.. configuration.Voters.Select(static voter => voter.Value)]);
-        return leading.Await(propose(EpochStepCodec.Encode(open, machine.ConfigurationIndex)), isOpen: true) || RetryLater(now);
+        return AwaitOrRetry(leading, propose(EpochStepCodec.Encode(open, machine.ConfigurationIndex)), now, isOpen: true);
     }
 
     // The registers serve until there is a reason to end the epoch.
-    private bool StepOpenEpoch(Leading leading, EpochState state, StateMachine machine, Raft.Raft raft, RegisterHost host, Instant now)
+    private bool StepOpenEpoch(
+        EpochLeadership leading, EpochState state, StateMachine machine, Raft.Raft raft, RegisterHost host, Instant now)
     {
-        var next = leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode ? wish.Mode : (ShardMode?)null;
-        IsSealing = next is not null || now < _logUntil
-            || host.Registers.WantsRenewal || _renewed == state.Epoch
-            || state.Voters.Any(voter => IsNoMember(raft, voter));
+        ShardMode? nextMode = leading.Switch is { } request && request.Mode != machine.Ownership.Mode ? request.Mode : null;
+        var needsRenewal = host.Registers.WantsRenewal || _epochToRenew == state.Epoch;
+        IsSealing = nextMode is not null || now < _logNeededUntil || needsRenewal
+            || state.Voters.Any(voter => EpochVoters.IsNoMember(raft, voter));
         IsBusy |= IsSealing;
         if (!IsSealing)
         {
@@ -254,87 +265,101 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return false;
         }
 
-        NextDeadline = now < _logUntil ? _logUntil : Instant.Never;
+        NextDeadline = now < _logNeededUntil ? _logNeededUntil : Instant.Never;
         if (state.Kind == RegisterKind.Async)
         {
-            var isForced = next is not null && leading.Switch is { Force: true };
+            var isForced = nextMode is not null && leading.Switch is { Force: true };
             if (now < _sealAgainAt && !isForced)
             {
                 NextDeadline = Instant.Min(NextDeadline, _sealAgainAt);
                 return false;
             }
 
-            if (!PollVoters(leading, state, raft, host, now) && !(isForced && leading.Silent.Count > 0))
+            var haveAllAnswered = PollVoters(leading, state, raft, host, now);
+            var skipsSilentVoters = isForced && leading.Silent.Count > 0;
+            if (!haveAllAnswered && !skipsSilentVoters)
             {
                 return false;
             }
         }
 
-        return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Seal(state.Epoch, next)))) || RetryLater(now);
+        return AwaitOrRetry(leading, propose(EpochStepCodec.Encode(new EpochStep.Seal(state.Epoch, nextMode))), now);
     }
 
-    // The epoch is sealed. Its overlays are read, and written to the log in parts. The last part ends the epoch.
-    private bool StepSealedEpoch(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, ClockReading clock)
+    // The epoch is sealed. Its overlays (each voter's writes of the epoch) are read, and written to the log in parts.
+    // The last part ends the epoch.
+    private bool StepSealedEpoch(EpochLeadership leading, EpochState state, Raft.Raft raft, RegisterHost host, ClockReading clock)
     {
         var now = clock.Now;
-        if (host.Registers.Terms?.Epoch != state.Epoch || leading.Work is Work.Merged)
+        if (host.Registers.Terms?.Epoch != state.Epoch || leading.Work is EpochWork.Merged)
         {
             return false;
         }
 
-        if (leading.Work is not Work.Reading reading || reading.Epoch != state.Epoch)
+        if (leading.Work is not EpochWork.Reading reading || reading.Epoch != state.Epoch)
         {
-            leading.Work = reading = new Work.Reading(state.Epoch, now);
+            reading = new EpochWork.Reading(state.Epoch, now);
+            leading.Work = reading;
         }
 
         var proposed = ProposePart(leading, reading, host, clock);
-        if (leading.Work is Work.Merged)
+        if (leading.Work is EpochWork.Merged)
         {
             return true;
         }
 
         var isForced = leading.Switch is { Force: true };
+        var isAsync = state.Kind == RegisterKind.Async;
         var isStuck = reading.Part is null && now.MsSince(reading.ProgressAt) >= options.MergeTimeoutMs;
-        if (state.Kind == RegisterKind.Async && (isForced || isStuck || leading.Round is not null))
+        if (isAsync && (isForced || isStuck || leading.Round is not null))
         {
-            _ = PollVoters(leading, state, raft, host, now);
+            _ = PollVoters(leading, state, raft, host, now); // Keeps the list of silent voters up to date.
         }
 
-        if (isStuck && state.Kind == RegisterKind.Async && !isForced)
+        if (isStuck && isAsync && !isForced)
         {
             StopReading(leading, host, clock);
             _sealAgainAt = now.PlusMs(AfterReopenMs);
-            return leading.Await(propose(EpochStepCodec.Encode(new EpochStep.Reopen(state.Epoch)))) || RetryLater(now) || proposed;
+            var hasProposedReopen = AwaitOrRetry(leading, propose(EpochStepCodec.Encode(new EpochStep.Reopen(state.Epoch))), now);
+            return hasProposedReopen || proposed;
         }
 
-        if (reading.Readers is null && now.MsSince(reading.ProgressAt) < SealMs && !PollVoters(leading, state, raft, host, now))
+        var wasJustSealed = reading.Readers is null && now.MsSince(reading.ProgressAt) < SealWaitMs;
+        if (wasJustSealed && !PollVoters(leading, state, raft, host, now))
         {
             // A voter that has not applied the Seal would not answer, and the next request to it would come only after a while.
-            NextDeadline = Instant.Min(NextDeadline, reading.ProgressAt.PlusMs(SealMs));
+            NextDeadline = Instant.Min(NextDeadline, reading.ProgressAt.PlusMs(SealWaitMs));
             return proposed;
         }
 
-        if (isForced && state.Kind == RegisterKind.Async && reading.Part is null
-            && now.MsSince(reading.ProgressAt) >= 2.0 * options.MergeTimeoutMs)
+        if (isForced && isAsync && reading.Part is null && now.MsSince(reading.ProgressAt) >= GiveUpMs)
         {
             reading = GiveUpStalled(leading, reading, state, host, clock);
         }
 
-        Read(reading, leading, state, raft, host, isForced, clock);
+        StartReading(reading, leading, state, raft, host, isForced, clock);
 
-        if (state.Kind == RegisterKind.Async && reading.Part is null)
+        if (isAsync && reading.Part is null)
         {
-            var timeout = reading.ProgressAt.PlusMs(options.MergeTimeoutMs); // Wake up at the timeout, and then at twice the timeout.
-            NextDeadline = Instant.Min(
-                NextDeadline,
-                timeout > now ? timeout
-                    : reading.ProgressAt.PlusMs(2.0 * options.MergeTimeoutMs) is var end && end > now ? end : Instant.Never);
+            NextDeadline = Instant.Min(NextDeadline, NextTimeoutOf(reading, now));
         }
 
         return proposed;
     }
 
-    private bool ProposePart(Leading leading, Work.Reading reading, RegisterHost host, ClockReading clock)
+    private Instant NextTimeoutOf(EpochWork.Reading reading, Instant now)
+    {
+        var stuckAt = reading.ProgressAt.PlusMs(options.MergeTimeoutMs);
+        if (stuckAt > now)
+        {
+            return stuckAt;
+        }
+
+        var giveUpAt = reading.ProgressAt.PlusMs(GiveUpMs);
+        return giveUpAt > now ? giveUpAt : Instant.Never;
+    }
+
+    private bool ProposePart(EpochLeadership leading, EpochWork.Reading reading, RegisterHost host, ClockReading clock)
     {
         if (reading.Part is not { } part)
         {
@@ -348,13 +373,13 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         };
         if (propose(EpochStepCodec.Encode(merge)) is null)
         {
-            NextDeadline = clock.Now.PlusMs(AgainMs / 10); // The log is full for the moment.
+            NextDeadline = clock.Now.PlusMs(FullLogRetryMs);
             return false;
         }
 
         if (part.IsLast)
         {
-            leading.Work = new Work.Merged(reading.Lost);
+            leading.Work = new EpochWork.Merged(reading.Lost);
         }
         else
         {
@@ -365,20 +390,26 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         return true;
     }
 
-    private static void StopReading(Leading leading, RegisterHost host, ClockReading clock)
+    private static void StopReading(EpochLeadership leading, RegisterHost host, ClockReading clock)
     {
-        leading.Work = Work.None;
+        leading.Work = EpochWork.None;
         host.Step(new RegisterInput.MergeOff(), clock);
     }
 
     // Starts to read the overlays. After the first part, the voters to read are fixed: earlier keys were read without a
     // voter that returns later. So writes of skipped voters are lost, unless a new reading starts.
-    private void Read(
-        Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, ClockReading clock)
+    private void StartReading(
+        EpochWork.Reading reading, EpochLeadership leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced,
+        ClockReading clock)
     {
-        if (host.Registers.HasHandedOut
-            || (Readers(reading, leading, state, raft, host, isForced, clock.Now) is var readers
-                && reading.Readers is { } present && readers.SequenceEqual(present)))
+        if (host.Registers.HasHandedOut)
+        {
+            return; // The first part exists.
+        }
+
+        var voters = new EpochVoters(state, raft, _replacedDirectories, clock.Now);
+        var readers = voters.ToRead(reading.Stalled, leading.Silent, host, isForced);
+        if (reading.Readers is { } previous && readers.SequenceEqual(previous))
         {
             return;
         }
@@ -389,100 +420,60 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             reading.Lost = [.. host.Voters.Where((_, index) => !readers.Contains(new Voter((ushort)index)))];
         }
 
-        host.Step(
-            new RegisterInput.Merge(state.Epoch,
-                state.Kind == RegisterKind.Quorum ? Math.Min(MajorityOf(state), readers.Count) : readers.Count,
-                readers),
-            clock);
+        var answersNeeded = state.Kind == RegisterKind.Quorum ? Math.Min(EpochVoters.MajorityOf(state), readers.Count) : readers.Count;
+        host.Step(new RegisterInput.Merge(state.Epoch, answersNeeded, readers), clock);
     }
 
     // A voter responds, but its overlay can't be read to the end. Starts over without it if a majority remains.
-    private static Work.Reading GiveUpStalled(
-        Leading leading, Work.Reading reading, EpochState state, RegisterHost host, ClockReading clock)
+    private static EpochWork.Reading GiveUpStalled(
+        EpochLeadership leading, EpochWork.Reading reading, EpochState state, RegisterHost host, ClockReading clock)
     {
         var lagging = host.Registers.MergeLacks;
-        List<NodeId> stalled =
-            [.. reading.Stalled, .. (reading.Readers ?? []).Where(lagging.Contains).Select(voter => host.Voters[voter.Number])];
-        if (stalled.Count <= reading.Stalled.Count || state.Voters.Count - stalled.Count < MajorityOf(state))
+        var newlyStalled = (reading.Readers ?? []).Where(lagging.Contains).Select(voter => host.Voters[voter.Number]);
+        List<NodeId> stalled = [.. reading.Stalled, .. newlyStalled];
+        var keepsMajority = state.Voters.Count - stalled.Count >= EpochVoters.MajorityOf(state);
+        if (stalled.Count <= reading.Stalled.Count || !keepsMajority)
         {
             return reading;
         }
 
         StopReading(leading, host, clock);
-        leading.Work = reading = new Work.Reading(state.Epoch, clock.Now) { Stalled = stalled };
-        return reading;
+        var restarted = new EpochWork.Reading(state.Epoch, clock.Now) { Stalled = stalled };
+        leading.Work = restarted;
+        return restarted;
     }
-
-    // The voters to read. In quorum, any majority of all is enough. In async, voters that have lost their data directory are skipped. A
-    // forced switch also skips silent and stalled voters, as long as a majority remains.
-    private List<Voter> Readers(
-        Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, Instant now)
-    {
-        var all = Enumerable.Range(0, state.Voters.Count)
-            .Where(index => !IsNoMember(raft, state.Voters[index]))
-            .Select(static index => new Voter((ushort)index));
-        if (state.Kind == RegisterKind.Quorum)
-        {
-            return [.. all];
-        }
-
-        List<Voter> known = [.. all.Where(voter =>
-            !IsStranger(new NodeId(state.Voters[voter.Number]), now)
-            && !reading.Stalled.Contains(new NodeId(state.Voters[voter.Number])))];
-        // Overfull nodes are alive.
-        List<Voter> heard = [.. known.Where(voter =>
-            new NodeId(state.Voters[voter.Number]) is var node
-            && (!leading.Silent.Contains(node) || host.Overfull.Contains(node)))];
-        return isForced && heard.Count >= Math.Min(MajorityOf(state), known.Count) ? heard : known;
-    }
-
-    /// <summary>
-    /// Whether a voter is no longer a member. Members only change between epochs, except in a recovery: the voter and
-    /// its data were lost then.
-    /// </summary>
-    private static bool IsNoMember(Raft.Raft raft, string voter) => raft.Configuration.Find(new NodeId(voter)) is null;
-
-    private static int MajorityOf(EpochState state) => (state.Voters.Count / 2) + 1;
 
     /// <summary>Whether every voter that can still have data has answered a round of heartbeats. Starts and repeats these rounds.</summary>
-    private bool PollVoters(Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, Instant now)
+    private bool PollVoters(EpochLeadership leading, EpochState state, Raft.Raft raft, RegisterHost host, Instant now)
     {
-        var round = leading.Round ??= new Round(raft.BeginRound(now), now, []);
-
-        // A full disk could not store the Seal, and without it the voter can't be read. The merge would give a node
-        // with overfull memory the values that async withholds from it.
-        IReadOnlyList<NodeId> full = state.IsSealed ? [] : [.. raft.WithoutSpace, .. host.Overfull];
-        var silent = new List<NodeId>();
-        foreach (var voter in state.Voters)
-        {
-            var node = new NodeId(voter);
-            if (!IsNoMember(raft, voter) && (!raft.HasAnswered(node, round.Number) || full.Contains(node)) && !IsStranger(node, now))
-            {
-                silent.Add(node);
-            }
-        }
-
+        leading.Round ??= new HeartbeatRound(raft.BeginRound(now), now, []);
+        var round = leading.Round.Value;
+        var silent = new EpochVoters(state, raft, _replacedDirectories, now).SilentIn(round.Number, host);
         if (silent.Count == 0)
         {
             leading.Round = round with { Silent = [] };
-        }
-        else if (now.MsSince(round.At) >= RoundMs)
-        {
-            leading.Round = round = new Round(raft.BeginRound(now), now, silent);
+            return true;
         }
 
-        NextDeadline = silent.Count == 0 ? NextDeadline : Instant.Min(NextDeadline, round.At.PlusMs(RoundMs));
-        return silent.Count == 0;
+        if (now.MsSince(round.At) >= RoundMs)
+        {
+            round = new HeartbeatRound(raft.BeginRound(now), now, silent);
+            leading.Round = round;
+        }
+
+        NextDeadline = Instant.Min(NextDeadline, round.At.PlusMs(RoundMs));
+        return false;
     }
 
-    private bool IsStranger(NodeId node, Instant now) =>
-        _strangers.Count > 0 && _strangers.TryGetValue(node, out var known)
-            && known.Last.MsSince(known.First) >= StrangerMs && now.MsSince(known.Last) < StrangerLastsMs;
-
-    // The step could not be proposed, so it is tried again after a pause. Always false: nothing was proposed.
-    private bool RetryLater(Instant now)
+    // Waits until a proposed step is applied. If the log has refused the step (null), returns false and schedules another try.
+    private bool AwaitOrRetry(EpochLeadership leading, LogIndex? proposed, Instant now, bool isOpen = false)
     {
-        NextDeadline = now.PlusMs(AgainMs);
+        if (leading.Await(proposed, isOpen))
+        {
+            return true;
+        }
+
+        NextDeadline = now.PlusMs(RetryMs);
         return false;
     }
 }

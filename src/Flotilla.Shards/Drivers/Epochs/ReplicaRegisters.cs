@@ -26,7 +26,7 @@ public sealed class ReplicaRegisters : ReplicaPart
 {
     private readonly RegisterHost _host;
     private readonly ModeRouter _router;
-    private readonly ulong _persistsAtStart; // The on-disk log counts persists from this number.
+    private readonly ulong _persistsAtStart; // How many persists (writes of registers to disk) the on-disk log had counted at startup.
     private ClockReading _clock;
     private EpochPhase _phase;
     private Instant _phaseSince;
@@ -71,16 +71,21 @@ public sealed class ReplicaRegisters : ReplicaPart
     internal bool MayHoldOnlyCopies =>
         _host.Registers.Overlay.Count > 0 && Machine.Epochs.State is not { IsRunning: true, Kind: RegisterKind.Quorum };
 
-    /// <summary>The answers of the last flush have effects, so the next one must follow at once.</summary>
+    /// <summary>The last flush has left work (a part of the merge, or waiting requests), so the next flush is due at once.</summary>
     internal bool IsDue { get; private set; }
 
     internal Instant NextDeadline => Instant.Min(_host.NextDeadline, Driver.NextDeadline);
 
     // The voters that the switch waits for; otherwise those whose writes the previous switch may have lost.
-    private IReadOnlyList<NodeId> Missing =>
-        Driver.Missing.Count > 0 || Machine.Epochs.State.IsSealed || Machine.Epochs.State.Lost.Count == 0
-            ? Driver.Missing
-            : [.. Machine.Epochs.State.Lost.Select(static voter => new NodeId(voter))];
+    private IReadOnlyList<NodeId> Missing
+    {
+        get
+        {
+            var state = Machine.Epochs.State;
+            var showsPreviousSwitch = Driver.Missing.Count == 0 && !state.IsSealed && state.Lost.Count > 0;
+            return showsPreviousSwitch ? [.. state.Lost.Select(static voter => new NodeId(voter))] : Driver.Missing;
+        }
+    }
 
     /// <summary>Receives a message from another voter of the register epoch.</summary>
     public void Receive(NodeId from, Incarnation incarnation, RegisterMessage message, ClockReading clock)
@@ -153,7 +158,7 @@ public sealed class ReplicaRegisters : ReplicaPart
     }
 
     /// <summary>
-    /// Raises the commit index that was recovered at startup. Milestones imply committed entries, and follow them on disk.
+    /// Raises the commit index that was recovered at startup. A milestone on disk proves that the entries before it are committed.
     /// </summary>
     internal static RaftRecovery CommittedThrough(RaftRecovery recovered, EpochMilestones milestones)
     {
@@ -208,7 +213,8 @@ public sealed class ReplicaRegisters : ReplicaPart
     }
 
     /// <summary>
-    /// Called once per flush, so that its items go to disk together. Effects of the answers follow in the next flush.
+    /// Carries out what the registers want done: disk writes, messages and answers. It is called once per flush of the replica, so that
+    /// the writes go to disk together. Further effects that the answers cause follow in the next flush.
     /// </summary>
     internal void TakeEffects(ClockReading clock)
     {

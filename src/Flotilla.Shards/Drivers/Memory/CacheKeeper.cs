@@ -16,7 +16,7 @@ namespace Flotilla.Shards.Drivers.Memory;
 internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, ScriptQueues scripts, CommittedEntries committed)
     : ReplicaPart(context)
 {
-    // Monitors the memory of the paused entry.
+    // Monitors the memory of a log entry that is paused: partly applied, and continued in a later flush. Null if there is none.
     private EntryGuard? _guard;
 
     /// <summary>The cache has more to evict, so the next flush must follow at once.</summary>
@@ -25,7 +25,7 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
     /// <summary>The paused entry must not continue, since it may not fit into memory.</summary>
     public bool IsHalted => _guard is { Halts: true };
 
-    /// <summary>Other replicas of the node hold the working memory.</summary>
+    /// <summary>This replica waits, because others hold the working memory (the node's budget for running commands).</summary>
     public bool AwaitsMemory => claim.Waits;
 
     /// <summary>The memory that the next entry needs, if the replica has stopped in it for lack of memory; otherwise null.</summary>
@@ -35,7 +35,7 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
 
     private CachedStore? Cache => Machine.Store.Cache?.Store;
 
-    /// <summary>Releases the replica's share of the <see cref="IWorkingMemory"/>, and its slabs. Call it after the last flush.</summary>
+    /// <summary>Releases the replica's share of the <see cref="IWorkingMemory"/>, and its cache. Call it after the last flush.</summary>
     public void ReleaseMemory()
     {
         claim.Release();
@@ -53,7 +53,8 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
 
         _guard?.Measure(Cache!);
         var hasCommands = (HasUnapplied && !IsHalted) || scripts.HasScripts;
-        Context.HasFetched |= claim.BeginFlush(Cache, hasCommands, awaitsCheckpoint, Now);
+        var hasWaitEnded = claim.BeginFlush(Cache, hasCommands, awaitsCheckpoint, Now);
+        Context.HasFetched |= hasWaitEnded;
     }
 
     public void NoteEntryPaused()
@@ -77,7 +78,8 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
         }
 
         cache.MaxBytes = Math.Min(cache.MaxBytes, Options.MaxCacheBytes);
-        EvictsMore = !cache.Evict();
+        var isEvictionDone = cache.Evict();
+        EvictsMore = !isEvictionDone;
         _guard?.Check(cache);
 
         // An entry that is halted for good no longer claims working memory, or the other replicas would wait for ever.
@@ -86,7 +88,8 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
         claim.EndFlush(cache, entryBytes + scripts.RunningBytes, isEntryRunning || scripts.IsRunning);
         if (!claim.Waits)
         {
-            cache.TakeReads(Output.Reads, warmsUp: !HasUnapplied); // After a start, the log needs the disk first.
+            // The cache warms up only once the log is applied, so that it does not compete with the replay for the disk.
+            cache.TakeReads(Output.Reads, warmsUp: !HasUnapplied);
         }
         else if (cache.Records.KeepsAny)
         {

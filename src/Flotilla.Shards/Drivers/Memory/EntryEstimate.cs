@@ -18,17 +18,22 @@ internal sealed class EntryEstimate
     /// <summary>An upper bound for the overhead of an element in a page.</summary>
     private const int BytesBesideElement = 8;
 
-    private readonly SortedDictionary<ReadOnlyMemory<byte>, int> _mentions = new(BytewiseOrder.Instance); // per unmeasured key
-    private readonly List<int> _copies = []; // the number of sources of each command that copies records
-    private readonly bool _hasNoCommands;
+    // For each key whose record is not measured yet: how often the entry's commands name it.
+    private readonly SortedDictionary<ReadOnlyMemory<byte>, int> _mentions = new(BytewiseOrder.Instance);
+
+    // For each command that copies records: the number of its source keys.
+    private readonly List<int> _sourceCounts = [];
+    private readonly bool _hasCommands;
     private long _bytes;
-    private long _largestBytes; // A source may be a copy that the entry has yet to make, so each counts as the largest record.
+
+    // The size of the largest record. It stands in for the size of every source, because a source may be a copy that does not exist yet.
+    private long _largestBytes;
 
     public EntryEstimate(Entry entry)
     {
         _bytes = entry.Payload.Length;
-        _hasNoCommands = !EntryRun.HasCommands(entry);
-        if (!_hasNoCommands)
+        _hasCommands = EntryRun.HasCommands(entry);
+        if (_hasCommands)
         {
             var commands = new List<ParsedCommand>();
             _ = CommandCodec.Parse(entry.Payload, commands, out _);
@@ -40,14 +45,14 @@ internal sealed class EntryEstimate
     /// The estimate, once <see cref="TryMeasure"/> has returned true. A command that copies counts with the largest record for each of its
     /// sources, up to twice the limit for the writes of a batch.
     /// </summary>
-    public long Bytes => _bytes + _copies.Sum(sources => Math.Min(sources * _largestBytes, 2L * EntryLimits.Unnamed.BatchBytes));
+    public long Bytes => _bytes + _sourceCounts.Sum(sources => Math.Min(sources * _largestBytes, 2L * EntryLimits.Unnamed.BatchBytes));
 
     /// <summary>Continues to measure. False if it has requested a record from the disk.</summary>
     public bool TryMeasure(ChecksummedStore store)
     {
-        if (_hasNoCommands)
+        if (!_hasCommands)
         {
-            _bytes = store.Cache!.WholeBytes; // An entry of the shard itself names no keys, and may rewrite every record.
+            _bytes = store.Cache!.WholeBytes; // An entry without client commands names no keys, and may rewrite every record.
         }
 
         while (_mentions.Count > 0)
@@ -83,7 +88,8 @@ internal sealed class EntryEstimate
         {
             if (redis.Copies || redis.Name == "bitop")
             {
-                _copies.Add(Math.Max(1, redis.KeysOf(arguments).Count() - 1));
+                var sources = redis.KeysOf(arguments).Count() - 1; // One of the keys is the destination.
+                _sourceCounts.Add(Math.Max(1, sources));
             }
 
             // Commands such as SETRANGE fill a value up to their offset, and so make a long value from short arguments.

@@ -18,11 +18,11 @@ namespace Flotilla.Shards.Drivers.Memory;
 /// <param name="following">Returns the next entries of the log, up to the given number of bytes.</param>
 internal sealed class EntryGuard(EntryRun run, long maxBytes, Func<int, List<Entry>> following)
 {
-    /// <summary>This much of the following log is measured too, to avoid a second restart: a burst can fill several entries.</summary>
+    /// <summary>This much of the following log is measured too, so that the operator need not raise the memory a second time.</summary>
     private const int FollowingBytes = 128 << 10;
 
     private EntryEstimate? _estimate;
-    private List<EntryEstimate>? _following;
+    private List<EntryEstimate>? _followingEstimates;
 
     /// <summary>The guarded state machine. A snapshot replaces the machine of a replica.</summary>
     public StateMachine Machine => run.Machine;
@@ -36,13 +36,14 @@ internal sealed class EntryGuard(EntryRun run, long maxBytes, Func<int, List<Ent
     /// <summary>Checks what the entry holds. Call it after the cache has evicted what it can.</summary>
     public void Check(CachedStore cache)
     {
-        // The node shrinks the cache while the heap grows. So only the records beyond its limit are the entry's.
-        var keptBytes = cache.Records.KeepsAny ? Math.Max(0, cache.CachedBytes - cache.MaxBytes) : 0;
-        Halts |= cache.UnwrittenBytes + run.RunningBytes + keptBytes > maxBytes;
+        // The node shrinks the cache while the heap grows. So pinned records count against the entry only
+        // as far as they exceed the cache's limit.
+        var pinnedBytes = cache.Records.KeepsAny ? Math.Max(0, cache.CachedBytes - cache.MaxBytes) : 0;
+        Halts |= cache.UnwrittenBytes + run.RunningBytes + pinnedBytes > maxBytes;
         Measure(cache);
     }
 
-    /// <summary>Continues to measure a halted entry. If it fits after all, reads have held the memory, and the halt ends.</summary>
+    /// <summary>Continues to estimate a halted entry. If it fits after all, the memory was held by reads, and the halt ends.</summary>
     public void Measure(CachedStore cache)
     {
         if (!Halts || NeededBytes is not null)
@@ -63,11 +64,13 @@ internal sealed class EntryGuard(EntryRun run, long maxBytes, Func<int, List<Ent
             return;
         }
 
-        _following ??= following(FollowingBytes).FindAll(EntryRun.HasCommands).ConvertAll(static entry => new EntryEstimate(entry));
-        if (_following.TrueForAll(next => next.TryMeasure(Machine.Store)))
+        _followingEstimates ??= following(FollowingBytes)
+            .FindAll(EntryRun.HasCommands)
+            .ConvertAll(static entry => new EntryEstimate(entry));
+        if (_followingEstimates.TrueForAll(next => next.TryMeasure(Machine.Store)))
         {
-            // Should an estimate be too low, each restart at least doubles the memory.
-            NeededBytes = Math.Max(2 * writtenBytes, _following.Append(_estimate).Max(static one => one.Bytes));
+            // Ask for at least twice what the entry holds now. If the estimate is too low, a few restarts with more memory then suffice.
+            NeededBytes = Math.Max(2 * writtenBytes, _followingEstimates.Append(_estimate).Max(static estimate => estimate.Bytes));
         }
     }
 }

@@ -15,10 +15,11 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item><b>Another shard has some of its slots under a higher epoch.</b> Such an epoch begins only when the target of a move from the
-/// present owner accepts. So the slots have left, and all that was written there since counts. The shard gives them up.</item>
-/// <item><b>Slots are frozen, and their target says that the move is over.</b> The lost nodes reported that to the target once the move was
-/// released or cancelled. If it was released, somebody has the slots under a higher epoch: see 1. Otherwise they are still here.</item>
+/// <item><b>Another shard has some of this shard's slots under a higher epoch.</b> An epoch rises only when the target of a move accepts
+/// the slots from their owner. So the move has succeeded, and the target's data is the valid one. This shard gives the slots up.</item>
+/// <item><b>Slots are frozen for a move, but the target says that the move is over.</b> So the lost nodes had already completed or
+/// cancelled the move. If they completed it, another shard has the slots under a higher epoch, which is case 1. Otherwise the slots still
+/// belong to this shard, which serves them again.</item>
 /// </list>
 /// </remarks>
 public static class MissedMoves
@@ -45,7 +46,7 @@ public static class MissedMoves
     /// <param name="ownership">The applied state.</param>
     /// <param name="view">The leader's view of which shard owns each slot. It must include all shards.</param>
     /// <param name="moves">The moves from here, as the leader sees them.</param>
-    /// <param name="isCurrent">Whether the view has all that a shard's leader knows. Otherwise that shard may have the slots.</param>
+    /// <param name="isCurrent">Whether the view of a shard is up to date. If not, that shard may own the slots unnoticed.</param>
     public static IEnumerable<ShardLogEntry> Unfreeze(
         Ownership ownership, OwnershipView view, IReadOnlyList<MoveStatus> moves, Func<ShardId, bool> isCurrent)
     {

@@ -15,11 +15,13 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long shiftMs = 0)
 {
-    // Costs are in bytes of small records. A large record costs far less per byte, and a record that is only read costs less still.
+    // The work of a move is charged to a rate limit, as a cost in bytes. A small record costs its size. A large record takes less work
+    // per byte, so it costs a fixed amount plus a fraction of its size. Bytes that are only read cost a smaller fraction.
     private const int CostOfRecord = 128;
     private const int SentBytesPerCost = 8;
     private const int ReadBytesPerCost = 256;
 
+    // For each byte that an early round sends, the scan should read this many (see ScanLags).
     private const int ScannedPerChangedByte = 3;
     private const int MaxScanDebtBytes = 4 << 20;
 
@@ -56,10 +58,10 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     /// </summary>
     public bool SendsResets => _passes.TryPeek(out var pass) && pass is Resets;
 
-    /// <summary>Records examined in scans of the whole shard.</summary>
+    /// <summary>The number of records examined in scans of the whole shard.</summary>
     public long Visited { get; private set; }
 
-    /// <summary>The records of the shard when these scans began.</summary>
+    /// <summary>The number of records that all scans so far have to examine.</summary>
     public long ToVisit { get; private set; }
 
     /// <summary>The records of the move that the last scan has passed.</summary>
@@ -68,23 +70,23 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     /// <summary>The bytes of the move's keys and values that the last scan has passed.</summary>
     public long PassedBytes { get; private set; }
 
-    /// <summary>The work of the passes so far, in bytes of small records. Early rounds count as the work of clients.</summary>
+    /// <summary>The cost of the passes so far, for the rate limit. Early rounds are free, since clients cause that work.</summary>
     public long Cost { get; private set; }
 
-    /// <summary>The work of sending or staging so many records of so many bytes, in bytes of small records.</summary>
+    /// <summary>The cost, for the rate limit, of sending or receiving so many records with so many bytes in total.</summary>
     public static int CostOf(int records, int bytes) => Math.Min(bytes, (records * CostOfRecord) + (bytes / SentBytesPerCost));
 
-    /// <summary>Only computes the digests, to compare them with the staged ones.</summary>
-    public void Compare() => Scan();
+    /// <summary>Scans without sending, only to compute the digests that are compared with those of the target's data.</summary>
+    public void Compare() => EnqueueScan();
 
     /// <summary>Sends all slots whole, to a target that has no data of them.</summary>
-    public void SendAll(KeyImage keys) => SendRest([], [], keys);
+    public void SendAll(KeyImage idempotencyKeys) => SendRest([], [], idempotencyKeys);
 
     /// <summary>Resumes an earlier attempt at its saved key (bookmark). Records before that key are only read, for the digests.</summary>
     /// <param name="from">The bookmark's key.</param>
     /// <param name="written">The keys written since the bookmark.</param>
-    /// <param name="keys">The idempotency keys.</param>
-    public void SendRest(byte[] from, IEnumerable<byte[]> written, KeyImage keys)
+    /// <param name="idempotencyKeys">The idempotency keys.</param>
+    public void SendRest(byte[] from, IEnumerable<byte[]> written, KeyImage idempotencyKeys)
     {
         foreach (var key in written)
         {
@@ -92,35 +94,41 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         }
 
         Records.BeginScan(slots.Slots, from);
-        Scan();
-        SendNewIdempotencyKeys(keys);
+        EnqueueScan();
+        SendNewIdempotencyKeys(idempotencyKeys);
     }
 
     /// <summary>Sends what has changed since the last round, beside the passes.</summary>
     public void BeginEarlyRound() => _earlyRound = new RecordChanges(Records);
 
     /// <summary>After <see cref="Compare"/>: sends the slots whole whose staged data differs.</summary>
-    public void SendDiffering(IReadOnlyList<UInt128> staged, KeyImage keys)
+    public void SendDiffering(IReadOnlyList<UInt128> staged, KeyImage idempotencyKeys)
     {
         // A staged digest of 0 means that the target has nothing of the slot, so that the slot needs no reset.
-        var differ = SlotSet.Where(s => Records.Indexes.IndexOf(s) is >= 0 and var index && staged[index] != Records.FirstDigest(index));
+        var differ = SlotSet.Where(Differs);
         var toReset = SlotSet.Where(s => differ.Contains(s) && staged[Records.Indexes.IndexOf(s)] != 0);
         _passes.Enqueue(new Resets(toReset));
         if (!differ.IsEmpty)
         {
             Records.BeginScan(differ, []);
-            Scan();
+            EnqueueScan();
         }
 
-        SendNewIdempotencyKeys(keys);
+        SendNewIdempotencyKeys(idempotencyKeys);
+
+        bool Differs(Slot slot)
+        {
+            var index = Records.Indexes.IndexOf(slot); // Negative if the slot is not part of this move.
+            return index >= 0 && staged[index] != Records.FirstDigest(index);
+        }
     }
 
     /// <summary>Sends what has changed since the last round.</summary>
-    public void SendChanges(KeyImage keys)
+    public void SendChanges(KeyImage idempotencyKeys)
     {
         _isCatchingUp = true;
         _passes.Enqueue(new RecordChanges(Records));
-        SendNewIdempotencyKeys(keys);
+        SendNewIdempotencyKeys(idempotencyKeys);
     }
 
     /// <summary>Sends the sessions.</summary>
@@ -145,13 +153,20 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     /// <param name="runsPasses">If false, only an early round goes on.</param>
     public byte[]? Next(int chunkBytes, ref int visits, bool runsPasses = true)
     {
-        var before = _chunk.Length;
+        var lengthBefore = _chunk.Length;
 
         // The early round goes first, with half of the chunk. If it has filled the whole previous chunk with a large value, it is skipped
         // once. Otherwise steady writes of such values would starve the passes.
-        var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, visits);
+        var roundEndsChunk = false;
+        if (!_roundFilledChunk)
+        {
+            var halfChunkBytes = (chunkBytes + 1) / 2;
+            roundEndsChunk = AdvanceEarlyRound(halfChunkBytes, visits);
+        }
+
         _roundFilledChunk = _chunk.Length >= chunkBytes;
-        _scanDebtBytes = Math.Min(MaxScanDebtBytes, _scanDebtBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));
+        long roundBytes = _chunk.Length - lengthBefore;
+        _scanDebtBytes = Math.Min(MaxScanDebtBytes, _scanDebtBytes + (ScannedPerChangedByte * roundBytes));
         if (runsPasses)
         {
             AdvancePasses(chunkBytes, ref visits);
@@ -201,9 +216,9 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     {
         while (_passes.TryPeek(out var pass) && visits > 0 && _chunk.Length < chunkBytes)
         {
-            var before = _chunk.Length;
+            var lengthBefore = _chunk.Length;
             var hasEnded = pass.Advance(_chunk, chunkBytes, ref visits);
-            Count(pass, _chunk.Length - before);
+            AddToStatistics(pass, _chunk.Length - lengthBefore);
             if (hasEnded)
             {
                 _passes.Dequeue();
@@ -215,7 +230,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         }
     }
 
-    private void Count(SlotPass pass, int sentBytes)
+    private void AddToStatistics(SlotPass pass, int sentBytes)
     {
         if (pass is not RecordScan { Last: var step })
         {
@@ -230,7 +245,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         Cost += CostOf(step.Moving, sentBytes) + (step.ReadBytes / ReadBytesPerCost);
     }
 
-    private void Scan()
+    private void EnqueueScan()
     {
         ToVisit += Records.Store.Count;
         Passed = 0;
@@ -238,9 +253,9 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         _passes.Enqueue(new RecordScan(Records));
     }
 
-    private void SendNewIdempotencyKeys(KeyImage keys)
+    private void SendNewIdempotencyKeys(KeyImage idempotencyKeys)
     {
-        _passes.Enqueue(new KeyScan(keys, _sentIdempotencyKeys, Records));
-        _sentIdempotencyKeys = keys;
+        _passes.Enqueue(new KeyScan(idempotencyKeys, _sentIdempotencyKeys, Records));
+        _sentIdempotencyKeys = idempotencyKeys;
     }
 }

@@ -29,6 +29,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </remarks>
 public sealed class MoveDriver
 {
+    // What a purge is charged against the rate limit: for each record that it deletes, and for each that it examines.
     private const int PurgedRecordBytes = 32;
     private const int PurgeVisitBytes = 2;
 
@@ -130,7 +131,7 @@ public sealed class MoveDriver
         ArgumentNullException.ThrowIfNull(output);
         if (machine.LastTerm != _term)
         {
-            NextDeadline = Instant.Never; // The term's first entry, a no-op, will come.
+            NextDeadline = Instant.Never; // The caller runs this again when the term's first entry, a no-op, is applied.
             return;
         }
 
@@ -139,8 +140,8 @@ public sealed class MoveDriver
         var clock = new ShardClock(StampMs, machine.Ownership.Time.OffsetMs);
         _target.Clock = machine.Level >= FormatLevel.AgreedTime ? clock : null;
         _target.Step(machine, now, allowance, output);
-        var next = Instant.Never;
-        var left = allowance; // A purge has its own allowance, since other moves may wait for it.
+        var earliestDeadline = Instant.Never;
+        var allowanceLeft = allowance; // The moves share this. The purge gets the full allowance, since moves may wait for it.
         foreach (var outgoing in machine.Ownership.Outgoing)
         {
             var move = _moves[outgoing.Begin];
@@ -151,13 +152,14 @@ public sealed class MoveDriver
             }
 
             move.Clock = clock;
-            next = Instant.Min(next, move.Step(outgoing, machine, now, ref left, output));
+            earliestDeadline = Instant.Min(earliestDeadline, move.Step(outgoing, machine, now, ref allowanceLeft, output));
         }
 
+        // The store reports each change of a record to the moves in this list.
         machine.Store.Moving.Clear();
         machine.Store.Moving.AddRange(_moves.Values.Select(static move => move.Records).OfType<MovingRecords>());
         Purge(machine, now, allowance, output);
-        NextDeadline = Instant.Min(next, _proposedPurge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
+        NextDeadline = Instant.Min(earliestDeadline, _proposedPurge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
     }
 
     /// <summary>Whether new writes must wait, because a move can't keep up with the shard's writes.</summary>
@@ -219,17 +221,16 @@ public sealed class MoveDriver
             OutgoingPhase.Frozen => new ShardLogEntry.Unfreeze(move.Begin),
             _ => new ShardLogEntry.Close(move.Begin),
         };
-        if (_moves[move.Begin].MayPropose(step, now))
-        {
-            output.Steps.Add(step);
-        }
+        _moves[move.Begin].Propose(step, now, output);
     }
 
     // A purge scans the whole shard. So it waits for larger running moves, unless its slots or the space that they take are needed.
     private bool PurgeWaitsForMoves(StateMachine machine)
     {
         var ownership = machine.Ownership;
-        if (ownership.Purge.Walking is not null || !HasMemory || _target.Postponed.Overlaps(ownership.ToPurge))
+        var hasBegun = ownership.Purge.Walking is not null;
+        var isNeededNow = !HasMemory || _target.Postponed.Overlaps(ownership.ToPurge);
+        if (hasBegun || isNeededNow)
         {
             return false;
         }
@@ -252,20 +253,26 @@ public sealed class MoveDriver
 
         // A purge walks through the shard's keys, one step per log entry. If the applied state still calls for the step that was proposed
         // last, that step is under way, and is repeated only after a pause.
+        var nextWalkNumber = beginsNewWalk ? walk.Walk + 1 : walk.Walk;
         var isUnderWay = _proposedPurge is { } last && now.MsSince(last.At) < _options.RetryMs
-            && last.Step.Walk == (beginsNewWalk ? walk.Walk + 1 : walk.Walk)
+            && last.Step.Walk == nextWalkNumber
             && last.Step.From.Span.SequenceEqual(beginsNewWalk ? [] : walk.At);
         if (isUnderWay)
         {
             return;
         }
 
-        _proposedPurge = null; // Without an allowance, nothing is due.
-        if (allowance > 0 && !PurgeWaitsForMoves(machine) && walk.Next(machine.Store, _options.PurgeVisits, out var removes) is { } step)
+        _proposedPurge = null; // So no retry is scheduled if the purge has to wait.
+        if (allowance <= 0 || PurgeWaitsForMoves(machine))
+        {
+            return;
+        }
+
+        if (walk.Next(machine.Store, _options.PurgeVisits, out var deletedRecords) is { } step)
         {
             _proposedPurge = (step, now);
             output.Steps.Add(step);
-            output.Spent += (removes * PurgedRecordBytes) + ((long)_options.PurgeVisits * PurgeVisitBytes);
+            output.Spent += (deletedRecords * PurgedRecordBytes) + ((long)_options.PurgeVisits * PurgeVisitBytes);
         }
     }
 }

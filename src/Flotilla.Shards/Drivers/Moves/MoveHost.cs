@@ -78,13 +78,14 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     public bool StagesForOtherNodes => _driver is { StagesForOtherNodes: true };
 
     /// <summary>
-    /// Allows more bytes. Unused allowance is kept up to <paramref name="most"/>, or up to <paramref name="bytes"/> if that is more.
+    /// Adds bytes to the allowance. The sum is capped at <paramref name="maxSavedBytes"/>, or at <paramref name="bytes"/> if that is more.
     /// </summary>
     /// <returns>The bytes that were spent since the last call.</returns>
-    public long Allow(long bytes, long most)
+    public long Allow(long bytes, long maxSavedBytes)
     {
-        _mustRunDriver |= Allowance <= 0 && _driver is not null;
-        Allowance = Math.Min(Allowance + bytes, Math.Max(bytes, most));
+        var mayBeWaitingForAllowance = Allowance <= 0 && _driver is not null;
+        _mustRunDriver |= mayBeWaitingForAllowance;
+        Allowance = Math.Min(Allowance + bytes, Math.Max(bytes, maxSavedBytes));
         var spent = _spentSinceRefill;
         _spentSinceRefill = 0;
         return spent;
@@ -163,7 +164,8 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
 
         // A source learns that this shard has accepted its slots only once all in-sync members have stored that entry.
         var isAcceptReplicated = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);
-        if (_mustRunDriver || hasNewEntries || isAcceptReplicated || _driver.HasNews || _driver.NextDeadline <= now)
+        var hasNewInput = hasNewEntries || isAcceptReplicated || _driver.HasNews;
+        if (_mustRunDriver || hasNewInput || _driver.NextDeadline <= now)
         {
             // The driver does nothing until an entry of the leader's own term is applied. Until then it must be run again.
             _mustRunDriver = machine.LastTerm != term;

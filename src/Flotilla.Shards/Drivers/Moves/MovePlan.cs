@@ -72,8 +72,13 @@ public static class MovePlan
                 continue;
             }
 
-            if (groupOf(target) is { } targetGroup && targetGroup != group
-                && SlotsThatFit(slots, limits.FreeSpace(target), limits) is { IsEmpty: false } fitting)
+            if (groupOf(target) is not { } targetGroup || targetGroup == group)
+            {
+                continue;
+            }
+
+            var fitting = SlotsThatFit(slots, limits.FreeSpace(target), limits);
+            if (!fitting.IsEmpty)
             {
                 steps.Add(new ShardLogEntry.Begin(group, target, targetGroup, ownership.Slots.Only(fitting)));
                 movesUnderWay++;
@@ -83,40 +88,48 @@ public static class MovePlan
         return steps;
     }
 
-    // The first slots that fit together. A slot that is too large by itself stays, and does not block the others.
-    private static SlotSet SlotsThatFit(List<Slot> slots, long space, MoveLimits limits)
+    // The first slots that together fit into the target's free space. A slot that is too large by itself stays, and does not
+    // block the others.
+    private static SlotSet SlotsThatFit(List<Slot> slots, long freeBytes, MoveLimits limits)
     {
-        var possible = slots.FindAll(slot => limits.BytesOf(slot) <= space);
+        var smallEnough = slots.FindAll(slot => limits.BytesOf(slot) <= freeBytes);
         var fitting = new List<Slot>();
-        var taken = 0L;
-        foreach (var slot in possible)
+        var takenBytes = 0L;
+        foreach (var slot in smallEnough)
         {
             // Slots beyond the usual number may use only a fraction of the target's free space.
-            var maxBytes = fitting.Count < limits.SlotsPerMove ? space : space * limits.ShareForMore;
-            if (taken + limits.BytesOf(slot) <= maxBytes)
+            var maxBytes = fitting.Count < limits.SlotsPerMove ? freeBytes : freeBytes * limits.ShareForMore;
+            if (takenBytes + limits.BytesOf(slot) <= maxBytes)
             {
                 fitting.Add(slot);
-                taken += limits.BytesOf(slot);
+                takenBytes += limits.BytesOf(slot);
             }
         }
 
-        return fitting.Count >= Math.Min(possible.Count, limits.LeastSlots) ? SlotSet.Of(fitting) : SlotSet.Empty;
+        var isWorthMoving = fitting.Count >= Math.Min(smallEnough.Count, limits.LeastSlots);
+        return isWorthMoving ? SlotSet.Of(fitting) : SlotSet.Empty;
     }
 
-    // A large move survives a change of the ring that leaves most of its slots alone; the others move on later. It does not survive a
-    // pause, which should take effect soon.
+    // Whether a move should go on. A move of the usual size is cancelled as soon as the ring assigns one of its slots elsewhere. A larger
+    // move goes on while most of its slots still belong at its target; the other slots move again later. But a larger move is cancelled
+    // when moves are paused, because the pause should take effect soon.
     private static bool IsWanted(OutgoingMove move, Ring ring, MoveLimits limits)
     {
-        var desired = move.Slots.Slots.Slots().Count(slot => ring.Owner(slot) == move.TargetShard);
-        var isLarge = move.Slots.Count > limits.SlotsPerMove;
-        return isLarge ? limits.Moves > 0 && 2 * desired > move.Slots.Count : desired == move.Slots.Count;
+        var slotsForTarget = move.Slots.Slots.Slots().Count(slot => ring.Owner(slot) == move.TargetShard);
+        if (move.Slots.Count <= limits.SlotsPerMove)
+        {
+            return slotsForTarget == move.Slots.Count;
+        }
+
+        var areMovesAllowed = limits.Moves > 0;
+        return areMovesAllowed && 2 * slotsForTarget > move.Slots.Count;
     }
 }
 
 /// <summary>Limits for the moves from a shard.</summary>
 /// <param name="Moves">The most concurrent moves.</param>
 /// <param name="MovesPerTarget">The most concurrent moves to one target.</param>
-/// <param name="SlotsPerMove">The usual number of slots in a move. It examines every record of the shard once, and freezes
+/// <param name="SlotsPerMove">The usual number of slots in a move. A move examines every record of the shard once, and freezes
 /// its slots together.</param>
 public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int SlotsPerMove = 1024)
 {

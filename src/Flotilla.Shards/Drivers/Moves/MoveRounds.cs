@@ -15,10 +15,10 @@ internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent
     private Instant _beganAt = start;
     private byte[]? _scanKey; // How far the scan had come at the last early round; null before the first.
     private ShardLogEntry.Bookmark? _bookmarkOfRound; // Set until all chunks of the round are sent.
-    private (ShardLogEntry.Bookmark Bookmark, uint Chunks)? _awaitingTarget; // Valid once the target has so many chunks.
+    private (ShardLogEntry.Bookmark Bookmark, uint Chunks)? _awaitingTarget; // Waits until the target has stored so many chunks.
 
     /// <summary>Begins an early round, if one is due.</summary>
-    /// <param name="applied">The last entry whose writes are all noted.</param>
+    /// <param name="applied">The last applied log entry. The round sends all changes up to this entry.</param>
     /// <param name="now">The monotonic clock.</param>
     public void BeginEarly(LogIndex applied, Instant now)
     {
@@ -34,7 +34,7 @@ internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent
         NoteBegun(applied);
     }
 
-    /// <summary>Notes that a round covers the changes up to an entry. A scan too short for an early round needs no bookmarks.</summary>
+    /// <summary>Prepares the bookmark of a round that has just begun. A scan too short for an early round gets no bookmarks.</summary>
     public void NoteBegun(LogIndex applied) =>
         _bookmarkOfRound = _scanKey is null ? null : new ShardLogEntry.Bookmark(move, applied, _scanKey);
 

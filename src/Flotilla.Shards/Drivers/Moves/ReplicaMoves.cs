@@ -31,7 +31,7 @@ public sealed class ReplicaMoves : ReplicaPart
     private readonly SyncModes _modes;
     private readonly CapacityRules _capacity;
     private readonly LockQueue _locks;
-    private readonly List<MoveMessage> _heldMessages = [];
+    private readonly List<MoveMessage> _heldMessages = []; // They wait for a register epoch to end; at most one for each move.
 
     internal ReplicaMoves(
         ReplicaContext context, MoveHost host, EpochDriver epochs, SyncModes modes, CapacityRules capacity, LockQueue locks)
@@ -81,10 +81,7 @@ public sealed class ReplicaMoves : ReplicaPart
     /// </returns>
     public bool Propose(ShardLogEntry step)
     {
-        if ((step is ShardLogEntry.SetRing && Raft.Level < FormatLevel.Ring)
-            || (step is ShardLogEntry.SetAccess && Raft.Level < FormatLevel.Access)
-            || (step is ShardLogEntry.Renew && Raft.Level < FormatLevel.Renewal)
-            || (step is ShardLogEntry.Yield && Raft.Level < FormatLevel.Recovery))
+        if (!LogCanContain(step))
         {
             return false;
         }
@@ -153,16 +150,29 @@ public sealed class ReplicaMoves : ReplicaPart
         _host.HasMemory = _capacity.HasSpaceForMoves && !Raft.ReplicasDiffer && !checkpointsLag;
         _host.StampMs = Context.LogClock.Stamp(clock);
 
-        // Writes may wait for the disk all the time, and a move must use its own records before they are evicted.
+        // Moves wait while a log entry is only partly applied, except if that entry waits for the disk. Under load that may always be so,
+        // and a move must use the records that it has loaded before the cache evicts them.
         var mayStep = Raft.AcceptsProposals && (!Machine.IsPaused || Context.Run.IsFetchingForCommand);
         var hasProposed = false;
         foreach (var step in _host.Step(Machine, Leads ? Raft.Term : null, mayStep, _modes.HeldByAll, Now, Output.Moves))
         {
-            hasProposed |= !MustWait(step, checkpointsLag) && ProposeNow(step, clock);
+            if (!MustWait(step, checkpointsLag))
+            {
+                hasProposed |= ProposeNow(step, clock);
+            }
         }
 
         return hasProposed;
     }
+
+    private bool LogCanContain(ShardLogEntry step) => step switch
+    {
+        ShardLogEntry.SetRing => Raft.Level >= FormatLevel.Ring,
+        ShardLogEntry.SetAccess => Raft.Level >= FormatLevel.Access,
+        ShardLogEntry.Renew => Raft.Level >= FormatLevel.Renewal,
+        ShardLogEntry.Yield => Raft.Level >= FormatLevel.Recovery,
+        _ => true,
+    };
 
     // Whether a step can't be proposed now. Such a step is dropped, and requested again later.
     private bool MustWait(ShardLogEntry step, bool checkpointsLag) => step switch
@@ -176,7 +186,7 @@ public sealed class ReplicaMoves : ReplicaPart
         // While the replicas have diverged, a move would keep the leader's data, and delete the data of the other replicas.
         ShardLogEntry.Begin or ShardLogEntry.Freeze => Raft.ReplicasDiffer,
 
-        // The log can't contain the chunk yet. All shards soon have the same level.
+        // The log can't contain the chunk yet. During an upgrade, the source may reach a newer format level first.
         ShardLogEntry.Stage stage => Raft.Level < FormatLevel.Newest && Chunk.LevelOf(stage.Items) > Raft.Level,
         ShardLogEntry.Purge => checkpointsLag,
 
@@ -205,15 +215,20 @@ public sealed class ReplicaMoves : ReplicaPart
     // a while, to let the prepared ones end. If one of those is stuck, refusing others would not help.
     private void DrainFor(ShardLogEntry.Freeze freeze, Instant now)
     {
-        if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is { } slots
-            && Machine.Transactions.PartsIn(slots).All(part => Machine.LogTimeMs - part.LogTimeMs < 2 * part.Attempt.TimeoutMs))
+        if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is not { } slots)
+        {
+            return;
+        }
+
+        var isAnyStuck = Machine.Transactions.PartsIn(slots).Any(part => Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs);
+        if (!isAnyStuck)
         {
             _locks.Drain(slots, now.PlusMs(2 * Options.Moves.RetryMs));
         }
     }
 
-    // Whether a message can only be answered after a log entry. No move was under way when the epoch began, so that is only so for new
-    // moves. The floor is the source's log index up to which all its moves to this shard are known to be over.
+    // Whether a message can only be answered after a log entry. That applies only to new moves, because none was under way when
+    // the epoch began. The floor is the source's log index up to which all its moves to this shard are known to be over.
     private bool NeedsLogEntry(MoveMessage message) =>
         message.Id.Begin > Ownership.FloorOf(message.Id.Source) && message switch
         {
@@ -222,6 +237,7 @@ public sealed class ReplicaMoves : ReplicaPart
             _ => false,
         };
 
+    // Passes on the messages that have waited for the register epoch to end. A replica that no longer leads drops them.
     private void TakeHeldMessages()
     {
         if (_heldMessages.Count == 0 || (Leads && Machine.Epochs.State.IsRunning))
@@ -229,9 +245,12 @@ public sealed class ReplicaMoves : ReplicaPart
             return;
         }
 
-        foreach (var message in Leads ? _heldMessages : [])
+        if (Leads)
         {
-            _host.Receive(message);
+            foreach (var message in _heldMessages)
+            {
+                _host.Receive(message);
+            }
         }
 
         _heldMessages.Clear();

@@ -36,16 +36,16 @@ public static class ShardLife
                 [new ShardLogEntry.SetRing(view.Ring.Version, ownership.IsPaused)],
             ShardState.Joining when !hasReplicas => [],
 
-            // The mode comes first, and the state after it is applied, since a shard in sync or chain must not move
-            // slots to one with a weaker mode.
+            // A joining shard takes the mode of the others before it becomes active, because a shard in mode sync or chain must not
+            // move slots to a shard with a weaker mode.
             ShardState.Joining when ownership.Mode == ShardMode.Raft && ModeToTake(view) is { } mode && ownership.Allows(mode) =>
                 [new ShardLogEntry.SetMode(mode)],
             ShardState.Joining => [new ShardLogEntry.SetState(ShardState.Active)],
-            ShardState.Leaving when IsLastResort(self, view) => [new ShardLogEntry.SetState(ShardState.Active)],
+            ShardState.Leaving when MustStayAsLastShard(self, view) => [new ShardLogEntry.SetState(ShardState.Active)],
             ShardState.Leaving when ownership.Slots.Count == 0 && ownership.IsSettled => [new ShardLogEntry.SetState(ShardState.Retired)],
             ShardState.Retired => [],
 
-            // With two shards of the same number, none of them moves slots, because other nodes could not tell them apart.
+            // With two shards of the same number, neither moves slots, because other nodes could not tell them apart.
             _ when view.Doubled.Contains(self.Shard) => [],
             ShardState.Active when ownership.IsPaused =>
                 MovePlan.Next(
@@ -66,8 +66,8 @@ public static class ShardLife
     }
 
     /// <summary>
-    /// Whether a shard has as many voters as it should, or as any shard with slots has, and no change of voters is under way. So records
-    /// never move to fewer copies, however long a node is down.
+    /// Whether a shard has enough voters to receive slots, and no change of voters is under way. Enough is the intended number, or the
+    /// most that any shard with slots has if that is less. So a move never lowers the number of copies, however long a node is down.
     /// </summary>
     /// <param name="configuration">The shard's committed configuration.</param>
     /// <param name="replication">The intended number of replicas.</param>
@@ -109,8 +109,8 @@ public static class ShardLife
         return modes.Length == 1 && modes[0] != ShardMode.Raft ? modes[0] : null;
     }
 
-    /// <summary>Whether all active shards were asked to leave at once, and this one is the lowest of them. It must then stay.</summary>
-    private static bool IsLastResort(ShardKey self, OwnershipView view) =>
+    /// <summary>Whether all active shards were asked to leave at once, and this shard has the lowest number of them.</summary>
+    private static bool MustStayAsLastShard(ShardKey self, OwnershipView view) =>
         view.Ring.Shards.Count == 0
             && view.Shards.Where(static d => d.State is ShardState.Leaving or ShardState.Active)
                 .Select(static d => d.Key).DefaultIfEmpty().Min() == self;

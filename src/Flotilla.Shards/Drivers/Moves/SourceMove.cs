@@ -27,13 +27,17 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </remarks>
 internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant start)
 {
-    private const double SoonestMs = 5;
+    private const double MinWakeDelayMs = 5;
+    private const int MaxDoublings = 20;
+    private const int RoundsPerDoubling = 8;
+    private const int MaxDecisionRequests = 4;
     private const int SentBytesPerMsOfTimeout = 16 << 10;
 
+    private readonly MoveRetries _retries = new(options);
     private MoveAttempt _attempt = new(term, 1);
     private SourceState _state = new Offering();
     private SourceSlots _slots = new Served(default, start);
-    private bool _isSuperseded;
+    private bool _isSuperseded; // A later leader of this shard drives the move.
     private long? _offeredAtMs; // The log time before the first offer of this attempt.
     private ShardClock? _targetClock; // From the answer to that offer.
 
@@ -42,12 +46,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private int _rounds;
     private long _bytesOfEarlierLeaders; // An upper bound; the real number is not known.
 
-    // What was last received, sent and proposed, in any state. Requests are repeated only after a pause.
-    private MoveMessage.Answer? _answer;
-    private Instant _pausedUntil;
-    private Instant _lastRequestAt; // Default means that the next request may be sent at once.
-    private double _retryMs = options.RetryMs;
-    private (ShardLogEntry Step, Instant At)? _proposed;
+    private MoveMessage.Answer? _answer; // The target's latest answer.
+    private Instant _pausedUntil; // The end of the pause that the target has asked for.
 
     /// <summary>The time of the source. Set it before each <see cref="Step"/>.</summary>
     public ShardClock Clock { get; set; }
@@ -64,7 +64,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         && Math.Max(records.ChangedBytes, records.AddedBytes) >= MaxBacklogBytes;
 
     // The limit halves with each round of catching up, so that little is left to send while the slots are frozen.
-    private int MaxBacklogBytes => Math.Max(options.MaxBacklogBytes >> Math.Min(_rounds, 20), options.ChunkBytes);
+    private int MaxBacklogBytes => Math.Max(options.MaxBacklogBytes >> Math.Min(_rounds, MaxDoublings), options.ChunkBytes);
 
     private Copy? Copy => (_state as Sending)?.Copy;
 
@@ -73,7 +73,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     {
         _answer = answer;
         _pausedUntil = answer.RequestsPause ? now.PlusMs(options.SlowRetryMs) : default; // The answer that ends the pause may be lost.
-        _retryMs = options.RetryMs;
+        _retries.ResetBackoff();
         _isSuperseded |= answer.Attempt > _attempt;
         if (answer.Attempt != _attempt || answer.State is not (TargetState.Staging or TargetState.Prepared))
         {
@@ -86,15 +86,21 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             _targetClock = answer.Clock;
         }
 
-        // Drop the chunks that the answer acknowledges. That counts as progress, and after the last chunk the request for a decision is
-        // repeated at once.
+        // Drop the chunks that the answer acknowledges. That counts as progress.
         while (Copy is { } copy && copy.Unacknowledged.TryPeek(out var first) && first.Number < answer.Chunks)
         {
             copy.Unacknowledged.Dequeue();
             copy.IsTargetSilent = false;
             copy.LastResent = now;
-            _slots = _slots is Frozen frozen && frozen.By == _attempt ? frozen with { AcknowledgedAt = now } : _slots;
-            _lastRequestAt = copy.Unacknowledged.Count == 0 && _state is Deciding ? default : _lastRequestAt;
+            if (_slots is Frozen frozen && frozen.By == _attempt)
+            {
+                _slots = frozen with { AcknowledgedAt = now };
+            }
+
+            if (copy.Unacknowledged.Count == 0 && _state is Deciding)
+            {
+                _retries.AllowRequestAtOnce(); // The target has all chunks now, so it can decide.
+            }
         }
     }
 
@@ -105,7 +111,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     {
         if (_isSuperseded)
         {
-            return Instant.Never; // A later leader of this shard drives the move. This one will learn it from its own log.
+            return Instant.Never; // This replica will soon learn from Raft that it no longer leads.
         }
 
         if (Records is { } records && !machine.Store.Moving.Contains(records))
@@ -118,30 +124,18 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             Records!.CapBacklog(MaxBacklogBytes);
         }
 
-        var isThrottled = !MayRunPasses(move, allowance, now);
+        var isThrottled = !MaySendBulkData(move, allowance, now);
 
-        // A decided move only has to be closed. An undecided one may end early: a frozen move by the target's decision, and any other by a
-        // cancellation. Otherwise the move advances.
         if (move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled)
         {
-            End(move, machine, now, output);
+            CloseDecided(move, machine, now, output);
         }
-        else if (!(move.Phase == OutgoingPhase.Frozen ? TryEndFrozen(move, now, output) : TryCancel(isThrottled, now, output)))
+        else
         {
-            // Continue as long as no step has to wait.
-            var visits = options.VisitsPerStep;
-            MoveStage before;
-            do
+            var isEnding = move.Phase == OutgoingPhase.Frozen ? TryEndFrozen(move, now, output) : TryCancel(isThrottled, now, output);
+            if (!isEnding)
             {
-                before = _state.Stage;
-                Advance(move, machine, now, output);
-                Send(move, now, ref allowance, ref visits, output);
-            }
-            while (_state.Stage != before);
-
-            if (Copy is { } copy && copy.Rounds.TakeBookmark(copy.Sent, copy.Sent - (uint)copy.Unacknowledged.Count) is { } bookmark)
-            {
-                ProposeBookmark(bookmark, machine, output);
+                AdvanceUntilBlocked(move, machine, now, ref allowance, output);
             }
         }
 
@@ -152,23 +146,38 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     public MoveStatus Progress(OutgoingMove move, Instant now)
     {
         var copy = Copy;
+        var frozenMs = move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0;
         return new(
             id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Visited ?? 0, copy?.Content.ToVisit ?? 0,
-            _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0,
-            move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0,
+            _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0, frozenMs,
             _answer?.State ?? TargetState.Unknown, copy?.Content.Passed ?? 0, copy?.Content.PassedBytes ?? 0);
     }
 
-    /// <summary>False if the step was proposed only a moment ago.</summary>
-    public bool MayPropose(ShardLogEntry step, Instant now)
+    /// <summary>Proposes a log entry, unless the same entry was proposed only a moment ago.</summary>
+    public void Propose(ShardLogEntry step, Instant now, MoveOutput output)
     {
-        if (_proposed is { } last && last.Step == step && now.MsSince(last.At) < options.RetryMs)
+        if (_retries.TryBeginProposal(step, now))
         {
-            return false;
+            output.Steps.Add(step);
         }
+    }
 
-        _proposed = (step, now);
-        return true;
+    private void AdvanceUntilBlocked(OutgoingMove move, StateMachine machine, Instant now, ref long allowance, MoveOutput output)
+    {
+        var visits = options.VisitsPerStep;
+        MoveStage stageBefore;
+        do
+        {
+            stageBefore = _state.Stage;
+            Advance(move, machine, now, output);
+            SendChunks(move, now, ref allowance, ref visits, output);
+        }
+        while (_state.Stage != stageBefore);
+
+        if (Copy is { } copy && copy.Rounds.TakeBookmark(copy.Sent, copy.Acknowledged) is { } bookmark)
+        {
+            ProposeBookmark(bookmark, machine, output);
+        }
     }
 
     private Instant NextDeadline(bool isThrottled, Instant now)
@@ -179,20 +188,21 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return now;
         }
 
-        var due = Instant.Min(_lastRequestAt.PlusMs(_retryMs), _proposed?.At.PlusMs(options.RetryMs) ?? Instant.Never);
-
-        // Also wake up to resend unacknowledged chunks, or else to begin the next round of catching up.
-        due = copy is { Unacknowledged.Count: > 0 } ? Instant.Min(due, copy.LastResent.PlusMs(_retryMs))
-            : _state is CatchingUp round ? Instant.Min(due, round.RoundAt.PlusMs(options.RoundMs))
-            : due;
-        var soonest = now.PlusMs(SoonestMs);
+        var nextResendOrRound = _state switch
+        {
+            Sending { Copy: { Unacknowledged.Count: > 0 } waiting } => waiting.LastResent.PlusMs(_retries.IntervalMs),
+            CatchingUp round => round.RoundAt.PlusMs(options.RoundMs),
+            _ => Instant.Never,
+        };
+        var due = Instant.Min(_retries.NextDue, nextResendOrRound);
+        var soonest = now.PlusMs(MinWakeDelayMs);
         return due < soonest ? soonest : due;
     }
 
     private void EndAttempt(SourceState next)
     {
         _state = next;
-        _lastRequestAt = default;
+        _retries.AllowRequestAtOnce();
         _offeredAtMs = null;
     }
 
@@ -210,9 +220,10 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     private bool IsStuck(bool isThrottled, Instant now)
     {
-        var waiting = Copy?.Unacknowledged.Count ?? 0;
-        var progress = (_state.Stage, Copy?.Sent ?? 0, waiting, Copy?.Content.Visited ?? 0, _rounds);
-        if (_slots is not Served served || progress != served.Progress || (isThrottled && waiting == 0))
+        var unacknowledged = Copy?.Unacknowledged.Count ?? 0;
+        var progress = (_state.Stage, Copy?.Sent ?? 0, unacknowledged, Copy?.Content.Visited ?? 0, _rounds);
+        var waitsOnlyForRateLimit = isThrottled && unacknowledged == 0;
+        if (_slots is not Served served || progress != served.Progress || waitsOnlyForRateLimit)
         {
             _slots = served = new Served(progress, now);
         }
@@ -247,7 +258,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return false;
         }
 
-        TrySend(move, () => new MoveMessage.GiveUp(id, shard), now, output);
+        RequestIfDue(move, () => new MoveMessage.GiveUp(id, shard), now, output);
         return _state is Deciding;
     }
 
@@ -257,7 +268,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         switch (_state)
         {
             case Offering { Staged: not null } when machine.Level >= FormatLevel.AgreedTime && _targetClock is null:
-                // A single wrong clock may still set the time of a new target shard. The target soon reaches the same format level.
+                // The answer lacks the target's clock, which the copy needs. Offer again: the target soon reaches this format level.
                 _state = new Offering();
                 break;
             case Offering { Staged: { } staged }:
@@ -265,11 +276,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 break;
             case Offering:
                 _offeredAtMs ??= Clock.LogTimeMs;
-                TrySend(
-                    move,
-                    () => new MoveMessage.Offer(
-                        id, shard, _attempt, move.Slots, MoveRules.LineagesOf(machine.Ownership, move.Slots.Slots)),
-                    now, output);
+                RequestIfDue(move, () => OfferOf(move, machine), now, output);
                 break;
             case Comparing({ Content.IsDone: true } copy, var staged):
                 copy.Content.SendDiffering(staged, machine.KeyImage());
@@ -294,14 +301,14 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
                 break;
             case Preparing:
-                TrySend(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
+                RequestIfDue(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
                 break;
             case Freezing:
                 Propose(new ShardLogEntry.Freeze(id.Begin), now, output);
                 break;
             case Finishing({ Content.IsDone: true } copy):
-                // Don't wait for acknowledgements of the last chunks. They arrive before this request, which has no effect otherwise.
-                _lastRequestAt = default;
+                // Don't wait for acknowledgements of the last chunks. If one is lost, this request has no effect, and is repeated.
+                _retries.AllowRequestAtOnce();
                 RequestDecision(new Deciding(copy), move, machine, now, output);
                 break;
             case Deciding deciding when isFrozen:
@@ -309,6 +316,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 break;
         }
     }
+
+    private MoveMessage.Offer OfferOf(OutgoingMove move, StateMachine machine) =>
+        new(id, shard, _attempt, move.Slots, MoveRules.LineagesOf(machine.Ownership, move.Slots.Slots));
 
     private Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
@@ -329,7 +339,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return new Copying(copy);
         }
 
-        // The slots that differ will be reset, which makes the bookmarks of other replicas wrong.
+        // The slots that differ will be reset, which makes earlier bookmarks wrong. This empty bookmark replaces them.
         ProposeBookmark(new ShardLogEntry.Bookmark(id.Begin, Through: LogIndex.Zero, From: default), machine, output);
         content.Compare();
         return new Comparing(copy, staged);
@@ -345,10 +355,12 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     private void CatchUp(CatchingUp round, StateMachine machine, Instant now)
     {
-        // If the last round was small, the slots can be frozen. The size that counts as small doubles every eight rounds.
-        if (round.BytesBefore is { } before && _bytesSent - before <= (long)options.SmallRestBytes << Math.Min(_rounds / 8, 20))
+        // If the last round was small, the slots can be frozen. The size that counts as small grows, so that the rounds end.
+        var smallBytes = (long)options.SmallRestBytes << Math.Min(_rounds / RoundsPerDoubling, MaxDoublings);
+        if (round.BytesBefore is { } sentBeforeRound && _bytesSent - sentBeforeRound <= smallBytes)
         {
-            (_state, _lastRequestAt) = (new Preparing(round.Copy), default);
+            _state = new Preparing(round.Copy);
+            _retries.AllowRequestAtOnce();
         }
         else if (round.BytesBefore is null || now.MsSince(round.RoundAt) >= options.RoundMs)
         {
@@ -366,49 +378,49 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         _state = deciding;
         if (_answer is { State: TargetState.Staging } answer && answer.Attempt == _attempt)
         {
-            TrySend(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
+            // The target decides only after it has promised to accept.
+            RequestIfDue(move, () => new MoveMessage.Ready(id, shard, _attempt), now, output);
         }
-        else if (TrySend(
-            move,
-            () => new MoveMessage.Decide(id, shard, _attempt, copy.Sent, copy.Content.Digest(frozenAtMs), frozenAtMs)
+        else if (_retries.TryBeginRequest(now))
+        {
+            var decide = new MoveMessage.Decide(id, shard, _attempt, copy.Sent, copy.Content.Digest(frozenAtMs), frozenAtMs)
             {
                 Renewal = machine.Renewal with { EventsFrom = 0 },
                 ReachedWallMs = _targetClock is null ? 0 : machine.Ownership.Time.ReachedMs(move.FrozenTimeMs),
-            },
-            now, output))
-        {
+            };
+            output.Messages.Add((move.TargetShard, move.Target, decide));
             _state = new Deciding(copy, requested + 1);
-            if (requested >= 4 && _answer?.State == TargetState.Prepared)
+            if (requested >= MaxDecisionRequests && _answer?.State == TargetState.Prepared)
             {
-                // The target answers, but does not accept. Perhaps its staged data is wrong.
+                // The target answers, but does not accept. Perhaps its staged data is wrong, so a new attempt compares it.
                 _attempt = _attempt with { Number = _attempt.Number + 1 };
                 EndAttempt(new Offering());
             }
         }
     }
 
-    private void Send(OutgoingMove move, Instant now, ref long allowance, ref int visits, MoveOutput output)
+    private void SendChunks(OutgoingMove move, Instant now, ref long allowance, ref int visits, MoveOutput output)
     {
         if (Copy is not { } copy)
         {
             return;
         }
 
-        if (copy.Unacknowledged.Count > 0 && now.MsSince(copy.LastResent) >= _retryMs)
+        if (copy.Unacknowledged.Count > 0 && now.MsSince(copy.LastResent) >= _retries.IntervalMs)
         {
             copy.LastResent = now;
             copy.IsTargetSilent = true;
-            _retryMs = Math.Min(_retryMs * 2, options.SlowRetryMs);
+            _retries.BackOff();
             foreach (var (number, items) in copy.Unacknowledged)
             {
-                Emit(move, number, items, output);
+                SendChunk(move, number, items, output);
             }
         }
 
         while (!copy.Content.IsDone && visits > 0 && copy.Unacknowledged.Count < options.Window)
         {
             var costBefore = copy.Content.Cost;
-            var items = copy.Content.Next(options.ChunkBytes, ref visits, MayRunPasses(move, allowance, now));
+            var items = copy.Content.Next(options.ChunkBytes, ref visits, MaySendBulkData(move, allowance, now));
             var cost = copy.Content.Cost - costBefore;
             output.Spent += cost;
             allowance -= cost;
@@ -417,25 +429,27 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 continue;
             }
 
-            copy.LastResent = copy.Unacknowledged.Count == 0 ? now : copy.LastResent;
-            copy.Unacknowledged.Enqueue((copy.Sent, items));
-            Emit(move, copy.Sent++, items, output);
+            SendChunk(move, copy.AddChunk(items, now), items, output);
             _bytesSent += items.Length;
         }
     }
 
-    private bool MayRunPasses(OutgoingMove move, long allowance, Instant now) => (allowance > 0 && now >= _pausedUntil) || IsUrgent(move);
+    private bool MaySendBulkData(OutgoingMove move, long allowance, Instant now) =>
+        (allowance > 0 && now >= _pausedUntil) || IsUrgent(move);
 
-    // Three cases may exceed the allowance. Frozen slots are unavailable. Changes must be sent faster than clients write, or the rounds
-    // would never get small. And a scan must be faster than clients add records ahead of it, or change those behind it.
-    private bool IsUrgent(OutgoingMove move) =>
-        move.Phase == OutgoingPhase.Frozen || _state is CatchingUp
-        || (_state is Copying({ Content: var content }) && (content.ScanLags || content.Records.AddedBytes >= options.UrgentBacklogBytes));
+    // Three cases may exceed the rate limit. Frozen slots are unavailable to clients, so their move must end soon. While catching up,
+    // changes must be sent faster than clients write, or the rounds would never get small. And a scan must not fall behind the clients.
+    private bool IsUrgent(OutgoingMove move)
+    {
+        var scanFallsBehind = _state is Copying({ Content: var content })
+            && (content.ScanLags || content.Records.AddedBytes >= options.UrgentBacklogBytes);
+        return move.Phase == OutgoingPhase.Frozen || _state is CatchingUp || scanFallsBehind;
+    }
 
-    private void Emit(OutgoingMove move, uint number, byte[] items, MoveOutput output) =>
+    private void SendChunk(OutgoingMove move, uint number, byte[] items, MoveOutput output) =>
         output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(id, shard, _attempt, number, items)));
 
-    private void End(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
+    private void CloseDecided(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
         if (_state is not Ending)
         {
@@ -461,29 +475,17 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
         if (floor >= id.Begin)
         {
-            TrySend(move, () => new MoveMessage.Over(id, shard, floor), now, output);
+            RequestIfDue(move, () => new MoveMessage.Over(id, shard, floor), now, output);
         }
     }
 
-    // True if the message was sent, and false if the last one is too recent.
-    private bool TrySend(OutgoingMove move, Func<MoveMessage> message, Instant now, MoveOutput output)
+    private void RequestIfDue(OutgoingMove move, Func<MoveMessage> message, Instant now, MoveOutput output)
     {
-        if (_lastRequestAt != default && now.MsSince(_lastRequestAt) < _retryMs)
+        if (!_retries.TryBeginRequest(now))
         {
-            return false;
+            return;
         }
 
-        _retryMs = _lastRequestAt == default ? options.RetryMs : Math.Min(_retryMs * 2, options.SlowRetryMs);
-        _lastRequestAt = now;
         output.Messages.Add((move.TargetShard, move.Target, message())); // Created only now, since some messages take a while.
-        return true;
-    }
-
-    private void Propose(ShardLogEntry step, Instant now, MoveOutput output)
-    {
-        if (MayPropose(step, now))
-        {
-            output.Steps.Add(step);
-        }
     }
 }

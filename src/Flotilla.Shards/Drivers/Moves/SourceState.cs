@@ -46,14 +46,17 @@ internal abstract record SourceState
 /// <summary>The data that one attempt sends, and how much of it has arrived.</summary>
 internal sealed class Copy(MoveContent content, MoveRounds rounds)
 {
-    /// <summary>The data.</summary>
+    /// <summary>Produces the chunks.</summary>
     public MoveContent Content => content;
 
-    /// <summary>The rounds of changes.</summary>
+    /// <summary>Schedules the rounds that send what clients have changed during the copy.</summary>
     public MoveRounds Rounds => rounds;
 
     /// <summary>How many chunks were sent.</summary>
-    public uint Sent { get; set; }
+    public uint Sent { get; private set; }
+
+    /// <summary>How many chunks the target has acknowledged.</summary>
+    public uint Acknowledged => Sent - (uint)Unacknowledged.Count;
 
     /// <summary>The chunks that the target has not acknowledged.</summary>
     public Queue<(uint Number, byte[] Items)> Unacknowledged { get; } = [];
@@ -66,6 +69,18 @@ internal sealed class Copy(MoveContent content, MoveRounds rounds)
 
     /// <summary>Whether changes currently reach the target, so that writes held back for the move do not wait long.</summary>
     public bool SendsChanges => !IsTargetSilent && !content.SendsResets;
+
+    /// <summary>Records a chunk that is sent for the first time, and returns its number.</summary>
+    public uint AddChunk(byte[] items, Instant now)
+    {
+        if (Unacknowledged.Count == 0)
+        {
+            LastResent = now;
+        }
+
+        Unacknowledged.Enqueue((Sent, items));
+        return Sent++;
+    }
 }
 
 /// <summary>
@@ -83,7 +98,7 @@ internal abstract record SourceSlots
     public sealed record Served((MoveStage Stage, uint Sent, int Unacknowledged, long Visited, int Rounds) Progress, Instant ProgressAt)
         : SourceSlots;
 
-    /// <param name="By">The attempt in which this leader first saw them frozen.</param>
+    /// <param name="By">The attempt in which this leader first saw the slots frozen.</param>
     /// <param name="Since">When that was.</param>
     /// <param name="AcknowledgedAt">When the target last took a chunk of that attempt.</param>
     public sealed record Frozen(MoveAttempt By, Instant Since, Instant AcknowledgedAt) : SourceSlots;

@@ -16,7 +16,10 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 {
-    /// <summary>Sources pause once the allowance is this far below 0. A smaller limit would stop them between any two refills.</summary>
+    /// <summary>
+    /// Sources are asked to pause once the allowance (the bytes that the node's rate limit still permits) is this far below 0. With a
+    /// smaller tolerance they would pause between any two refills of the allowance.
+    /// </summary>
     private const int ToleratedDebtBytes = 128 << 10;
 
     private readonly Queue<MoveMessage> _inbox = [];
@@ -25,16 +28,16 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     /// <summary>The slots that the ring assigns to this shard; it refuses others. All slots until this is set.</summary>
     public SlotSet DesiredSlots { get; set; } = SlotSet.All;
 
-    /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
+    /// <summary>Whether this shard's nodes have memory and disk space for more records.</summary>
     public bool HasMemory { get; set; } = true;
 
     /// <summary>The time of this shard, for the answers to offers; null below <see cref="FormatLevel.AgreedTime"/>.</summary>
     public ShardClock? Clock { get; set; }
 
-    /// <summary>The slots of the last offer that had to wait for a purge.</summary>
+    /// <summary>The slots of the last offer that had to wait until this shard has purged (deleted) its old records of them.</summary>
     public SlotSet Postponed { get; private set; } = SlotSet.Empty;
 
-    /// <summary>See <see cref="MoveDriver.HeldByAll"/>.</summary>
+    /// <summary>The last log entry that all in-sync members hold; null in modes where a majority is enough.</summary>
     public LogIndex? HeldByAll { get; set; }
 
     /// <summary>The lowest entry that all in-sync members must hold before the next Accept is reported; null if none waits.</summary>
@@ -43,7 +46,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     /// <summary>Chunks arrive from another node, so this shard needs an allowance.</summary>
     public bool StagesForOtherNodes { get; private set; }
 
-    /// <summary>Receives a message from a source.</summary>
+    /// <summary>Queues a message from a source for the next <see cref="Step"/>.</summary>
     public void Hear(MoveMessage message) => _inbox.Enqueue(message);
 
     /// <summary>Handles received messages, and reports changes.</summary>
@@ -51,74 +54,94 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     {
         while (_inbox.TryDequeue(out var message))
         {
-            message = ResetsLargeSlot(message, machine) ? new MoveMessage.GiveUp(message.Id, message.From) : message;
-            if (!_sources.TryGetValue(message.Id, out var source))
-            {
-                source = new MoveSource();
-                _sources.Add(message.Id, source);
-            }
-
-            source.Shard = message.From;
-
-            // A message that leads to a log entry is answered when that entry changes the state. Any other is answered now.
-            source.NeedsAnswer |= !LeadsToEntry(message, source, machine.Ownership, now, output);
+            Handle(message, machine, now, output);
         }
 
-        // Now answer each source whose state has changed, or that is owed an answer.
         var exceedsRateLimit = allowance - output.Spent < -ToleratedDebtBytes && machine.Level >= FormatLevel.TargetThrottle;
         Awaited = null;
         StagesForOtherNodes = false;
         foreach (var (id, source) in _sources.ToArray())
         {
-            var (state, attempt, chunks) = StateOf(id, machine.Ownership);
-            if (state == TargetState.Accepted && !MayReport(source, machine.LastApplied))
-            {
-                source.NeedsAnswer = true;
-                continue;
-            }
-
-            var isThrottled = source.IsOnOtherNode && state == TargetState.Staging;
-            StagesForOtherNodes |= isThrottled;
-            source.NeedsAnswer |= source.IsPaused != (isThrottled && exceedsRateLimit);
-            source.IsPaused = isThrottled && exceedsRateLimit;
-            if (state != source.Reported.State || attempt != source.Reported.Attempt || chunks != source.Reported.Chunks
-                || source.NeedsAnswer)
-            {
-                state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
-                source.Reported = (state, attempt, chunks);
-                source.NeedsAnswer = false;
-                source.Refusal = null;
-
-                // Before the first chunk, the answer has a checksum of each staged slot, so that the source can skip what has arrived
-                // earlier.
-                IReadOnlyList<UInt128>? digests = chunks == 0
-                    && machine.Ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided
-                    ? [.. move.Digests]
-                    : null;
-                var answer = new MoveMessage.Answer(id, shard, state, attempt, chunks, digests) { RequestsPause = source.IsPaused };
-                output.Messages.Add((source.Shard, id.Source, answer with { Clock = digests is null ? null : Clock }));
-            }
-
-            if (state is TargetState.Over or TargetState.NotDesired or TargetState.Busy
-                || (state == TargetState.Unknown && source.Proposed is null))
-            {
-                _sources.Remove(id);
-            }
+            Report(id, source, machine, exceedsRateLimit, output);
         }
     }
 
-    // The source purges its copies once it knows of the Accept. So all members that must hold a write must hold these
-    // records first. The index of the Accept is not stored. It is not above the applied index when this leader first
-    // finds it, and members that hold an entry hold all earlier ones.
-    private bool MayReport(MoveSource source, LogIndex applied)
+    private void Handle(MoveMessage message, StateMachine machine, Instant now, MoveOutput output)
     {
-        source.AcceptedBy ??= applied;
-        if (HeldByAll is null || HeldByAll >= source.AcceptedBy)
+        if (ResetsLargeSlot(message, machine))
+        {
+            message = new MoveMessage.GiveUp(message.Id, message.From);
+        }
+
+        if (!_sources.TryGetValue(message.Id, out var source))
+        {
+            source = new MoveSource();
+            _sources.Add(message.Id, source);
+        }
+
+        source.Shard = message.From;
+
+        // A message that leads to a log entry is answered when that entry changes the state. Any other is answered in this step.
+        var awaitsEntry = TryProposeFor(message, source, machine.Ownership, now, output);
+        source.NeedsAnswer |= !awaitsEntry;
+    }
+
+    // Answers a source if the state of its move has changed, or if it is owed an answer. Forgets the source if nothing more can happen.
+    private void Report(MoveId id, MoveSource source, StateMachine machine, bool exceedsRateLimit, MoveOutput output)
+    {
+        var (state, attempt, chunks) = StateOf(id, machine.Ownership);
+        if (state == TargetState.Accepted && !MayReportAccept(source, machine.LastApplied))
+        {
+            source.NeedsAnswer = true;
+            return;
+        }
+
+        var isRateLimited = source.IsOnOtherNode && state == TargetState.Staging;
+        StagesForOtherNodes |= isRateLimited;
+        var mustPause = isRateLimited && exceedsRateLimit;
+        source.NeedsAnswer |= source.IsPaused != mustPause;
+        source.IsPaused = mustPause;
+
+        var hasChanged = (state, attempt, chunks) != source.Reported;
+        if (hasChanged || source.NeedsAnswer)
+        {
+            if (state == TargetState.Unknown && source.Refusal is { } refusal)
+            {
+                state = refusal;
+            }
+
+            source.Reported = (state, attempt, chunks);
+            source.NeedsAnswer = false;
+            source.Refusal = null;
+
+            // Before the first chunk, the answer has a checksum of each staged slot, so that the source can skip what has arrived earlier.
+            var digests = chunks == 0 ? StagedDigestsOf(id, machine.Ownership) : null;
+            var answer = new MoveMessage.Answer(id, shard, state, attempt, chunks, digests) { RequestsPause = source.IsPaused };
+            output.Messages.Add((source.Shard, id.Source, answer with { Clock = digests is null ? null : Clock }));
+        }
+
+        var isOverOrRefused = state is TargetState.Over or TargetState.NotDesired or TargetState.Busy;
+        var hasNeverBegun = state == TargetState.Unknown && source.Proposed is null;
+        if (isOverOrRefused || hasNeverBegun)
+        {
+            _sources.Remove(id);
+        }
+    }
+
+    private static IReadOnlyList<UInt128>? StagedDigestsOf(MoveId id, Ownership ownership) =>
+        ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided ? [.. move.Digests] : null;
+
+    // The source deletes its copies once it knows of the Accept, so all in-sync members must hold the Accept first. The log index of the
+    // Accept is not stored. Instead this waits for the index that was applied when this leader first saw the Accept, which is not lower.
+    private bool MayReportAccept(MoveSource source, LogIndex applied)
+    {
+        source.AppliedAtAccept ??= applied;
+        if (HeldByAll is null || HeldByAll >= source.AppliedAtAccept)
         {
             return true;
         }
 
-        Awaited = Awaited is { } least ? LogIndex.Min(least, source.AcceptedBy.Value) : source.AcceptedBy;
+        Awaited = Awaited is { } lowest ? LogIndex.Min(lowest, source.AppliedAtAccept.Value) : source.AppliedAtAccept;
         return false;
     }
 
@@ -127,8 +150,8 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     private static ShardLogEntry.Accept AcceptOf(MoveMessage.Decide m) =>
         new(m.Id, m.Attempt, m.Chunks, m.Digest, m.LogTimeMs) { Renewal = m.Renewal, ReachedWallMs = m.ReachedWallMs };
 
-    // False if the message leads to no entry, and is therefore answered at once.
-    private bool LeadsToEntry(MoveMessage message, MoveSource source, Ownership ownership, Instant now, MoveOutput output)
+    // Proposes the log entry that a message asks for. True if that entry is now under way; false if the message calls for no entry.
+    private bool TryProposeFor(MoveMessage message, MoveSource source, Ownership ownership, Instant now, MoveOutput output)
     {
         ownership.IncomingById.TryGetValue(message.Id, out var move);
 
@@ -137,33 +160,60 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         switch (message)
         {
             case MoveMessage.Offer m when move is null && mayBeOpen:
-                Postponed = ownership.ToPurge.Overlaps(m.Slots.Slots) ? m.Slots.Slots : Postponed;
-                source.Refusal = m.Slots.Slots.IsSubsetOf(DesiredSlots)
-                    ? HasMemory && MayReceive(m, ownership) ? null : TargetState.Busy
-                    : TargetState.NotDesired;
-                return source.Refusal is null
-                    && Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
+                if (ownership.ToPurge.Overlaps(m.Slots.Slots))
+                {
+                    Postponed = m.Slots.Slots;
+                }
+
+                source.Refusal = RefusalOf(m, ownership);
+                if (source.Refusal is not null)
+                {
+                    return false;
+                }
+
+                Propose(ReceiveOf(m), (StepKind.Receive, m.Attempt), source, now, output);
+                return true;
             case MoveMessage.Offer m when move is { IsUndecided: true } && m.Attempt > move.Attempt:
-                return Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
+                Propose(ReceiveOf(m), (StepKind.Receive, m.Attempt), source, now, output);
+                return true;
             case MoveMessage.Data or MoveMessage.Ready when !HasMemory && move is { Phase: IncomingPhase.Staging }:
                 return false; // The source retries, and cancels the move if that takes too long, since nothing is frozen yet.
             case MoveMessage.Data m when move is { IsUndecided: true } && m.Attempt == move.Attempt && m.Number >= move.Chunks:
-                return Stage(m, move, source, now, output);
+                Stage(m, move, source, now, output);
+                return true;
             case MoveMessage.Ready m
                 when move is { Phase: IncomingPhase.Staging } && m.Attempt == move.Attempt
                     && ownership.State is ShardState.Joining or ShardState.Active:
-                return Propose(new ShardLogEntry.Prepare(m.Id, m.Attempt), (1, m.Attempt), source, now, output);
+                Propose(new ShardLogEntry.Prepare(m.Id, m.Attempt), (StepKind.Prepare, m.Attempt), source, now, output);
+                return true;
             case MoveMessage.Decide m
-                when move is { Phase: IncomingPhase.Prepared } && m.Attempt == move.Attempt
-                    && (m.Chunks == move.Chunks || (m.Attempt == source.StagedOf && m.Chunks == source.NextChunk)):
-                return Propose(AcceptOf(m), (2, m.Attempt), source, now, output);
+                when move is { Phase: IncomingPhase.Prepared } && m.Attempt == move.Attempt && HasAllChunks(m, move, source):
+                Propose(AcceptOf(m), (StepKind.Accept, m.Attempt), source, now, output);
+                return true;
             case MoveMessage.GiveUp m when move is { IsUndecided: true } || (move is null && mayBeOpen):
-                return Propose(new ShardLogEntry.Abort(m.Id), (3, default), source, now, output);
+                Propose(new ShardLogEntry.Abort(m.Id), (StepKind.Abort, default), source, now, output);
+                return true;
             case MoveMessage.Over m when mayBeOpen:
-                return Propose(new ShardLogEntry.Settle(m.Id.Source, m.Floor), (4, default), source, now, output);
+                Propose(new ShardLogEntry.Settle(m.Id.Source, m.Floor), (StepKind.Settle, default), source, now, output);
+                return true;
             default:
                 return false;
         }
+    }
+
+    // Chunks that are only proposed count too, because the Accept follows them in the log.
+    private static bool HasAllChunks(MoveMessage.Decide decide, IncomingMove move, MoveSource source) =>
+        decide.Chunks == move.Chunks || (decide.Attempt == source.StagingAttempt && decide.Chunks == source.NextChunk);
+
+    // Why an offer is refused; null if it is not.
+    private TargetState? RefusalOf(MoveMessage.Offer offer, Ownership ownership)
+    {
+        if (!offer.Slots.Slots.IsSubsetOf(DesiredSlots))
+        {
+            return TargetState.NotDesired;
+        }
+
+        return HasMemory && MayReceive(offer, ownership) ? null : TargetState.Busy;
     }
 
     private static bool MayReceive(MoveMessage.Offer offer, Ownership ownership) =>
@@ -173,48 +223,53 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         && !ownership.Staged.Overlaps(offer.Slots.Slots)
         && !ownership.ToPurge.Overlaps(offer.Slots.Slots);
 
-    // Chunks go into the log in order, several at a time. The next one must be well-formed.
-    private bool Stage(MoveMessage.Data data, IncomingMove move, MoveSource source, Instant now, MoveOutput output)
+    // Proposes a chunk if it is the next one in order and is well-formed. It does not wait until the earlier chunks are applied.
+    private void Stage(MoveMessage.Data data, IncomingMove move, MoveSource source, Instant now, MoveOutput output)
     {
-        if (source.StagedOf != data.Attempt || source.NextChunk < move.Chunks || now.MsSince(source.StagedAt) >= options.RetryMs)
+        var proposalsMayBeLost = now.MsSince(source.LastChunkProposedAt) >= options.RetryMs;
+        if (source.StagingAttempt != data.Attempt || source.NextChunk < move.Chunks || proposalsMayBeLost)
         {
-            source.StagedOf = data.Attempt;
-            source.NextChunk = move.Chunks; // Chunks proposed before are applied, or count as lost after so long.
+            // Continue after the last chunk that is applied.
+            source.StagingAttempt = data.Attempt;
+            source.NextChunk = move.Chunks;
         }
 
         if (data.Number != source.NextChunk || TryRead(data.Items) is not { } items)
         {
-            return true; // The chunk is under way, or too early. The source sends it again.
+            return; // The source repeats each chunk until it is acknowledged.
         }
 
-        source.StagedAt = now;
+        source.LastChunkProposedAt = now;
         source.NextChunk++;
         source.IsOnOtherNode = data.IsFromOtherNode;
         output.Spent += data.IsFromOtherNode ? MoveContent.CostOf(items.Count, data.Items.Length) : 0;
         output.Steps.Add(new ShardLogEntry.Stage(data.Id, data.Attempt, data.Number, data.Items));
-        return true;
     }
 
-    // Proposes a step, unless the same one was proposed a moment ago. `what` identifies the step: its Kind is only a distinct number for
-    // each type of step. Always returns true, for LeadsToEntry.
-    private bool Propose(ShardLogEntry step, (int Kind, MoveAttempt Attempt) what, MoveSource source, Instant now, MoveOutput output)
+    // Proposes a step, unless a step of the same kind and attempt was proposed a moment ago.
+    private void Propose(ShardLogEntry step, (StepKind Kind, MoveAttempt Attempt) key, MoveSource source, Instant now, MoveOutput output)
     {
-        if (source.Proposed is not { } last || last.What != what || now.MsSince(last.At) >= options.RetryMs)
+        if (source.Proposed is not { } last || last.Key != key || now.MsSince(last.At) >= options.RetryMs)
         {
-            source.Proposed = (what, now);
+            source.Proposed = (key, now);
             output.Steps.Add(step);
         }
-
-        return true;
     }
 
     // A Reset deletes all staged records of a slot in one entry, which would hold up this shard's clients. So the move is aborted instead.
     // Purge then deletes them in steps, and the source begins a new move. Resets are the first items of their chunks.
-    private bool ResetsLargeSlot(MoveMessage message, StateMachine machine) =>
-        message is MoveMessage.Data { Items.Span: [(byte)ChunkItemKind.Reset, ..] } data
-        && machine.Ownership.IncomingById.TryGetValue(data.Id, out var move) && data.Attempt == move.Attempt && data.Number >= move.Chunks
-        && TryRead(data.Items) is { } items
-        && items.Exists(item => item.Kind == ChunkItemKind.Reset && options.IsLarge(item.Slot, machine.Store));
+    private bool ResetsLargeSlot(MoveMessage message, StateMachine machine)
+    {
+        if (message is not MoveMessage.Data { Items.Span: [(byte)ChunkItemKind.Reset, ..] } data)
+        {
+            return false;
+        }
+
+        var isNewChunk = machine.Ownership.IncomingById.TryGetValue(data.Id, out var move)
+            && data.Attempt == move.Attempt && data.Number >= move.Chunks;
+        return isNewChunk && TryRead(data.Items) is { } items
+            && items.Exists(item => item.Kind == ChunkItemKind.Reset && options.IsLarge(item.Slot, machine.Store));
+    }
 
     private static List<ChunkItem>? TryRead(ReadOnlyMemory<byte> items)
     {
@@ -245,6 +300,15 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         return (state, move.Attempt, move.Chunks);
     }
 
+    private enum StepKind
+    {
+        Receive,
+        Prepare,
+        Accept,
+        Abort,
+        Settle,
+    }
+
     // The source of a move, the last report sent to it, and the step that was proposed but is not applied yet.
     private sealed class MoveSource
     {
@@ -257,19 +321,21 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         /// <summary>The last answer has asked the source for a pause.</summary>
         public bool IsPaused { get; set; }
 
+        /// <summary>Why the last offer was refused, until an answer has said so.</summary>
         public TargetState? Refusal { get; set; }
 
         public (TargetState State, MoveAttempt Attempt, uint Chunks) Reported { get; set; }
 
-        public ((int Kind, MoveAttempt Attempt) What, Instant At)? Proposed { get; set; }
+        public ((StepKind Kind, MoveAttempt Attempt) Key, Instant At)? Proposed { get; set; }
 
         /// <summary>The applied index when the Accept was first found here.</summary>
-        public LogIndex? AcceptedBy { get; set; }
+        public LogIndex? AppliedAtAccept { get; set; }
 
-        public MoveAttempt StagedOf { get; set; }
+        public MoveAttempt StagingAttempt { get; set; }
 
+        /// <summary>The number of the next chunk of <see cref="StagingAttempt"/> to propose.</summary>
         public uint NextChunk { get; set; }
 
-        public Instant StagedAt { get; set; }
+        public Instant LastChunkProposedAt { get; set; }
     }
 }

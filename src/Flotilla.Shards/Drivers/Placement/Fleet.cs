@@ -62,10 +62,8 @@ public sealed record ShardMembership(
     public bool NeedsForWrites(NodeId voter)
     {
         var writable = Voters.Except(Silent).Except(Full).ToList();
-        return Full.Count > 0
-            && writable.Contains(voter)
-            && writable.Count >= Majority.Of(Voters.Count)
-            && writable.Count - 1 < Majority.Of(Voters.Count - 1);
+        var takesWritesNow = writable.Count >= Majority.Of(Voters.Count);
+        return Full.Count > 0 && writable.Contains(voter) && takesWritesNow && writable.Count - 1 < Majority.Of(Voters.Count - 1);
     }
 
     /// <summary>The shard as it would be if the copy under way were given up.</summary>
@@ -173,11 +171,13 @@ public sealed class Fleet
     {
         ArgumentNullException.ThrowIfNull(shard);
         var zones = shard.Working.Select(voter => Find(voter)?.Zone).ToList();
-        var mostInOne = zones.OfType<string>().CountBy(static zone => zone).Select(static zone => zone.Value).DefaultIfEmpty().Max();
-        return mostInOne + zones.Count(static zone => zone is null) <= shard.SpareVotes;
+        var votersPerZone = zones.OfType<string>().CountBy(static zone => zone).Select(static count => count.Value);
+        var mostInOneZone = votersPerZone.DefaultIfEmpty().Max();
+        var withoutZone = zones.Count(static zone => zone is null);
+        return mostInOneZone + withoutZone <= shard.SpareVotes;
     }
 
-    /// <summary>An operator wants a node empty: it is being removed from a shard, or was removed from one and is in none.</summary>
+    /// <summary>An operator wants a node empty: it is being removed from a shard, or was removed and has no replicas left.</summary>
     public bool IsDrained(NodeId node) => _drained.Contains(node);
 
     // Groups equally good nodes. Stable nodes come first, then those whose disks are not crowded, then those with fewer replicas.

@@ -18,31 +18,31 @@ public static class LeadershipPlan
     {
         ArgumentNullException.ThrowIfNull(shards);
         var plan = new SortedDictionary<ShardId, NodeId>();
-        var leads = new SortedDictionary<NodeId, int>();
-        var others = new List<(ShardId Shard, IReadOnlyList<NodeId> Voters)>();
+        var shardsLed = new SortedDictionary<NodeId, int>();
+        var remaining = new List<(ShardId Shard, IReadOnlyList<NodeId> Voters)>();
         foreach (var (shard, first, voters) in shards.OrderBy(static s => s.Shard))
         {
             if (voters.Contains(first))
             {
-                Give(shard, first);
+                Assign(shard, first);
             }
             else
             {
-                others.Add((shard, voters));
+                remaining.Add((shard, voters));
             }
         }
 
-        foreach (var (shard, voters) in others)
+        foreach (var (shard, voters) in remaining)
         {
-            Give(shard, voters.OrderBy(voter => leads.GetValueOrDefault(voter)).ThenBy(static voter => voter).First());
+            Assign(shard, voters.OrderBy(voter => shardsLed.GetValueOrDefault(voter)).ThenBy(static voter => voter).First());
         }
 
         return plan;
 
-        void Give(ShardId shard, NodeId leader)
+        void Assign(ShardId shard, NodeId leader)
         {
             plan[shard] = leader;
-            leads[leader] = leads.GetValueOrDefault(leader) + 1;
+            shardsLed[leader] = shardsLed.GetValueOrDefault(leader) + 1;
         }
     }
 }

@@ -39,7 +39,8 @@ public sealed record PlacementStep(ShardId Shard, PlacementReason Reason, NodeId
 /// Decides where a shard's replicas belong (docs/internals/placement.md). A pure function, which each leader applies to its own shards.
 /// </summary>
 /// <remarks>
-/// Each <see cref="PlacementReason"/> says which swaps it allows. Of those with the most urgent reason, the rule takes the best one.
+/// A <em>swap</em> replaces one voter by a new node. Each <see cref="PlacementReason"/> allows certain swaps. The rule takes the best swap
+/// among those with the most urgent reason.
 /// <list type="number">
 /// <item>No step lowers the number of voters, or of those that work: each adds a node that works, and replaces at most one.</item>
 /// <item>The steps converge. Steps for failed or full nodes move replicas only away from nodes that get none, zone steps lower the voters
@@ -60,9 +61,11 @@ public static class PlacementRule
 
         // First, add a member if the shard has too few. A learner that is gone does not count, if it may be replaced automatically.
         var lostLearners = shard.Learners.Count(learner => shard.Gone.Contains(learner) && fleet.Find(learner)?.Zone is not null);
-        if (shard.Voters.Count + shard.Learners.Count - (fleet.AutoBalances ? lostLearners : 0) < fleet.Replicas)
+        var members = shard.Voters.Count + shard.Learners.Count - (fleet.AutoBalances ? lostLearners : 0);
+        if (members < fleet.Replicas)
         {
-            return BestAddition(shard, fleet) is { IsNone: false } added ? new(shard.Shard, PlacementReason.Missing, default, added) : null;
+            var added = BestAddition(shard, fleet);
+            return added.IsNone ? null : new PlacementStep(shard.Shard, PlacementReason.Missing, From: default, added);
         }
 
         if (shard.IsCopying)
@@ -81,7 +84,7 @@ public static class PlacementRule
             let reason = ReasonFor(shard, swap, fleet)
             where reason is not null
             orderby reason, to.IsUnstable, spreadsOverZones ? swap.Excess : 0, swap.Crowding, swap.Imbalance, swap.Pairs,
-                Shuffle(shard.Shard, to.Id), Shuffle(shard.Shard, old)
+                TieBreaker(shard.Shard, to.Id), TieBreaker(shard.Shard, old)
             select new PlacementStep(shard.Shard, reason.Value, old, to.Id);
         return steps.FirstOrDefault();
     }
@@ -94,28 +97,28 @@ public static class PlacementRule
         var spreadsOverZones = !fleet.Zones.HasUndersized;
         var ranked =
             from node in Candidates(shard, fleet)
-            let neighbours = InZone(shard, node.Zone, fleet)
+            let neighbours = MembersInZone(shard, node.Zone, fleet)
             orderby node.IsUnstable, spreadsOverZones ? neighbours : 0, node.IsCrowded, fleet.CountOf(node.Id), neighbours,
-                Shuffle(shard.Shard, node.Id)
+                TieBreaker(shard.Shard, node.Id)
             select node.Id;
         return ranked.FirstOrDefault();
     }
 
-    // The best node of each zone. A stable node with spare capacity also suits every other placement reason.
+    // The best node of each zone. Stable nodes with spare space are preferred, because voluntary moves accept no other target.
     private static IEnumerable<FleetNode> Candidates(ShardMembership shard, Fleet fleet) => fleet.Targets
-        .Select(zone => Best(zone, shard, needsSpare: true) ?? Best(zone, shard, needsSpare: false))
+        .Select(zone => BestInZone(zone, shard, needsStableAndSpare: true) ?? BestInZone(zone, shard, needsStableAndSpare: false))
         .OfType<FleetNode>();
 
-    private static FleetNode? Best(FleetNode[][] zone, ShardMembership shard, bool needsSpare)
+    private static FleetNode? BestInZone(FleetNode[][] ranks, ShardMembership shard, bool needsStableAndSpare)
     {
-        foreach (var rank in zone)
+        foreach (var rank in ranks)
         {
             // Each shard begins elsewhere among equal nodes, so that leaders do not all choose the same one.
             var first = (int)(StableHash.Mix((ulong)shard.Shard.Value) % (ulong)rank.Length);
             for (var i = 0; i < rank.Length; i++)
             {
                 var node = rank[(first + i) % rank.Length];
-                if (MayHost(shard, node) && (!needsSpare || (HasSpareSpace(shard, node) && !node.IsUnstable)))
+                if (MayHost(shard, node) && (!needsStableAndSpare || (HasSpareSpace(shard, node) && !node.IsUnstable)))
                 {
                     return node;
                 }
@@ -139,9 +142,11 @@ public static class PlacementRule
             return PlacementReason.Gone;
         }
 
-        // While a majority is full too, the shard takes no writes, so the full voter's copy is as good as any.
-        var mayChoose = mayMoveUnasked && HasSpareSpace(shard, swap.To) && !shard.Silent.Contains(swap.Old);
-        if (mayChoose && swap is { From: { IsFull: true, IsCrowded: true }, Crowding: < 0 } && shard.SpareVotes >= 0)
+        var mayMoveLiveVoter = mayMoveUnasked && HasSpareSpace(shard, swap.To) && !shard.Silent.Contains(swap.Old);
+        var leavesFullDisk = swap is { From: { IsFull: true, IsCrowded: true }, Crowding: < 0 };
+
+        // A full voter misses writes only if the shard takes writes without it. Otherwise its copy is up to date, and needs no repair.
+        if (mayMoveLiveVoter && leavesFullDisk && shard.SpareVotes >= 0)
         {
             return PlacementReason.Full;
         }
@@ -151,10 +156,10 @@ public static class PlacementRule
             return PlacementReason.Drained;
         }
 
-        return mayChoose ? VoluntaryReasonFor(shard, swap, fleet) : null;
+        return mayMoveLiveVoter ? VoluntaryReasonFor(shard, swap, fleet) : null;
     }
 
-    // A voter of which nothing is known yet may be in any zone.
+    // Whether the swap may happen without an operator's request. All voters must be known, since an unknown one may be in any zone.
     private static bool MayMoveUnasked(ShardMembership shard, Swap swap, Fleet fleet) =>
         fleet.AutoBalances
         && swap is { From.Zone: not null, To: { Zone: not null, IsUnstable: false } }
@@ -163,14 +168,20 @@ public static class PlacementRule
     private static bool MayReplaceGone(ShardMembership shard, Swap swap, Fleet fleet)
     {
         var zones = fleet.Zones;
-        if (swap.From?.Zone == swap.To.Zone || InZone(shard, swap.To.Zone, fleet) == 0)
+        if (swap.From?.Zone == swap.To.Zone || MembersInZone(shard, swap.To.Zone, fleet) == 0)
         {
             return true;
         }
 
-        // The outage of a zone must not fill the others, unless that lets the shard survive the loss of one more.
+        // From here on, the swap would put one more member into a zone that already has one.
+        if (!zones.CanSurviveZone)
+        {
+            return HasSpareSpace(shard, swap.To);
+        }
+
+        // If the voter's whole zone is down, wait for it to return, unless the copy lets the shard survive the loss of another zone.
         var waitsForZone = zones.IsDown(swap.From?.Zone) && !zones.CanSurviveAnotherZone;
-        return zones.CanSurviveZone ? swap.Excess <= 0 && !waitsForZone : HasSpareSpace(shard, swap.To);
+        return swap.Excess <= 0 && !waitsForZone;
     }
 
     private static PlacementReason? VoluntaryReasonFor(ShardMembership shard, Swap swap, Fleet fleet)
@@ -200,22 +211,23 @@ public static class PlacementRule
         var from = fleet.Find(old);
 
         // Neighbours are the other members in the same zone: of the old voter before the swap, and of the new one after it.
-        var neighboursBefore = Math.Max(0, InZone(shard, from?.Zone, fleet) - 1);
-        var neighboursAfter = InZone(shard, to.Zone, fleet) - (to.Zone is not null && to.Zone == from?.Zone ? 1 : 0);
-        var allowed = Math.Max(1, ZoneLayout.ToleratedLoss(shard.Voters.Count));
+        var neighboursBefore = Math.Max(0, MembersInZone(shard, from?.Zone, fleet) - 1);
+        var staysInZone = to.Zone is not null && to.Zone == from?.Zone;
+        var neighboursAfter = MembersInZone(shard, to.Zone, fleet) - (staysInZone ? 1 : 0);
+        var maxPerZone = Math.Max(1, ZoneLayout.ToleratedLoss(shard.Voters.Count));
         return new Swap(old, from, to)
         {
-            Excess = (neighboursAfter >= allowed ? 1 : 0) - (neighboursBefore >= allowed ? 1 : 0),
+            Excess = (neighboursAfter >= maxPerZone ? 1 : 0) - (neighboursBefore >= maxPerZone ? 1 : 0),
             Pairs = neighboursAfter - neighboursBefore,
             Crowding = (to.IsCrowded ? 1 : 0) - (from is { IsCrowded: true } ? 1 : 0),
             Imbalance = fleet.CountOf(to.Id) - (fleet.CountOf(old) - 1),
         };
     }
 
-    private static int InZone(ShardMembership shard, string? zone, Fleet fleet) =>
+    private static int MembersInZone(ShardMembership shard, string? zone, Fleet fleet) =>
         zone is null ? 0 : shard.Voters.Concat(shard.Learners).Count(member => fleet.Find(member)?.Zone == zone);
 
-    private static ulong Shuffle(ShardId shard, NodeId node)
+    private static ulong TieBreaker(ShardId shard, NodeId node)
     {
         var hash = new StableHash((ulong)shard.Value);
         hash.Add(System.Text.Encoding.UTF8.GetBytes(node.Value));
@@ -237,7 +249,7 @@ public static class PlacementRule
         /// <summary>The change of the voters on crowded disks.</summary>
         public int Crowding { get; init; }
 
-        /// <summary>Half of the change of the sum of the squares of the nodes' replica counts.</summary>
+        /// <summary>The replicas of the new node minus those that the old node keeps. If negative, the counts get more even.</summary>
         public int Imbalance { get; init; }
     }
 }

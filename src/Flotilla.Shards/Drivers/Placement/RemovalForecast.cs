@@ -44,7 +44,8 @@ public sealed record RemovalForecast(ShardId Shard, RemovalEffect Effect, int Co
         {
             var settled = AfterCopies(shard, node);
             var remaining = settled with { Voters = [.. settled.Voters.Except(shard.Drained).Where(voter => voter != node)] };
-            var after = WithSuccessors(remaining, [node, .. shard.Drained], Math.Max(fleet.Replicas, settled.Voters.Count));
+            var maxVoters = Math.Max(fleet.Replicas, settled.Voters.Count);
+            var after = WithSuccessors(remaining, leaving: [node, .. shard.Drained], maxVoters);
             var hasSuccessor = after.Voters.Except(shard.Voters).Any();
             var stopsWrites = !isForced && after.Voters.Count < shard.Voters.Count && shard.NeedsForWrites(node);
             var effect = stopsWrites ? RemovalEffect.Refused : EffectOf(shard, after, hasSuccessor, fleet);
@@ -54,11 +55,17 @@ public sealed record RemovalForecast(ShardId Shard, RemovalEffect Effect, int Co
 
         return forecasts;
 
+        // Adds voters until the shard has enough working ones, or no node can take a copy.
         ShardMembership WithSuccessors(ShardMembership shard, NodeId[] leaving, int maxVoters)
         {
-            while (shard.Working.Count() < fleet.Replicas && shard.Voters.Count < maxVoters
-                && SuccessorFor(shard, leaving) is { IsNone: false } successor)
+            while (shard.Working.Count() < fleet.Replicas && shard.Voters.Count < maxVoters)
             {
+                var successor = SuccessorFor(shard, leaving);
+                if (successor.IsNone)
+                {
+                    break;
+                }
+
                 plannedBytes[successor] = plannedBytes.GetValueOrDefault(successor) + shard.Bytes;
                 shard = shard with { Voters = [.. shard.Voters, successor] };
             }
@@ -70,11 +77,12 @@ public sealed record RemovalForecast(ShardId Shard, RemovalEffect Effect, int Co
         {
             // A node's usable space is half of its free space, so each planned byte takes half a byte of it.
             var filled = plannedBytes.Where(planned => fleet.Find(planned.Key)!.UsableSpace - (planned.Value / 2) < shard.Bytes);
-            return PlacementRule.BestAddition(shard with { Refusing = [.. leaving, .. filled.Select(static one => one.Key)] }, fleet);
+            NodeId[] excluded = [.. leaving, .. filled.Select(static planned => planned.Key)];
+            return PlacementRule.BestAddition(shard with { Refusing = excluded }, fleet);
         }
     }
 
-    // Each learner that answers becomes a voter, and the voter that it replaces leaves.
+    // The shard after its copies under way: each learner that answers is a voter, and the voter that it replaces has left.
     private static ShardMembership AfterCopies(ShardMembership shard, NodeId leaving)
     {
         var promoted = shard.Learners.Except(shard.Silent).Where(learner => learner != leaving).ToList();

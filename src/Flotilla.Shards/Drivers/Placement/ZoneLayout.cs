@@ -5,7 +5,7 @@ public sealed class ZoneLayout
 {
     private readonly Dictionary<string, (int Nodes, bool IsUp)> _zones;
     private readonly int _replicas;
-    private readonly int _nodes;
+    private readonly int _nodeCount;
 
     /// <summary>Counts the nodes that have a zone.</summary>
     /// <param name="nodes">The nodes that have replicas or may get some.</param>
@@ -17,7 +17,7 @@ public sealed class ZoneLayout
             .ToDictionary(
                 static zone => zone.Key, static zone => (zone.Count(), zone.Any(static node => node.Answers)), StringComparer.Ordinal);
         _replicas = replicas;
-        _nodes = _zones.Values.Sum(static zone => zone.Nodes);
+        _nodeCount = _zones.Values.Sum(static zone => zone.Nodes);
         CanSurviveZone = SufficeForZoneLoss(_zones.Values);
         CanSurviveAnotherZone = SufficeForZoneLoss(_zones.Values.Where(static zone => zone.IsUp));
         HasUndersized = _zones.Keys.Any(IsUndersized);
@@ -45,18 +45,22 @@ public sealed class ZoneLayout
     /// Whether a zone is too small for a replica of every shard: its nodes would have more replicas than the others, and still no shard
     /// would survive the loss of a zone. A mistyped name usually makes such a zone.
     /// </summary>
-    public bool IsUndersized(string? zone) => !CanSurviveZone && IsWantedByAllAndBelow(zone, parts: Math.Max(3, _replicas));
+    public bool IsUndersized(string? zone) => !CanSurviveZone && IsNeededAndSmall(zone, divisor: Math.Max(3, _replicas));
 
     /// <summary>
     /// Whether shards use a zone to survive the loss of another, although it has less than half of the nodes of an average zone. A
     /// mistyped name beside two real zones makes such a zone, but so does a real third site that is small.
     /// </summary>
-    public bool IsOverloaded(string? zone) => CanSurviveZone && IsWantedByAllAndBelow(zone, parts: 2 * _zones.Count);
+    public bool IsOverloaded(string? zone) => CanSurviveZone && IsNeededAndSmall(zone, divisor: 2 * _zones.Count);
 
-    // True if the zone has less than 1/parts of all nodes. With more zones than replicas, a shard can spread without the small zone.
-    private bool IsWantedByAllAndBelow(string? zone, int parts) =>
-        _zones.Count <= _replicas && zone is not null && _zones.TryGetValue(zone, out var found) && found.Nodes * parts < _nodes;
+    // Whether every shard wants a replica in the zone, although the zone has less than 1/divisor of all nodes.
+    private bool IsNeededAndSmall(string? zone, int divisor)
+    {
+        var shardsUseEveryZone = _zones.Count <= _replicas;
+        return shardsUseEveryZone && zone is not null && _zones.TryGetValue(zone, out var found) && found.Nodes * divisor < _nodeCount;
+    }
 
+    // Whether all replicas of a shard fit into these zones, if no zone gets more of them than the shard can afford to lose.
     private bool SufficeForZoneLoss(IEnumerable<(int Nodes, bool IsUp)> zones) =>
         zones.Sum(zone => Math.Min(zone.Nodes, ToleratedLoss(_replicas))) >= _replicas;
 }

@@ -1,8 +1,8 @@
 namespace Flotilla.Shards.Drivers.Quotas;
 
 /// <summary>
-/// The marker records with which the .NET caches invalidate other records. Without them an invalid entry would be served again, so a
-/// leader does not evict them like other records, whichever prefix a quota has.
+/// Recognizes the keys of the marker records that the .NET cache libraries store to invalidate cached entries by tag. If a marker were
+/// evicted too early, an invalidated entry would be served again. So eviction treats markers specially, under any quota.
 /// </summary>
 internal static class CacheMarks
 {

@@ -36,11 +36,11 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     /// <summary>After this many consecutive pauses of eviction, a full cache refuses writes.</summary>
     private const int PausesUntilRefusals = 10;
 
-    private readonly Dictionary<int, Cache> _caches = [];
-    private readonly List<Victim> _chosen = [];
-    private List<Victim> _proposed = [];
+    private readonly Dictionary<int, Cache> _caches = []; // By the index of the quota in the table.
+    private readonly List<Victim> _chosen = []; // The victims that are not proposed yet.
+    private List<Victim> _proposed = []; // The victims of the entry at _proposedAt, until it is applied.
     private LogIndex _proposedAt;
-    private int _firstQuota; // The cache that is asked first.
+    private int _firstQuota; // The quota whose victims are chosen first. It rotates, so that no cache is starved.
 
     /// <summary>When <see cref="Drive"/> has work, if nothing is applied or fetched before.</summary>
     public Instant NextDeadline { get; private set; } = Instant.Never;
@@ -58,9 +58,10 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         var count = rules.Table.All.Count;
         for (var i = 0; i < count; i++)
         {
-            if (rules.Table.All[(_firstQuota + i) % count].Evicts)
+            var quota = (_firstQuota + i) % count;
+            if (rules.Table.All[quota].Evicts)
             {
-                Choose((_firstQuota + i) % count);
+                ChooseVictims(quota);
             }
         }
 
@@ -68,27 +69,38 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         return _chosen.Count > 0 && _proposed.Count == 0 && Propose(clock);
     }
 
-    private void Choose(int quota)
+    private void ChooseVictims(int quota)
     {
-        var limit = rules.LimitOf(quota);
-        if (rules.Counts.UseOf(quota) is not { Bytes: var use } || use * 100 <= limit * EndPercent)
+        var limitBytes = rules.LimitOf(quota);
+        if (rules.Counts.UseOf(quota) is not { Bytes: var usedBytes } || usedBytes * 100 <= limitBytes * EndPercent)
         {
-            _caches.GetValueOrDefault(quota)?.Evicts = false;
+            _caches.GetValueOrDefault(quota)?.IsEvicting = false;
             SetIdlePauses(quota, 0);
             return;
         }
 
-        var cache = _caches.GetValueOrDefault(quota) ?? (_caches[quota] = new Cache(new VictimWalk(Machine, reads, quota)));
-        cache.Evicts |= use * 100 > limit * BeginPercent;
-        for (var picks = 0; cache.Evicts && _chosen.Count < MaxVictims && Excess() > 0; picks++)
+        if (!_caches.TryGetValue(quota, out var cache))
         {
-            if (Now < cache.PausedUntil || picks == PicksPerFlush)
+            cache = new Cache(new VictimWalk(Machine, reads, quota));
+            _caches[quota] = cache;
+        }
+
+        cache.IsEvicting |= usedBytes * 100 > limitBytes * BeginPercent;
+        for (var picks = 0; cache.IsEvicting && _chosen.Count < MaxVictims && ExcessBytes() > 0; picks++)
+        {
+            if (picks == PicksPerFlush)
             {
-                NextDeadline = Instant.Min(NextDeadline, picks == PicksPerFlush ? Now : cache.PausedUntil);
+                NextDeadline = Instant.Min(NextDeadline, Now); // Other work gets a turn, and then this continues at once.
                 return;
             }
 
-            foreach (var record in cache.Walk.Pick(Excess(), isUrgent: path.Quotas.HasWaiting || use >= limit))
+            if (Now < cache.PausedUntil)
+            {
+                NextDeadline = Instant.Min(NextDeadline, cache.PausedUntil);
+                return;
+            }
+
+            foreach (var record in cache.Walk.Pick(ExcessBytes(), isUrgent: path.Quotas.HasWaiting || usedBytes >= limitBytes))
             {
                 var victim = new Victim(cache, record) { UncheckedWebPage = CacheMarks.PageOf(record.Key) };
                 _chosen.Add(victim);
@@ -112,9 +124,10 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         }
 
         // The bytes for which victims must still be chosen.
-        long Excess() => use - cache.ChosenBytes - (limit * EndPercent / 100);
+        long ExcessBytes() => usedBytes - cache.ChosenBytes - (limitBytes * EndPercent / 100);
     }
 
+    // Records how often eviction has paused without finding a victim, and from that whether the full cache refuses writes.
     private void SetIdlePauses(int quota, int pauses)
     {
         if (!_caches.TryGetValue(quota, out var cache) || cache.IdlePauses == pauses)
@@ -136,29 +149,57 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     // eviction is applied, its marker gets a new version too, and is then not evicted.
     private void CheckWebPagesOfMarkers() => _chosen.RemoveAll(victim =>
     {
-        if (victim.UncheckedWebPage is not { } webPageKey || !Machine.Store.Fetch(webPageKey))
+        if (victim.UncheckedWebPage is not { } webPageKey)
         {
             return false;
         }
 
-        if (Machine.Store.TryGet(webPageKey, out _))
+        var isInMemory = Machine.Store.Fetch(webPageKey);
+        if (!isInMemory)
         {
-            return true;
+            return false; // Fetch has requested the page from the disk, and a later call checks it.
         }
 
-        victim.UncheckedWebPage = null;
-        victim.Cache.ChosenBytes += victim.Record.Bytes;
-        victim.Cache.Walk.IdleRounds = 0;
-        return false;
+        var pageExists = Machine.Store.TryGet(webPageKey, out _);
+        if (!pageExists)
+        {
+            victim.UncheckedWebPage = null;
+            victim.Cache.ChosenBytes += victim.Record.Bytes;
+            victim.Cache.Walk.IdleRounds = 0;
+        }
+
+        return pageExists;
     });
+
+    // The chosen victims that can go into the next entry.
+    private List<Victim> VictimsToPropose()
+    {
+        var victims = new List<Victim>();
+        var keyBytes = 0;
+        foreach (var victim in _chosen)
+        {
+            // An eviction is a write, so it would invalidate a Lua script that is running in the victim's slot. Demand returns whether the
+            // slot is free, and otherwise holds back the slot's next scripts.
+            if (!victim.IsReady || !path.Scripts.Demand(victim.Slot))
+            {
+                continue;
+            }
+
+            keyBytes += victim.Record.Key.Length;
+            if (keyBytes > MaxKeyBytes)
+            {
+                break;
+            }
+
+            victims.Add(victim);
+        }
+
+        return victims;
+    }
 
     private bool Propose(ClockReading clock)
     {
-        // An eviction is a write, so it would invalidate a Lua script that is running in the victim's slot. Demand returns whether the slot
-        // is free, and otherwise holds back its next scripts. AwaitAgain then makes them wait for this entry.
-        var keyBytes = 0;
-        var ready = _chosen.Where(victim => victim.IsReady && path.Scripts.Demand(victim.Slot))
-            .TakeWhile(victim => (keyBytes += victim.Record.Key.Length) <= MaxKeyBytes).ToList();
+        var ready = VictimsToPropose();
         var step = new ShardLogEntry.Evict(ready.ConvertAll(static one => ((ReadOnlyMemory<byte>)one.Record.Key, one.Record.Version)));
         var stampMs = Context.LogClock.Stamp(clock);
         if (ready.Count == 0 || Context.Propose(ShardLogCodec.Encode(stampMs, step), stampMs, Now) is not { } index)
@@ -166,7 +207,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
             return false;
         }
 
-        ready.ForEach(victim => path.Scripts.AwaitAgain(victim.Slot));
+        ready.ForEach(victim => path.Scripts.AwaitAgain(victim.Slot)); // The scripts of these slots now wait for this entry.
         _chosen.RemoveAll(ready.ToHashSet().Contains);
         _proposed = ready;
         _proposedAt = index;
@@ -180,8 +221,8 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     {
         public VictimWalk Walk => walk;
 
-        /// <summary>Whether the cache has exceeded the high watermark, and is not down to the low watermark yet.</summary>
-        public bool Evicts { get; set; }
+        /// <summary>Whether the cache has exceeded <c>BeginPercent</c> of its limit, and is not down to <c>EndPercent</c> yet.</summary>
+        public bool IsEvicting { get; set; }
 
         /// <summary>The bytes of its victims that are not applied yet.</summary>
         public long ChosenBytes { get; set; }

@@ -21,20 +21,21 @@ internal sealed class QuotaCounter(ReplicaContext context) : ReplicaPart(context
         HasMore = false;
 
         // Hand is the key at which the scan of a prefix continues. It is null once the prefix is counted.
-        if (Machine.Store.Quotas.All.FirstOrDefault(static count => count.Hand is not null) is not { } next)
+        if (Machine.Store.Quotas.All.FirstOrDefault(static count => count.Hand is not null) is not { } unfinished)
         {
             _counting = null;
             return false;
         }
 
-        if (_counting?.Count != next)
+        if (_counting?.Count != unfinished)
         {
-            _counting = (next, new PrefixCursor(Machine.Store, next.Prefix));
+            _counting = (unfinished, new PrefixCursor(Machine.Store, unfinished.Prefix));
         }
 
-        var hasNoKeysHere = next.PartIn(Machine.Store.Quotas.Slots) == 0;
-        var page = hasNoKeysHere ? new PrefixPage([], null, false) : _counting.Value.Cursor.Read(next.Hand!);
-        next.Advance(new RecordCount(page.Records.Count, 0, page.Records.Sum(static record => record.Bytes)), page.Next);
+        var hasNoKeysHere = unfinished.PartIn(Machine.Store.Quotas.Slots) == 0;
+        var page = hasNoKeysHere ? new PrefixPage([], Next: null, WaitsForDisk: false) : _counting.Value.Cursor.Read(unfinished.Hand!);
+        var pageBytes = page.Records.Sum(static record => record.Bytes);
+        unfinished.Advance(new RecordCount(page.Records.Count, 0, pageBytes), page.Next);
         HasMore = !page.WaitsForDisk;
         return page.Next is null;
     }

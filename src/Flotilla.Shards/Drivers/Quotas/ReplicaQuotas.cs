@@ -10,7 +10,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Drivers.Quotas;
 
-/// <summary>A time in which one replica leads, and its shard has the same slots.</summary>
+/// <summary>A period in which one replica leads without interruption, and the slots of its shard do not change.</summary>
 /// <param name="Term">The term.</param>
 /// <param name="Slots">The slots with their epochs.</param>
 public sealed record Tenure(Term Term, SlotEpochs Slots);
@@ -21,9 +21,9 @@ public sealed record Tenure(Term Term, SlotEpochs Slots);
 /// refusing writes.
 /// </summary>
 /// <remarks>
-/// A recovery can bring back an older table, and slots can come from a shard that has a newer one. The older table may call keys a cache
-/// that no longer are one. So a leader evicts only after the cluster's table was confirmed during its <see cref="Tenure"/>, and once its
-/// log has that version.
+/// The table in a shard's log may be outdated: a recovery can bring back an older one, and slots can come from a shard with a newer one.
+/// An outdated table may treat keys as a cache although they must now be kept. So a leader evicts only after the node has confirmed the
+/// cluster's newest table during the leader's <see cref="Tenure"/>, and once the log has that table.
 /// </remarks>
 public sealed class ReplicaQuotas : ReplicaPart
 {
@@ -57,7 +57,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         set => _rules.DiskLimit = value;
     }
 
-    /// <summary>The disk here is nearly low, so writes to caches wait. The node sets this.</summary>
+    /// <summary>The free space of this node's disk is close to its low limit, so writes to caches wait. The node sets this.</summary>
     public bool IsDiskShort
     {
         get => _rules.IsDiskShort;
@@ -110,17 +110,23 @@ public sealed class ReplicaQuotas : ReplicaPart
     public IReadOnlyList<QuotaUse> Report()
     {
         var counts = _rules.Counts;
-        return !counts.Any ? [] :
-        [
-            .. counts.Table.All.Select((quota, i) => new QuotaUse(quota, counts.UseOf(i), counts.ShareOf(i), _rules.LimitOf(i))
-            {
-                // A count is under way while it has a Hand, the key at which its scan continues. Quotas nested in this one count too.
-                IsCounting = counts.All.Any(other => other.Hand is not null && other.Prefix.AsSpan().StartsWith(counts.All[i].Prefix)),
-                HasNoVictims = _rules.WithoutVictims.Contains(quota),
-                Refused = counts.All[i].Refused,
-                Evicted = counts.All[i].Evicted,
-            }).Where(static use => use.ShareBytes > 0),
-        ];
+        if (!counts.Any)
+        {
+            return [];
+        }
+
+        return [.. counts.Table.All.Select(UseOf).Where(static use => use.ShareBytes > 0)];
+
+        QuotaUse UseOf(Quota quota, int index) => new(quota, counts.UseOf(index), counts.ShareOf(index), _rules.LimitOf(index))
+        {
+            IsCounting = IsCountingUnder(counts.All[index].Prefix),
+            HasNoVictims = _rules.WithoutVictims.Contains(quota),
+            Refused = counts.All[index].Refused,
+            Evicted = counts.All[index].Evicted,
+        };
+
+        // A count is under way while it has a Hand, the key at which its scan continues. Quotas nested under the prefix count too.
+        bool IsCountingUnder(byte[] prefix) => counts.All.Any(count => count.Hand is not null && count.Prefix.AsSpan().StartsWith(prefix));
     }
 
     /// <summary>Counts, and evicts. Runs after entries are applied. True if it has proposed an entry.</summary>
@@ -132,14 +138,23 @@ public sealed class ReplicaQuotas : ReplicaPart
             return false;
         }
 
-        if (_counter.Drive())
+        var hasFinishedCount = _counter.Drive();
+        if (hasFinishedCount)
         {
             _path.Quotas.Wake();
         }
 
-        _path.Scripts.EndDemands();
+        _path.Scripts.EndDemands(); // Releases the scripts that eviction has held back. The evictor repeats its demands below.
         var table = Ownership.Quotas;
-        store.Reads = table.HasCaches ? store.Reads ?? new RecentReads(store.Quotas) : null;
+        if (table.HasCaches)
+        {
+            store.Reads ??= new RecentReads(store.Quotas);
+        }
+        else
+        {
+            store.Reads = null;
+        }
+
         var leadsCaches = LeadsCaches;
         TrackReadTimes(leadsCaches);
 
@@ -164,7 +179,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         return _evicting.Value.Evictor.Drive(clock);
     }
 
-    // Only a leader that evicts needs to know when each record was last read. It sizes that table by the records of its caches.
+    // Only a leader that evicts needs to know when each record was last read. The memory for these times grows with the caches' records.
     private void TrackReadTimes(bool leadsCaches)
     {
         if (!leadsCaches)
@@ -174,6 +189,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         }
 
         var records = _rules.Counts.All.Where((_, quota) => _rules.Table.All[quota].Evicts).Sum(static count => count.Total?.Keys ?? 0);
-        Machine.Store.Reads!.Keep(LastApplied, records, (Machine.Store.Cache?.MaxBytes ?? long.MaxValue) / PartForReads);
+        var maxBytes = (Machine.Store.Cache?.MaxBytes ?? long.MaxValue) / PartForReads;
+        Machine.Store.Reads!.Keep(LastApplied, records, maxBytes);
     }
 }

@@ -15,7 +15,7 @@ namespace Flotilla.Shards.Drivers.Quotas;
 /// <list type="number">
 /// <item>The time of a record is the log index of its last write, or of its last read (<see cref="RecentReads"/>).</item>
 /// <item>Each round samples the times of the records that it spares. The next round picks those that are not newer than the oldest quarter
-/// of that sample. So it does not matter whether the keys in use lie together. The first round goes by its own sample so far.</item>
+/// of that sample. So the threshold holds for the whole cache, not for one page. The first round uses its own sample so far.</item>
 /// <item>If writers are waiting and many pages in a row have no old record, the walk picks the oldest quarter of each further page.</item>
 /// </list>
 /// </remarks>
@@ -32,7 +32,7 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
     private readonly List<ulong> _sample = [];
     private SplitMix64 _random = new(machine.LastApplied.Value);
     private byte[]? _nextKey; // The next key to visit; null between two rounds.
-    private long _spared; // in this round
+    private long _sparedInRound;
     private int _pagesWithoutOldRecord; // in a row
     private ulong? _oldUpTo; // The time up to which a record counts as old, by the last round's sample.
 
@@ -62,6 +62,7 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
         foreach (var (record, time) in records)
         {
             // A marker record of an output cache stays as long as the web page that it points to, so the marker's own age says nothing.
+            // A picked marker may therefore free no bytes, and a spared one stays out of the sample.
             var isMarker = CacheMarks.PageOf(record.Key) is not null;
             if (time <= oldUpTo && bytes > 0)
             {
@@ -82,12 +83,23 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
         return victims;
     }
 
-    private static ulong OldestQuartileOf(IEnumerable<ulong> times) =>
-        times.Order().ToList() is [_, ..] ordered ? ordered[ordered.Count / Quarters] : ulong.MaxValue;
+    private static ulong OldestQuartileOf(IEnumerable<ulong> times)
+    {
+        var ordered = times.Order().ToList();
+        return ordered.Count > 0 ? ordered[ordered.Count / Quarters] : ulong.MaxValue;
+    }
 
-    private bool MayEvict(SizedRecord record) =>
-        machine.Store.Quotas.Table.IndexOf(record.Key) == quota && !CacheMarks.IsRemovedTag(record.Key)
-        && machine.Transactions.HolderOf(record.Key) is null && !machine.Ownership.Frozen.Contains(Slot.Of(record.Key));
+    private bool MayEvict(SizedRecord record)
+    {
+        var isOfThisCache = machine.Store.Quotas.Table.IndexOf(record.Key) == quota;
+        if (!isOfThisCache || CacheMarks.IsRemovedTag(record.Key))
+        {
+            return false;
+        }
+
+        var isLocked = machine.Transactions.HolderOf(record.Key) is not null;
+        return !isLocked && !machine.Ownership.Frozen.Contains(Slot.Of(record.Key));
+    }
 
     // The log index of the record's last use. If the record has moved here with its slot, its version is an index of another shard's log,
     // and does not count.
@@ -101,14 +113,14 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
     // Reservoir sampling (Vitter, 1985).
     private void Sample(ulong time)
     {
-        _spared++;
+        _sparedInRound++;
         if (_sample.Count < SampleSize)
         {
             _sample.Add(time);
         }
         else
         {
-            var place = _random.Next() % (ulong)_spared;
+            var place = _random.Next() % (ulong)_sparedInRound;
             if (place < SampleSize)
             {
                 _sample[(int)place] = time;
@@ -123,9 +135,11 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
         WaitsForDisk = page.WaitsForDisk;
 
         // Skip a quota with a longer prefix inside this one. It may have many keys, and none of them belongs to this cache.
-        if (_nextKey is not null && table.IndexOf(_nextKey) is var inner && inner > quota)
+        // The table is sorted by prefix, so such a quota has a higher index.
+        var quotaOfNextKey = _nextKey is null ? quota : table.IndexOf(_nextKey);
+        if (quotaOfNextKey > quota)
         {
-            _nextKey = Prefixes.Behind(table.PrefixOf(inner));
+            _nextKey = Prefixes.Behind(table.PrefixOf(quotaOfNextKey));
             WaitsForDisk = false;
         }
 
@@ -134,7 +148,7 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
         {
             _oldUpTo = _sample.Count > 0 ? OldestQuartileOf(_sample) : null;
             _sample.Clear();
-            _spared = 0;
+            _sparedInRound = 0;
             _nextKey = null;
             IdleRounds++;
         }

@@ -16,9 +16,9 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
     private const double RetryMs = 500;
 
     /// <summary>A change below 1/n of the usual log between checkpoints is not worth a checkpoint. A restart replays it quickly.</summary>
-    private const int SmallPart = 128;
+    private const int SmallChangeDivisor = 128;
 
-    private long _logBytes;
+    private long _logBytesSinceCheckpoint;
     private long _recordBytesAtCheckpoint = recordBytes;
     private Instant _notBefore;
 
@@ -30,13 +30,14 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
     /// <summary>When the next checkpoint is due without further input.</summary>
     public Instant NextAt { get; private set; } = Instant.Never;
 
-    /// <summary>Whether the next checkpoint is due by time alone. Such a checkpoint can afford to keep the events for watchers.</summary>
+    /// <summary>Whether the next checkpoint is due by time alone. The load is then low, so it can save the watch events too.</summary>
     public bool IsUnhurried(Instant now) => now >= NextAt;
 
-    public void Applied(long cost) => _logBytes += cost;
+    public void Applied(long cost) => _logBytesSinceCheckpoint += cost;
 
+    /// <summary>Whether to begin a checkpoint now. It may also start the timer <see cref="NextAt"/>.</summary>
     /// <param name="recordBytes">The size of the records. The disk gets the space of deleted ones back only after a checkpoint.</param>
-    /// <param name="headBytes">What a checkpoint writes beside the changes.</param>
+    /// <param name="headBytes">The bytes that every checkpoint writes in addition to the changed records, such as sessions.</param>
     /// <param name="now">The time.</param>
     public bool IsDue(long recordBytes, long headBytes, Instant now)
     {
@@ -47,13 +48,13 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
 
         // Once the log or the deleted records are worth a checkpoint, a timer starts. Only much more log makes it due at once.
         var deletedBytes = _recordBytesAtCheckpoint - recordBytes;
-        var worthwhileBytes = (options.SnapshotLogBytes / SmallPart) + (headBytes / 4);
-        if (Math.Max(_logBytes, deletedBytes) >= worthwhileBytes)
+        var worthwhileBytes = (options.SnapshotLogBytes / SmallChangeDivisor) + (headBytes / 4);
+        if (Math.Max(_logBytesSinceCheckpoint, deletedBytes) >= worthwhileBytes)
         {
             NextAt = Instant.Min(NextAt, now.PlusMs(DelayAfterChangeMs));
         }
 
-        return Requested || now >= NextAt || _logBytes >= options.SnapshotLogBytes + headBytes;
+        return Requested || now >= NextAt || _logBytesSinceCheckpoint >= options.SnapshotLogBytes + headBytes;
     }
 
     public void Begun(long recordBytes)
@@ -61,7 +62,7 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
         IsUnderWay = true;
         Requested = false;
         NextAt = Instant.Never;
-        _logBytes = 0;
+        _logBytesSinceCheckpoint = 0;
         _recordBytesAtCheckpoint = recordBytes;
     }
 
@@ -70,7 +71,8 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
         IsUnderWay = false;
         if (!isWritten)
         {
-            NextAt = _notBefore = now.PlusMs(RetryMs);
+            _notBefore = now.PlusMs(RetryMs);
+            NextAt = _notBefore;
         }
     }
 }

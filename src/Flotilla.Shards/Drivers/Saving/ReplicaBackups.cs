@@ -26,7 +26,10 @@ public sealed class ReplicaBackups : ReplicaPart
         _locks = locks;
     }
 
-    /// <summary>Null while a transaction, a move or a register epoch may have effects that the records here lack.</summary>
+    /// <summary>
+    /// A fingerprint of the state, by which a backup checks that no transaction or move has run between its snapshots of two shards. Null
+    /// while a transaction, a move or a register epoch may have effects that the records here lack.
+    /// </summary>
     public BackupMark? Mark
     {
         get
@@ -70,7 +73,8 @@ public sealed class ReplicaBackups : ReplicaPart
     }
 
     /// <summary>
-    /// Why there is no <see cref="Mark"/>, ignoring parts after the given entry. Also has a leader end its register epoch.
+    /// Why there is no <see cref="Mark"/>, as a message for the operator; null if nothing prevents one. Parts that were prepared after the
+    /// given entry are ignored. At a leader, the call also requests the end of the register epoch.
     /// </summary>
     public string? MarkRefusal(LogIndex through)
     {
@@ -88,13 +92,15 @@ public sealed class ReplicaBackups : ReplicaPart
         return Ownership.Frozen.IsEmpty ? PartRefusal(through) : "a move of its slots does not end";
     }
 
-    /// <summary>Why there is no <see cref="Mark"/>, or why it will change although this replica is held.</summary>
-    public string? DrainRefusal() => MarkRefusal(LastApplied) ?? (_locks.IsPreparing ? Stuck("its replicas") : null);
+    /// <summary>Why there is no <see cref="Mark"/>, or why it will change despite <see cref="HoldForBackup"/>; else null.</summary>
+    public string? DrainRefusal() => MarkRefusal(LastApplied) ?? (_locks.IsPreparing ? TransactionWaitsFor("its replicas") : null);
 
     /// <summary>Describes what the oldest part up to the given entry waits for; null if all such parts have ended.</summary>
     public string? PartRefusal(LogIndex through) =>
-        Machine.Transactions.Oldest is { } part && part.Index <= through ? Stuck($"shard {part.Attempt.Anchor.Shard}") : null;
+        Machine.Transactions.Oldest is { } part && part.Index <= through
+            ? TransactionWaitsFor($"shard {part.Attempt.Anchor.Shard}")
+            : null;
 
-    private static string Stuck(string awaited) =>
+    private static string TransactionWaitsFor(string awaited) =>
         $"a transaction waits for {awaited}: see flotilla status. In an emergency, use flotilla backup --ignore-transactions";
 }

@@ -17,12 +17,13 @@ namespace Flotilla.Shards.Drivers.Saving;
 /// follower that lags too far.</para>
 /// </summary>
 /// <remarks>
-/// A state from a stream becomes durable as a checkpoint, whose commit drops the old store. Therefore:
+/// A follower stores a received stream in a new store. That store becomes valid with its first checkpoint, the <em>install</em>, whose
+/// commit also drops the old store. Therefore:
 /// <list type="number">
-/// <item>That checkpoint follows all checkpoints of the old state, and only if it is newer.</item>
-/// <item>No entry begins while it is being written. Otherwise the old state could overtake it, and go on without a store.</item>
-/// <item>The log is reset, and the leader is notified, only after its commit.</item>
-/// <item>It is repeated until it succeeds, since even a commit that has failed ends the reads of the old store.</item>
+/// <item>The install begins after all checkpoints of the old state have ended, and only if the received state is newer.</item>
+/// <item>No entry is applied during the install. Otherwise the old state could become the newer one, but lose its store.</item>
+/// <item>The log is reset, and the leader is notified, only after the install has committed.</item>
+/// <item>A failed install is repeated until it succeeds, because the old store can't be read even after a failed commit.</item>
 /// </list>
 /// </remarks>
 public sealed class ReplicaSaves : ReplicaPart
@@ -31,7 +32,7 @@ public sealed class ReplicaSaves : ReplicaPart
     private const int HeadBytesPerResult = 40;
 
     /// <summary>
-    /// A restart replays the log, so work counts towards the next snapshot. But it is divided by this, because a snapshot takes time too.
+    /// A restart replays the log, so entries that are slow to apply make the next save due earlier. This much work counts as one byte.
     /// </summary>
     private const int WorkPerSnapshotByte = 8;
 
@@ -48,7 +49,8 @@ public sealed class ReplicaSaves : ReplicaPart
     internal ReplicaSaves(ReplicaContext context, RegisterHost registers, CapacityRules capacity)
         : base(context)
     {
-        (_registers, _capacity) = (registers, capacity);
+        _registers = registers;
+        _capacity = capacity;
         _snapshots = new SnapshotSchedule(Options);
         _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
     }
@@ -72,7 +74,7 @@ public sealed class ReplicaSaves : ReplicaPart
         set => _snapshots.OthersWrite = value;
     }
 
-    /// <summary>Whether applying must wait for a checkpoint. Only where one can begin, or the replica would wait forever.</summary>
+    /// <summary>Whether applying must wait for a checkpoint. It never waits in a state in which no checkpoint can begin.</summary>
     internal bool AwaitsCheckpoint => _installing is not null || (Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage);
 
     /// <summary>Whether proposals must wait, because checkpoints or compactions lag.</summary>
@@ -87,13 +89,17 @@ public sealed class ReplicaSaves : ReplicaPart
     private bool MaySave => Machine.MayTakeImage && LastApplied > LogIndex.Zero && _installing is null;
 
     /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
-    public void RequestSnapshot() => _snapshots.Requested = _checkpoints.Requested = true;
+    public void RequestSnapshot()
+    {
+        _snapshots.Requested = true;
+        _checkpoints.Requested = true;
+    }
 
     /// <summary>
     /// Frees this replica's oldest entries, whose space the node's log needs. Takes a snapshot, unless the last one suffices.
     /// </summary>
     /// <param name="through">Entries up to here must be removed.</param>
-    /// <param name="older">Up to here, a snapshot replaces entries for followers too. Not below <paramref name="through"/>.</param>
+    /// <param name="older">Entries up to here are no longer kept for followers that lag. Not below <paramref name="through"/>.</param>
     /// <param name="clock">The time.</param>
     /// <returns>False if no snapshot can hold all these entries yet, because some are not applied.</returns>
     public bool LetGo(LogIndex through, LogIndex older, ClockReading clock)
@@ -173,16 +179,14 @@ public sealed class ReplicaSaves : ReplicaPart
         var cost = Math.Max(entry.Cost, work / WorkPerSnapshotByte);
         _snapshots.Applied(cost);
         _checkpoints.Applied(cost);
-        if (entry.Kind == EntryKind.Configuration
-            && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks)
+
+        // Two kinds of entries are dropped from the log early, so that other replicas get a snapshot instead of replaying them. One ends a
+        // divergence of the replicas: a replay could produce the data of the side that was discarded. The other is so large that a node
+        // with less memory might be unable to apply it.
+        var endsDivergence = entry.Kind == EntryKind.Configuration
+            && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks;
+        if (endsDivergence || (HasCheckpoints && Math.Abs(grownBytes) > LargeEntryBytes))
         {
-            // Diverged replicas were resolved for one side. Replaying the log may give the other side's data, so new members need a
-            // snapshot.
-            _ = LetGo(entry.Index, entry.Index, clock);
-        }
-        else if (HasCheckpoints && Math.Abs(grownBytes) > LargeEntryBytes)
-        {
-            // A node that is added later, or returns with less memory, gets a snapshot instead of this entry.
             _ = LetGo(entry.Index, entry.Index, clock);
         }
     }
@@ -207,14 +211,14 @@ public sealed class ReplicaSaves : ReplicaPart
             Raft.Files.UnderWay = LastApplied;
         }
 
-        // A start would have to import a snapshot that is newer than the checkpoint.
-        var replacesSnapshot = HasCheckpoints && (Raft.Files.UnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
-        _checkpoints.Requested |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
+        // If a snapshot file is newer than the checkpoint, a restart would have to import that file. A new checkpoint avoids this.
+        var hasNewerSnapshot = HasCheckpoints && (Raft.Files.UnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
+        _checkpoints.Requested |= !WritesCheckpoint && (hasNewerSnapshot || Lag >= CheckpointLag.Due);
         if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
-            // The reserve of a low disk is for the compactions that free space.
-            var isLow = _capacity.Memory.LowOnDisk.Contains(Context.Self);
-            Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now) && !isLow);
+            // On a nearly full disk the watch events are not saved, so that the space is left for compactions.
+            var isDiskLow = _capacity.Memory.LowOnDisk.Contains(Context.Self);
+            Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now) && !isDiskLow);
             _checkpoints.Begun(Machine.Records.Bytes);
         }
     }
@@ -232,19 +236,19 @@ public sealed class ReplicaSaves : ReplicaPart
         // NextAt is set only if the checkpoint of the received state has failed. It is then repeated.
         if (_installing is { } failed && Now >= _checkpoints.NextAt)
         {
-            WriteHead(failed);
+            BeginInstallCheckpoint(failed);
         }
         else if (_installing is null && _received is { } received && !WritesCheckpoint)
         {
             _received = null;
             if (Raft.StreamReceiver.TryBeginInstall(received.Stream))
             {
-                WriteHead(received);
+                BeginInstallCheckpoint(received);
             }
         }
     }
 
-    private void WriteHead(ReceivedState received)
+    private void BeginInstallCheckpoint(ReceivedState received)
     {
         _installing = received;
         Output.Checkpoint = received.TakeCheckpoint();

@@ -42,6 +42,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     {
         if (hasCheckpoints)
         {
+            // Checkpoints truncate the log, so a file is needed only if a follower waits for one.
             RetryAt = now < _notBefore ? _notBefore : Instant.Never;
             return !_isUnderWay && now >= _notBefore && raft.Files.IsLacking;
         }
@@ -49,13 +50,15 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
         // A restart loads the snapshot and applies the log after it. Per byte, applying takes about four times as long as loading.
         // So the log grows to a quarter of the snapshot, and snapshots write at most four times as many bytes as the log.
         var maxLogBytes = Math.Max(options.SnapshotLogBytes, (raft.Files.Newest?.Bytes ?? 0) / 4);
-        var due = _logBytesSinceSnapshot >= maxLogBytes || Requested || raft.Files.IsSuspect || RetryAt != Instant.Never;
-        if (!due || _isUnderWay || now < _notBefore)
+        var isUrgent = Requested || raft.Files.IsSuspect; // A suspect file is one that a follower could not verify.
+        var isRetry = RetryAt != Instant.Never;
+        var isWanted = _logBytesSinceSnapshot >= maxLogBytes || isUrgent || isRetry;
+        if (!isWanted || _isUnderWay || now < _notBefore)
         {
             return false;
         }
 
-        if (OthersWrite && !Requested && !raft.Files.IsSuspect)
+        if (OthersWrite && !isUrgent)
         {
             RetryAt = now.PlusMs(RecheckMs);
             return false;
@@ -63,14 +66,14 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
 
         // If nothing is new since the last snapshot, that one is enough, unless it is damaged.
         var newest = raft.Files.Newest?.Index ?? LogIndex.Zero;
-        var isNew = applied > newest || (raft.Files.IsSuspect && applied == newest);
-        if (!isNew)
+        var needsNewFile = applied > newest || (raft.Files.IsSuspect && applied == newest);
+        if (!needsNewFile)
         {
             Requested = false;
             RetryAt = Instant.Never;
         }
 
-        return isNew;
+        return needsNewFile;
     }
 
     /// <summary>The snapshot is being written.</summary>
@@ -88,7 +91,8 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
         _isUnderWay = false;
         if (!isWritten)
         {
-            RetryAt = _notBefore = now.PlusMs(options.SnapshotRetryMs);
+            _notBefore = now.PlusMs(options.SnapshotRetryMs);
+            RetryAt = _notBefore;
         }
     }
 }

@@ -12,8 +12,13 @@ namespace Flotilla.Shards.Requests.Batches;
 /// </summary>
 public sealed record BlockingCommand
 {
-    private BlockingCommand(RecordType type, KeyPositions keys, long timeoutMs, long demand) =>
-        (Type, Keys, TimeoutMs, Demand) = (type, keys, timeoutMs, (int)Math.Min(demand, int.MaxValue));
+    private BlockingCommand(RecordType type, KeyPositions keys, long timeoutMs, long demand)
+    {
+        Type = type;
+        Keys = keys;
+        TimeoutMs = timeoutMs;
+        Demand = (int)Math.Min(demand, int.MaxValue);
+    }
 
     /// <summary>How long the command waits; 0 means indefinitely.</summary>
     public long TimeoutMs { get; }
@@ -35,9 +40,14 @@ public sealed record BlockingCommand
         ArgumentNullException.ThrowIfNull(command);
         ArgumentNullException.ThrowIfNull(arguments);
 
-        // A dry run without records validates the arguments. XREADGROUP would not find its group in such a run, but it always runs once
-        // before it waits.
-        if (!command.MayBlock || (command.Name != "xreadgroup" && !FindsNothing(command, arguments, nowMs)))
+        if (!command.MayBlock)
+        {
+            return null;
+        }
+
+        // The arguments are valid if a dry run on an empty database replies with null. XREADGROUP is exempt, because it would not find its
+        // group there. It always runs once before it waits, and that run reports invalid arguments.
+        if (command.Name != "xreadgroup" && !DryRunFindsNothing(command, arguments, nowMs))
         {
             return null;
         }
@@ -71,7 +81,7 @@ public sealed record BlockingCommand
         return new(RecordType.Stream, keys, timeoutMs, demand: hasGroup ? read.Count : 0) { GroupAt = read.GroupAt };
     }
 
-    private static bool FindsNothing(DataCommand command, ReadOnlyMemory<byte>[] arguments, long nowMs)
+    private static bool DryRunFindsNothing(DataCommand command, ReadOnlyMemory<byte>[] arguments, long nowMs)
     {
         var call = new DataRun(new FetchedRecords([], nowMs));
         return call.Run(command, arguments, RedisBatch.MaxReplyBytes) == RunOutcome.Done && IsNothing(call.Reply.Last);

@@ -20,10 +20,10 @@ public sealed record DecodedBatch(
     /// In a batch that <see cref="FetchesAsItRuns"/>, a command with at most this many keys loads its records only when it runs. The
     /// records of commands with more keys are loaded before the batch begins.
     /// </summary>
-    private const int FewKeys = 4;
+    private const int MaxKeysLoadedLate = 4;
 
     /// <summary>How many commands at the start of a batch get their records beforehand, so that these reads overlap.</summary>
-    private const int FirstCommands = 64;
+    private const int CommandsLoadedEarly = 64;
 
     /// <summary>Whether the batch needs the limits of a <see cref="LargeBatch"/>.</summary>
     public bool IsLarge { get; init; }
@@ -42,21 +42,24 @@ public sealed record DecodedBatch(
 
     /// <summary>The lowest format level at which replicas can run it.</summary>
     public int Level => Math.Max(
-        FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form), Commands.Max(static one => one.Command.Level));
+        FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form), Commands.Max(static call => call.Command.Level));
 
     /// <summary>Whether any command operates on the whole database.</summary>
-    public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
+    public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static call => call.Command.IsOfDatabase);
 
     /// <summary>Whether any command also reads keys of its slot that it does not name.</summary>
-    public bool ReadsByPattern => Expanded.Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
+    public bool ReadsByPattern => Expanded.Any(static call => call.Command.FindPrefixes?.Invoke(call.Arguments).Any() == true);
 
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys() => KeysOf(Expanded);
 
-    /// <summary>The keys whose records must be in memory together when the batch begins. Part of the format.</summary>
+    /// <summary>The keys whose records must be in memory together when the batch begins. All releases must agree on them.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysToBegin() => FetchesAsItRuns
-        ? KeysOf(Expanded.Where(static (one, i) => i < FirstCommands || one.Command.KeysAmong(one.Arguments).Count > FewKeys))
+        ? KeysOf(Expanded.Where(IsLoadedEarly))
         : Keys();
+
+    private static bool IsLoadedEarly((DataCommand Command, ReadOnlyMemory<byte>[] Arguments) call, int position) =>
+        position < CommandsLoadedEarly || call.Command.KeysAmong(call.Arguments).Count > MaxKeysLoadedLate;
 
     private IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysOf(
         IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> commands)

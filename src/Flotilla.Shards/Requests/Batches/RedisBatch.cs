@@ -15,13 +15,14 @@ namespace Flotilla.Shards.Requests.Batches;
 /// <para>Each command sees the effects of those before it, and has its own reply. An error in one undoes nothing. A result may have fewer
 /// replies than there are commands, or none: the others have not run, and may be sent again.</para>
 /// <para>A transaction that exceeds a limit which Redis does not have fails as a whole. The result is then
-/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Below <see cref="FormatLevel.EntryLimits"/> the limit of
-/// one command fails only that command. Below <see cref="FormatLevel.WholeTransactions"/> a transaction that writes or returns too much
-/// loses its later commands or its long replies.</para>
+/// <see cref="ResultCode.BadRequest"/>, and its value names the limit in ASCII. Older format levels differ. Below
+/// <see cref="FormatLevel.EntryLimits"/> a command that exceeds its own limit fails alone. Below
+/// <see cref="FormatLevel.WholeTransactions"/> a transaction that writes or returns too much loses its later commands or its long
+/// replies.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
 /// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [permissions:bytes]   [guard]
-///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have permissions, and since level 9 4 for a guard
+///            since format level 8; flags: 1 = RESP2; 2 = scripts, so permissions follow; 4 = a guard follows (since level 9)
 /// guard    = mark:u64   next:u64   due:varint (ScriptGuard)
 /// command  = arguments:varint   arguments × bytes              the first is the name
 /// replies  = (reply:bytes  [found:varint]) …                   found: only in a sub-batch; a reply is empty if it was not kept
@@ -83,9 +84,10 @@ public static class RedisBatch
         // The request is routed by its first key. Without one, it is routed by its database's prefix, or else by a placeholder.
         var fallbackKey = head.Prefix.IsEmpty ? NoKey : default;
         var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? fallbackKey);
-        head = head with { HasScripts = commands.Any(static one => one.Count > 0 && DataCommand.Find(one[0].Span) is { IsScript: true }) };
+        var hasScripts = commands.Any(static words => words.Count > 0 && DataCommand.Find(words[0].Span) is { IsScript: true });
+        head = head with { HasScripts = hasScripts };
         var bypassesLog =
-            head.Form == BatchForm.SubBatch && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false });
+            head.Form == BatchForm.SubBatch && commands.All(static words => DataCommand.Find(words[0].Span) is { IsLogged: false });
         var kind = bypassesLog ? CommandKind.RedisRead : CommandKind.RedisBatch;
         return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
     }
@@ -176,15 +178,22 @@ public static class RedisBatch
         while (reader.Remaining > 0)
         {
             var reply = reader.Bytes();
-            var fits = Encoded.BytesSize(reply.Length) <= bytesLeft;
-            kept.Bytes(fits ? reply.Span : []);
-            bytesLeft -= fits ? Encoded.BytesSize(reply.Length) : 0;
+            var encodedBytes = Encoded.BytesSize(reply.Length);
+            if (encodedBytes <= bytesLeft)
+            {
+                kept.Bytes(reply.Span);
+                bytesLeft -= encodedBytes;
+            }
+            else
+            {
+                kept.Bytes([]);
+            }
         }
 
         return kept.ToArray();
     }
 
-    /// <summary>See <see cref="IDataRecords.MayUse"/>.</summary>
+    /// <summary>Whether a batch of this slot may access a key that it has not named (<see cref="IDataRecords.MayUse"/>).</summary>
     internal static bool MayUse(ReadOnlySpan<byte> key, Slot slot) =>
         key.Length is > 0 and <= CommandRules.LongestKeyBytes && Slot.Of(key) == slot && !Data.HiddenRange.Contains(key);
 
@@ -192,8 +201,13 @@ public static class RedisBatch
     {
         foreach (var arguments in commands)
         {
-            if (arguments.Count > 0 && DataCommand.Find(arguments[0].Span) is { } command && command.Accepts(arguments.Count)
-                && command.KeysAmong(arguments) is { Count: > 0 } keys)
+            var command = arguments.Count > 0 ? DataCommand.Find(arguments[0].Span) : null;
+            if (command is null || !command.Accepts(arguments.Count))
+            {
+                continue;
+            }
+
+            if (command.KeysAmong(arguments) is { Count: > 0 } keys)
             {
                 return arguments[keys[0]];
             }

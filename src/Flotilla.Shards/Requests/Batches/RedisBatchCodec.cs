@@ -47,29 +47,13 @@ internal static class RedisBatchCodec
             size = checked(size + Encoded.VarintSize((uint)arguments.Count) + arguments.Sum(static a => Encoded.BytesSize(a.Length)));
         }
 
-        var (bytes, at) = (new byte[size], 0);
-        if (head.Form != BatchForm.Earlier)
-        {
-            bytes[FormAt] = (byte)head.Form;
-            at = Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span);
-            at = Encoded.WriteVarint(bytes, at, (uint)head.ReplyBytes);
-            var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag);
-            bytes[at++] = (byte)flags;
-            if (head.HasScripts)
-            {
-                at = Encoded.WriteBytes(bytes, at, head.Permissions.Span);
-            }
-
-            if (head.Guard is { } guard)
-            {
-                at = Write(bytes, at, guard);
-            }
-        }
-
+        var bytes = new byte[size];
+        var at = WriteHead(bytes, in head);
         at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
         foreach (var (key, version) in watched)
         {
-            at = VersionEncoding.Write(bytes, Encoded.WriteBytes(bytes, at, key.Span), version);
+            at = Encoded.WriteBytes(bytes, at, key.Span);
+            at = VersionEncoding.Write(bytes, at, version);
         }
 
         foreach (var arguments in commands)
@@ -92,7 +76,8 @@ internal static class RedisBatchCodec
         var watched = new List<(ReadOnlyMemory<byte>, Version)>();
         var reader = new EncodedReader<MalformedPayloadException>(batch);
         var head = ReadHead(ref reader, FormOf(batch.Span));
-        for (var left = reader.Int32(0, reader.Remaining / MinWatchedBytes); left > 0; left--)
+        var watchedCount = reader.Int32(0, reader.Remaining / MinWatchedBytes);
+        for (var i = 0; i < watchedCount; i++)
         {
             var key = reader.Bytes();
             reader.Require(!key.IsEmpty && key.Span.StartsWith(head.Prefix.Span), "a watched key is empty, or of another database");
@@ -133,7 +118,28 @@ internal static class RedisBatchCodec
         return throughFormBytes + settingsBytes + permissionsBytes + guardBytes;
     }
 
-    private static int Write(Span<byte> to, int at, ScriptGuard guard)
+    // Returns the position after the head. The buffer is cleared, so the two leading zero bytes need not be written.
+    private static int WriteHead(byte[] bytes, in BatchHead head)
+    {
+        if (head.Form == BatchForm.Earlier)
+        {
+            return 0;
+        }
+
+        bytes[FormAt] = (byte)head.Form;
+        var at = Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span);
+        at = Encoded.WriteVarint(bytes, at, (uint)head.ReplyBytes);
+        var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag);
+        bytes[at++] = (byte)flags;
+        if (head.HasScripts)
+        {
+            at = Encoded.WriteBytes(bytes, at, head.Permissions.Span);
+        }
+
+        return head.Guard is { } guard ? WriteGuard(bytes, at, guard) : at;
+    }
+
+    private static int WriteGuard(Span<byte> to, int at, ScriptGuard guard)
     {
         BinaryPrimitives.WriteUInt64LittleEndian(to[at..], guard.Mark);
         BinaryPrimitives.WriteUInt64LittleEndian(to[(at + sizeof(ulong))..], guard.Next);
@@ -148,15 +154,23 @@ internal static class RedisBatchCodec
         }
 
         _ = reader.Take(FormAt + 1);
-        var (prefix, replyBytes) = (reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes));
+        var prefix = reader.Bytes();
+        var replyBytes = reader.Int32(1, RedisBatch.MaxReplyBytes);
         var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag);
         reader.Require(form <= BatchForm.Aborted, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
         var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0);
-        head = (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Permissions = reader.Bytes() };
-        return (flags & GuardFlag) == 0
-            ? head
-            : head with { Guard = new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) };
+        if ((flags & ScriptsFlag) != 0)
+        {
+            head = head with { HasScripts = true, Permissions = reader.Bytes() };
+        }
+
+        if ((flags & GuardFlag) != 0)
+        {
+            head = head with { Guard = new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) };
+        }
+
+        return head;
     }
 
     private static DataCommand ReadCommand(
@@ -167,7 +181,8 @@ internal static class RedisBatchCodec
         var command = DataCommand.Find(name.Span);
         reader.Require(command is not null, "there is no such Redis command");
         reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
-        reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.SubBatch }, "a command has no keys");
+        var allowsDatabaseCommands = head is { Prefix.IsEmpty: false, Form: not BatchForm.SubBatch };
+        reader.Require(!command.IsOfDatabase || allowsDatabaseCommands, "a command has no keys");
 
         // A key may be empty only in a database with a prefix. Keys at fixed positions are checked in the loop. Keys whose positions depend
         // on the other arguments are checked after it.
@@ -175,7 +190,8 @@ internal static class RedisBatchCodec
         for (var at = 1; at < count; at++)
         {
             var argument = reader.Bytes();
-            reader.Require(!argument.IsEmpty || !head.Prefix.IsEmpty || !command.KeysAmong(count).Contains(at), "a key is empty");
+            var isEmptyKey = argument.IsEmpty && head.Prefix.IsEmpty && command.KeysAmong(count).Contains(at);
+            reader.Require(!isEmptyKey, "a key is empty");
             into[at] = argument;
         }
 

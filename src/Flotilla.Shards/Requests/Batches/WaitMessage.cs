@@ -25,8 +25,8 @@ public enum WaitStep : byte
 /// </summary>
 /// <param name="Step">The kind of message.</param>
 /// <param name="Place">The waiter's position in the queue, which is served in order; 0 until a leader has assigned one.</param>
-/// <param name="Batch">A sub-batch with the blocking command. A response has it only if the leader has replaced a <c>$</c> with an
-/// ID.</param>
+/// <param name="Batch">A sub-batch with the blocking command. A response has it only if the leader has replaced the <c>$</c> of an
+/// <c>XREAD</c> with the stream's last ID.</param>
 public readonly record struct WaitMessage(WaitStep Step, long Place = 0, ReadOnlyMemory<byte> Batch = default)
 {
     /// <summary>The longest command that may wait.</summary>
@@ -37,7 +37,9 @@ public readonly record struct WaitMessage(WaitStep Step, long Place = 0, ReadOnl
     public static WaitMessage Decode(ReadOnlyMemory<byte> value)
     {
         var from = new EncodedReader<MalformedPayloadException>(value);
-        return new((WaitStep)from.Int32(0, (int)WaitStep.Leave), (long)from.Varint(long.MaxValue), from.Take(from.Remaining));
+        var step = (WaitStep)from.Int32(0, (int)WaitStep.Leave);
+        var place = (long)from.Varint(long.MaxValue);
+        return new(step, place, Batch: from.Take(from.Remaining));
     }
 
     /// <summary>The request for the leader of a key's shard.</summary>
@@ -53,6 +55,7 @@ public readonly record struct WaitMessage(WaitStep Step, long Place = 0, ReadOnl
     private byte[] Encode()
     {
         Span<byte> place = stackalloc byte[Encoded.MaxVarintBytes];
-        return [(byte)Step, .. place[..Encoded.WriteVarint(place, 0, (ulong)Place)], .. Batch.Span];
+        var placeBytes = Encoded.WriteVarint(place, 0, (ulong)Place);
+        return [(byte)Step, .. place[..placeBytes], .. Batch.Span];
     }
 }

@@ -14,13 +14,14 @@ namespace Flotilla.Shards.Requests.Results;
 internal readonly record struct KeyRecord(UInt128 Name, ulong Digest, Slot Slot, ResultCode Code, Version Version, long? Number, long DueMs)
 {
     /// <summary>
-    /// The results of an atomic batch, or the index of the command that failed it; the replies to Redis commands; null for other writes.
+    /// The value of a batch's result. For an atomic batch, that is the results of its commands, or the index of the command that failed.
+    /// For a Redis batch, it is the replies. Null for other writes.
     /// </summary>
     public byte[]? Batch { get; init; }
 
     /// <summary>Whether the fields are ones that an executed write could have stored.</summary>
     public bool IsValid =>
-        RecordedResult.MayBeKept(Code, 0)
+        RecordedResult.MayBeKept(Code, valueBytes: 0)
         && DueMs > 0
         && Batch is null or { Length: > 0 and <= AtomicBatch.MaxResultBytesWithVersions }
         && (Number is null || (Code == ResultCode.Ok && Batch is null));

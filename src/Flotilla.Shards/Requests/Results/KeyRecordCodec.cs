@@ -15,9 +15,10 @@ internal static class KeyRecordCodec
     /// </summary>
     public const int LaneEnd = (63 - 2) * 8;
 
-    // The byte after the version says what else the result has: nothing (0), a number, or the results of a batch.
+    // The byte after the version says what else the result has: nothing, a number, or the results of a batch.
+    private const byte WithNothing = 0;
     private const byte WithNumber = 1;
-    private const byte OfBatch = 2;
+    private const byte WithBatch = 2;
 
     public static void Write(EncodedWriter to, int lane, in KeyRecord key)
     {
@@ -36,12 +37,12 @@ internal static class KeyRecordCodec
         }
         else if (key.Batch is { } batch)
         {
-            to.Byte(OfBatch);
+            to.Byte(WithBatch);
             to.Bytes(batch);
         }
         else
         {
-            to.Byte(0);
+            to.Byte(WithNothing);
         }
     }
 
@@ -55,10 +56,10 @@ internal static class KeyRecordCodec
         var digest = reader.Varint(ulong.MaxValue);
         var code = (ResultCode)reader.Byte();
         var version = reader.Version();
-        var more = reader.Byte();
-        reader.Require(more <= OfBatch, "an idempotency key has more than is known here");
-        long? number = more == WithNumber ? Encoded.UnZigZag(reader.Varint(ulong.MaxValue)) : null;
-        var batch = more == OfBatch ? reader.Bytes().ToArray() : null;
+        var extra = reader.Byte();
+        reader.Require(extra <= WithBatch, "an idempotency key has more than is known here");
+        long? number = extra == WithNumber ? Encoded.UnZigZag(reader.Varint(ulong.MaxValue)) : null;
+        var batch = extra == WithBatch ? reader.Bytes().ToArray() : null;
         var key = new KeyRecord(name, digest, slot, code, version, number, dueMs) { Batch = batch };
         reader.Require(key.IsValid, "an idempotency key cannot have been recorded");
         return (lane, key);

@@ -15,21 +15,29 @@ namespace Flotilla.Shards.Requests.Results;
 internal readonly record struct RecordedResult(ulong Sequence, Slot Slot, ResultCode Code, Data.Version Version, byte[]? Value)
 {
     /// <summary>
-    /// The longest stored value in bytes, which is the result of an atomic batch. Only sessions store longer values: the replies to Redis
-    /// batches with a head.
+    /// The usual limit for a stored value, in bytes: the longest result of an atomic batch. Only the replies to Redis batches can be
+    /// longer, and only sessions store those in full.
     /// </summary>
     public const int MaxValueBytes = AtomicBatch.MaxResultBytes;
 
     // The longest value of a write that is not a batch, and of any write before format level 4.
-    private const int CountedBytes = 64;
+    private const int ShortValueBytes = 64;
 
     /// <summary>Whether the value is so long that only a batch can have produced it.</summary>
-    public bool IsLong => Value?.Length > CountedBytes;
+    public bool IsLong => Value?.Length > ShortValueBytes;
 
     /// <summary>
     /// How much this result counts toward the limit on results: 1 per 64 bytes of value, excluding <see cref="LongBytes"/>.
     /// </summary>
-    public int Weight => Math.Max(1, (Math.Min(Value?.Length ?? 0, MaxValueBytes) + CountedBytes - 1) / CountedBytes);
+    public int Weight
+    {
+        get
+        {
+            var bytes = Math.Min(Value?.Length ?? 0, MaxValueBytes);
+            var unitsRoundedUp = (bytes + ShortValueBytes - 1) / ShortValueBytes;
+            return Math.Max(1, unitsRoundedUp);
+        }
+    }
 
     /// <summary>The bytes of its value beyond <see cref="MaxValueBytes"/>.</summary>
     public int LongBytes => Math.Max(0, (Value?.Length ?? 0) - MaxValueBytes);

@@ -17,7 +17,7 @@ public readonly record struct RestoredKey(Slot Slot, long DueMs, ReadOnlyMemory<
 /// <para>As in a move, keys are only ever added, and never refused for lack of memory. The command that brings them names any record key
 /// of their slot, and does not change that record. Each idempotency key contains its slot, and a key of another slot is refused.</para>
 /// <para>The time from the backup to the restore does not count against a key's life, however long it was: its client could not
-/// repeat the write before. The log times of both clusters follow the Unix epoch.</para>
+/// retry the write during that time. The log times of both clusters follow the Unix epoch.</para>
 /// </remarks>
 public static class RestoredKeys
 {
@@ -41,7 +41,8 @@ public static class RestoredKeys
     internal static RestoredKey Of(in KeyRecord key, long laterMs)
     {
         var to = new EncodedWriter(128);
-        var later = key with { DueMs = key.DueMs > long.MaxValue - laterMs ? long.MaxValue : key.DueMs + laterMs };
+        var wouldOverflow = key.DueMs > long.MaxValue - laterMs;
+        var later = key with { DueMs = wouldOverflow ? long.MaxValue : key.DueMs + laterMs };
         KeyRecordCodec.Write(to, lane: 1, in later); // Any lane will do: the receiver chooses the lane by the remaining life.
         return new RestoredKey(key.Slot, later.DueMs, to.Written.ToArray());
     }

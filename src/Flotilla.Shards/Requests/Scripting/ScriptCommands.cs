@@ -10,6 +10,7 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// </summary>
 internal static class ScriptCommands
 {
+    // The number is the arity as in Redis: the count of words including the name, or the minimum count if it is negative.
     private static readonly CommandTable<DataCommand> ScriptOnlyCommands = new(
     [
         new("scan", -2, DataFlags.None, default, Scan),
@@ -74,8 +75,8 @@ internal static class ScriptCommands
         }
     }
 
-    // SCAN for batches without a ScriptGuard, which older format levels have. It returns all matching keys in one call, with the final
-    // cursor 0. So the cursor and COUNT are only validated.
+    // SCAN as scripts run it at older format levels, whose batches have no ScriptGuard.
+    // It returns all matching keys in one call, with the final cursor 0. So the cursor and COUNT are only validated.
     private static void Scan(DataRun call)
     {
         ReadOnlyMemory<byte> pattern = "*"u8.ToArray();
@@ -103,12 +104,15 @@ internal static class ScriptCommands
 
         if (isValid && DatabaseCommands.TryMatch(call, pattern, out var keys))
         {
-            keys.RemoveAll(key => type is not null && call.Records.TryFind(key, out var record)
-                && !type.Equals(RecordTypes.NameOf(RecordTypes.Of(record.Value.Span)), StringComparison.OrdinalIgnoreCase));
+            keys.RemoveAll(key => type is not null && HasOtherType(call, key, type));
             call.Reply.Array(2);
             call.Reply.Bytes("0"u8);
             call.Reply.Array(keys.Count);
             keys.ForEach(key => call.Reply.Bytes(key.Span));
         }
     }
+
+    private static bool HasOtherType(DataRun call, ReadOnlyMemory<byte> key, string type) =>
+        call.Records.TryFind(key, out var record)
+        && !type.Equals(RecordTypes.NameOf(RecordTypes.Of(record.Value.Span)), StringComparison.OrdinalIgnoreCase);
 }

@@ -19,7 +19,7 @@ public static class ScriptPermissions
     /// <summary>Encodes permissions for exactly the keys and channels with these prefixes. Null stands for all channels.</summary>
     public static byte[] Of(IReadOnlyList<(bool MayWrite, byte[] Prefix)> keys, IReadOnlyList<ReadOnlyMemory<byte>>? channels = null)
     {
-        channels ??= [ReadOnlyMemory<byte>.Empty];
+        channels ??= [ReadOnlyMemory<byte>.Empty]; // The empty prefix matches every channel.
         var writer = new EncodedWriter(64);
         writer.Varint((uint)(keys.Count + channels.Count));
         foreach (var (mayWrite, prefix) in keys)
@@ -53,7 +53,8 @@ public static class ScriptPermissions
         }
 
         var reader = new EncodedReader<MalformedPayloadException>(permissions);
-        for (var left = reader.Int32(0, permissions.Length); left > 0; left--)
+        var count = reader.Int32(0, permissions.Length);
+        for (var i = 0; i < count; i++)
         {
             var granted = (Use)reader.Int32(0, (int)Use.Publish);
             var prefix = reader.Bytes();

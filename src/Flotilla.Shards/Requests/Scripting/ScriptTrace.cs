@@ -20,8 +20,8 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// ends before it, and the client's node resends the rest under a new write ID.</item>
 /// <item>A batch keeps its write ID when its scripts are replaced by traces. So only one of its attempts, at any leader or shard, takes
 /// effect.</item>
-/// <item>The commands of such a batch see the time at which the leader began it, which is after the client sent it. But they find no record
-/// that has expired by the log time, so no expired record reappears.</item>
+/// <item>The commands of a traced batch use the time at which the leader began to run it, and not the time of the log entry. But a record
+/// that has expired by the time of the entry stays invisible to them, so no expired record reappears.</item>
 /// </list>
 /// <code>
 /// trace = nowMs:i64   isStopped:u8   digest:u64   reply:bytes (ScriptReply)   call …
@@ -76,9 +76,10 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
 
     public IEnumerable<ScriptCall> ReadCalls()
     {
-        for (var rest = Calls; !rest.IsEmpty;)
+        var unread = Calls;
+        while (!unread.IsEmpty)
         {
-            yield return TakeCall(ref rest);
+            yield return TakeCall(ref unread);
         }
     }
 
@@ -93,9 +94,9 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
         return [NameBytes, writer.Written];
     }
 
-    private static ScriptCall TakeCall(ref ReadOnlyMemory<byte> rest)
+    private static ScriptCall TakeCall(ref ReadOnlyMemory<byte> unread)
     {
-        var reader = new EncodedReader<MalformedPayloadException>(rest);
+        var reader = new EncodedReader<MalformedPayloadException>(unread);
         var picksAndProtocol = reader.Varint(ulong.MaxValue);
         var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, reader.Remaining)];
         for (var i = 0; i < arguments.Length; i++)
@@ -105,7 +106,7 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
 
         var command = ScriptCommands.Find(arguments[0].Span);
         reader.Require(command?.Accepts(arguments.Length) == true, "a script has called an unknown command");
-        rest = rest[reader.At..];
+        unread = unread[reader.At..];
         return new(command!, arguments, IsResp2: picksAndProtocol % 2 == 1) { Picks = (uint)(picksAndProtocol / 2) };
     }
 }

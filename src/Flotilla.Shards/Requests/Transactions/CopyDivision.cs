@@ -20,32 +20,51 @@ internal sealed class CopyDivision : Division
     private readonly string _name;
     private readonly ReadOnlyMemory<byte> _source;
     private readonly ReadOnlyMemory<byte> _target;
-    private readonly bool? _replaces; // whether an existing target is overwritten; null if an option of COPY is invalid
+    private readonly OnExistingTarget _onExistingTarget;
     private readonly bool _spansTwoShards;
     private Command _anchorShare;
 
     public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf)
     {
         var (command, arguments) = batch.Commands[0];
-        _replaces = command.Name == "copy" ? ParseReplaceOption(arguments.AsSpan(3)) : command.Name == "rename";
+        _onExistingTarget = command.Name switch
+        {
+            "copy" => ParseCopyOptions(arguments.AsSpan(3)), // COPY source target [options]
+            "rename" => OnExistingTarget.Replace,
+            _ => OnExistingTarget.Keep,
+        };
 
         // A shard produces the error message for an invalid option, and does not need the source for that.
         // In that case the target also stands in for the source, so that only one shard takes part.
         _target = arguments[2];
-        _source = _replaces is null ? _target : arguments[1];
+        _source = _onExistingTarget == OnExistingTarget.InvalidOption ? _target : arguments[1];
         _head = batch.Head;
         _name = command.Name;
         _spansTwoShards = shareOf(_target) != shareOf(_source);
         _anchorShare = RedisBatch.Of([[arguments[0], _source, .. arguments[2..]]], [], _head);
     }
 
+    private enum OnExistingTarget
+    {
+        Keep,
+        Replace,
+        InvalidOption,
+    }
+
     public static bool Fits(DecodedBatch batch) =>
         batch is { Watched: [], Commands: [{ Command.Name: "rename" or "renamenx" or "copy" }] };
 
-    public override Command Share(int number) => number == 0
-        ? _anchorShare
-        : RedisBatch.Of(
-            [OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(_name == "copy" ? "TYPE" : "DEL")], [], _head);
+    public override Command Share(int number)
+    {
+        if (number == 0)
+        {
+            return _anchorShare;
+        }
+
+        // A rename deletes the source. A copy has the harmless TYPE in that place, so that Prepared always gets four replies.
+        var lastCommand = _name == "copy" ? "TYPE" : "DEL";
+        return RedisBatch.Of([OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(lastCommand)], [], _head);
+    }
 
     public override Command ToReserve() => RedisBatch.Of([[Word("TYPE"), _target]], [], _head);
 
@@ -70,9 +89,10 @@ internal sealed class CopyDivision : Division
 
         var text = RedisDivision.BodyOf(value)[..^2]; // without the final CRLF
         var writes = WritesOf(text, RedisDivision.NumberIn(expiry.Span), RedisDivision.NumberIn(lifetime.Span));
+
         // If the target must not be overwritten, the share watches it with the version of a missing key. Join turns a mismatch into the
         // reply 0.
-        _anchorShare = RedisBatch.Of(writes, _replaces == true ? [] : [(_target, Version.None)], _head);
+        _anchorShare = RedisBatch.Of(writes, _onExistingTarget == OnExistingTarget.Replace ? [] : [(_target, Version.None)], _head);
         return null;
     }
 
@@ -85,14 +105,15 @@ internal sealed class CopyDivision : Division
     };
 
     // While clocks are being corrected, the wall times of two shards may differ by days. So the target takes the source's expiry time only
-    // if that leaves about the same lifetime. Otherwise it takes the nearest time that does.
+    // if that leaves the same lifetime, within a tolerance of ShardTime.StepMs. Otherwise it takes the nearest time that does.
     private List<ReadOnlyMemory<byte>[]> WritesOf(ReadOnlyMemory<byte> value, long expiresAtMs, long lifetimeMs)
     {
         if (expiresAtMs <= 0)
         {
-            return [[Word("SET"), _target, value]];
+            return [[Word("SET"), _target, value]]; // The source does not expire.
         }
 
+        // A lifetime within the tolerance can't be shortened by it, and a huge one could overflow. Both keep their exact expiry time.
         if (lifetimeMs <= ShardTime.StepMs || expiresAtMs > long.MaxValue / 2)
         {
             return [[Word("SET"), _target, value, Word("PXAT"), Number(expiresAtMs)]];
@@ -119,8 +140,8 @@ internal sealed class CopyDivision : Division
 
     private static byte[] Number(long number) => Word(number.ToString(CultureInfo.InvariantCulture));
 
-    // Whether the options of COPY include REPLACE. Null if there is any option other than REPLACE and DB 0.
-    private static bool? ParseReplaceOption(ReadOnlySpan<ReadOnlyMemory<byte>> options)
+    // The only valid options are REPLACE and DB 0.
+    private static OnExistingTarget ParseCopyOptions(ReadOnlySpan<ReadOnlyMemory<byte>> options)
     {
         var replaces = false;
         for (var at = 0; at < options.Length; at++)
@@ -135,11 +156,11 @@ internal sealed class CopyDivision : Division
             }
             else
             {
-                return null;
+                return OnExistingTarget.InvalidOption;
             }
         }
 
-        return replaces;
+        return replaces ? OnExistingTarget.Replace : OnExistingTarget.Keep;
     }
 
     private static byte[] Word(string text) => Encoding.ASCII.GetBytes(text);

@@ -36,8 +36,10 @@ internal sealed class RedisDivision : Division
         _commands[shareOf(anchorKey)] = [];
         foreach (var (command, given) in batch.Commands)
         {
-            // Joining.Ok marks an MSET. A command without keys goes to share 0.
-            var arguments = command.Joining == Joining.Ok ? ReduceInvalidMset(given) ?? given : given;
+            var isMset = command.Joining == Joining.Ok;
+            var arguments = isMset ? ReduceIfInvalidMset(given) : given;
+
+            // A command without keys goes to share 0.
             int[] keyShares = [.. command.KeysOf(arguments).Select(shareOf).DefaultIfEmpty(0)];
             _keySharesByCommand.Add(keyShares);
             foreach (var share in keyShares.Distinct())
@@ -47,9 +49,13 @@ internal sealed class RedisDivision : Division
         }
 
         // A shard whose keys are only watched still needs a command to run.
-        foreach (var (key, _) in batch.Watched.Where(watched => CommandsOf(shareOf(watched.Key)).Count == 0))
+        foreach (var (key, _) in batch.Watched)
         {
-            CommandsOf(shareOf(key)).Add([Exists, key]);
+            var commands = CommandsOf(shareOf(key));
+            if (commands.Count == 0)
+            {
+                commands.Add([Exists, key]);
+            }
         }
     }
 
@@ -57,11 +63,16 @@ internal sealed class RedisDivision : Division
     /// Whether a batch may have keys of several slots. It must name all its keys in advance, and each command must either stay within one
     /// slot or be one that can be split by key. A single <c>RENAME</c> or <c>COPY</c> is allowed too (<see cref="CopyDivision"/>).
     /// </summary>
-    public static bool Allows(DecodedBatch batch) =>
-        batch.Head is { Form: BatchForm.Transaction, Prefix.IsEmpty: true, HasScripts: false } && !batch.ReadsByPattern
-        && (CopyDivision.Fits(batch)
-            || batch.Commands.All(static one =>
-                one.Command.Joining != Joining.None || !HaveSeveralSlots(one.Command.KeysOf(one.Arguments))));
+    public static bool Allows(DecodedBatch batch)
+    {
+        var isPlainTransaction = batch.Head is { Form: BatchForm.Transaction, Prefix.IsEmpty: true, HasScripts: false };
+        if (!isPlainTransaction || batch.ReadsByPattern)
+        {
+            return false;
+        }
+
+        return CopyDivision.Fits(batch) || batch.Commands.All(static call => CanDivide(call.Command, call.Arguments));
+    }
 
     public override Command Share(int number)
     {
@@ -117,6 +128,9 @@ internal sealed class RedisDivision : Division
     /// <summary>The bytes after the first line of a reply.</summary>
     internal static ReadOnlyMemory<byte> BodyOf(ReadOnlyMemory<byte> reply) => reply[(reply.Span.IndexOf((byte)'\n') + 1)..];
 
+    private static bool CanDivide(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
+        command.Joining != Joining.None || !HaveSeveralSlots(command.KeysOf(arguments));
+
     private static bool IsSplit(int[] keyShares) => keyShares.ContainsAnyExcept(keyShares[0]);
 
     // The command's name, and the arguments that belong to the keys of one share. Each key has keyStep arguments, including itself.
@@ -124,8 +138,8 @@ internal sealed class RedisDivision : Division
         [.. arguments.Where((_, at) => at == 0 || keyShares[(at - 1) / keyStep] == share)];
 
     // An invalid MSET must write no key, so it must not be split: the shards with valid arguments would write their keys.
-    // Returns an MSET of a single key that fails with the same error; null if the MSET is valid.
-    private static ReadOnlyMemory<byte>[]? ReduceInvalidMset(ReadOnlyMemory<byte>[] arguments)
+    // So it is replaced by an MSET of a single key that fails with the same error. A valid MSET is returned unchanged.
+    private static ReadOnlyMemory<byte>[] ReduceIfInvalidMset(ReadOnlyMemory<byte>[] arguments)
     {
         var lacksLastValue = arguments.Length % 2 == 0;
         if (lacksLastValue)
@@ -135,7 +149,7 @@ internal sealed class RedisDivision : Division
 
         // A string value must not look like a record of another type.
         var invalidPair = arguments[1..].Chunk(2).FirstOrDefault(static pair => RecordTypes.Of(pair[1].Span) != RecordType.String);
-        return invalidPair is null ? null : [arguments[0], .. invalidPair];
+        return invalidPair is null ? arguments : [arguments[0], .. invalidPair];
     }
 
     // Skips the first element of an MGET reply, which is either a bulk string or a null of one line.
@@ -175,13 +189,15 @@ internal sealed class RedisDivision : Division
                 joined.Number(replies.Values.Sum(static reply => NumberIn(reply.Span)));
                 break;
             case Joining.Values:
+                // The values of an MGET must be in the order of its keys. So for each key, take the next value of that key's share.
                 joined.Array(keyShares.Length);
                 var unreadByShare = replies.ToDictionary(static one => one.Key, static one => BodyOf(one.Value));
                 foreach (var share in keyShares)
                 {
                     var unread = unreadByShare[share];
                     var afterValue = SkipValue(unread);
-                    joined.Whole(unread.Span[..^afterValue.Length]);
+                    var valueBytes = unread.Length - afterValue.Length;
+                    joined.Whole(unread.Span[..valueBytes]);
                     unreadByShare[share] = afterValue;
                 }
 

@@ -34,7 +34,8 @@ public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, 
     private const int SimilarAgeMs = 250;
 
     /// <summary>
-    /// The version that identifies this attempt in its commit result, since a stored result may come from another attempt.
+    /// The attempt's <see cref="Id"/>, packed into a version. A commit result carries it, because a stored result may come from
+    /// another attempt.
     /// </summary>
     public Version Mark => new(0, 0, (ulong)(Id >> 64), (ulong)Id);
 
@@ -42,9 +43,9 @@ public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, 
     public long BornMs { get; init; }
 
     /// <summary>
-    /// The priority in conflicts: lower for older transactions. If only the age counted, two transactions would take turns defeating each
-    /// other with their newest attempts. If only the start time counted, a gateway with a slow clock would always win. So the start time
-    /// decides between similar ages. Ordered attempts come before all others.
+    /// The priority in a conflict; the lower rank wins. Ordered attempts (<see cref="AsInOrder"/>) come first. Then the older transaction
+    /// wins, by its age in steps of 250 ms, and between similar ages by its start time. With exact ages alone, two transactions would take
+    /// turns defeating each other with their newest attempts. With start times alone, a gateway with a slow clock would always win.
     /// </summary>
     internal (bool IsUnordered, long NegatedAge, long BornMs, UInt128 Id) Rank => (BornMs > 0, -AgeMs / SimilarAgeMs, BornMs, Id);
 

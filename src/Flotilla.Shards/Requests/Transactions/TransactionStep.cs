@@ -121,7 +121,8 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
             Results = reader.List(static (ref from) => from.Int32(0, 1) == 1 ? from.Result() : (CommandResult?)null),
             Overwritten = reader.Remaining > 0 ? reader.List(static (ref from) => from.Bytes()) : [],
         };
-        reader.Require(reader.Remaining == 0 && step.Share.Kind is CommandKind.Atomic or CommandKind.RedisBatch, "this is no step");
+        var hasValidShare = step.Share.Kind is CommandKind.Atomic or CommandKind.RedisBatch;
+        reader.Require(reader.Remaining == 0 && hasValidShare, "this is no step");
         return step;
     }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Topology;
 /// <remarks>
 /// <para>Each virtual node takes the nearest slots on both sides, one after the other, until its
 /// shard has 1.1 times its fair share. Remaining slots go to the next virtual node whose shard is below that limit. This is
-/// consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2017), except for the second side.</para>
+/// consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2017), but there a node extends to one side only.</para>
 /// <para>With two sides, two neighbouring virtual nodes share the slots between them. So shares differ less, fewer shards reach
 /// their limit, and fewer slots move between shards that stay. When a cluster grows to 100 shards, a new shard moves at most 1.20
 /// times its share; with one side and as many ranges it would be 1.34 times.</para>
@@ -16,7 +16,7 @@ namespace Flotilla.Topology;
 /// </remarks>
 internal static class ArcRing
 {
-    private const int SlotShift = 18; // 2^32 points, 2^14 slots.
+    private const int SlotShift = 18; // The ring has 2^32 points and 2^14 slots, so this shift turns a point into its slot.
 
     /// <summary>Assigns each slot to a shard.</summary>
     /// <param name="shards">The active shards, by number.</param>
@@ -34,7 +34,8 @@ internal static class ArcRing
         var capacityLeft = new int[shards.Length];
         Array.Fill(capacityLeft, CapacityOf(shards.Length));
         var activeArms = arms.Length;
-        for (int step = 0, unassigned = Slot.Count; unassigned > 0; step++)
+        var unassigned = Slot.Count;
+        for (var step = 0; unassigned > 0; step++)
         {
             // The arms of full shards are dropped, and the others move to the front of the array.
             var kept = 0;
@@ -73,14 +74,19 @@ internal static class ArcRing
     /// The maximum number of slots of a shard: 1.1 times its fair share. It is never below the fair share, so that all slots
     /// find an owner.
     /// </summary>
-    private static int CapacityOf(int shards) => Math.Max((Slot.Count + shards - 1) / shards, Slot.Count * 11 / (shards * 10));
+    private static int CapacityOf(int shardCount)
+    {
+        var fairShareRoundedUp = (Slot.Count + shardCount - 1) / shardCount;
+        var fairShareWithMargin = Slot.Count * 11 / (shardCount * 10);
+        return Math.Max(fairShareRoundedUp, fairShareWithMargin);
+    }
 
     /// <summary>Both arms of all virtual nodes, sorted by the distance from the node's point to the arm's first slot.</summary>
     private static Arm[] ArmsOf(ShardId[] shards)
     {
         var arms = new Arm[shards.Length * Ring.VirtualNodes * 2];
         var sortKeys = new ulong[arms.Length];
-        var at = 0;
+        var armCount = 0;
         for (var shard = 0; shard < shards.Length; shard++)
         {
             var name = ShardName.Of(shards[shard]);
@@ -89,21 +95,21 @@ internal static class ArcRing
                 var point = Mix(name.ChecksumOf(i));
 
                 // The virtual node lies between two slots: the one at or before its point, and the next one. Each starts one arm.
-                var before = point >> SlotShift;
-                var distance = point - (before << SlotShift);
-                Add(new Arm(shard, (int)before, -1), distance);
-                Add(new Arm(shard, (int)before + 1, 1), (1u << SlotShift) - distance);
+                var slotBefore = point >> SlotShift;
+                var distance = point - (slotBefore << SlotShift);
+                Add(new Arm(shard, (int)slotBefore, -1), distance);
+                Add(new Arm(shard, (int)slotBefore + 1, 1), (1u << SlotShift) - distance);
             }
         }
 
         Array.Sort(sortKeys, arms);
         return arms;
 
-        // If distances are equal, the shard with the lower number comes first.
+        // The sort key is the distance, followed by the order of adding. So at equal distances, the lower shard number comes first.
         void Add(Arm arm, uint distance)
         {
-            sortKeys[at] = ((ulong)distance << 32) | (uint)at;
-            arms[at++] = arm;
+            sortKeys[armCount] = ((ulong)distance << 32) | (uint)armCount;
+            arms[armCount++] = arm;
         }
     }
 

@@ -6,6 +6,9 @@ namespace Flotilla.Topology;
 /// </summary>
 public static class Crc16
 {
+    private const int Polynomial = 0x1021;
+    private const int RowLength = 256;
+
     // Four rows of 256 entries ("slicing by 4"). Entry b of row n is the checksum of byte b followed by n zero bytes. So four bytes of
     // input need four lookups that the CPU can do in parallel.
     private static readonly ushort[] Table = MakeTable();
@@ -18,7 +21,9 @@ public static class Crc16
         for (; data.Length >= 4; data = data[4..])
         {
             // The checksum so far is folded into the first two bytes. The first byte uses row 3, and the last one row 0.
-            crc = table[768 + (byte)((crc >> 8) ^ data[0])] ^ table[512 + (byte)(crc ^ data[1])] ^ table[256 + data[2]] ^ table[data[3]];
+            var first = (byte)((crc >> 8) ^ data[0]);
+            var second = (byte)(crc ^ data[1]);
+            crc = table[(3 * RowLength) + first] ^ table[(2 * RowLength) + second] ^ table[RowLength + data[2]] ^ table[data[3]];
         }
 
         foreach (var b in data)
@@ -31,14 +36,14 @@ public static class Crc16
 
     private static ushort[] MakeTable()
     {
-        var table = new ushort[4 * 256];
+        var table = new ushort[4 * RowLength];
         for (var i = 0; i < table.Length; i++)
         {
             // Row 0 starts from the byte itself. Each later row feeds one more zero byte into the entry of the previous row.
-            var crc = i < 256 ? i << 8 : table[i - 256];
+            var crc = i < RowLength ? i << 8 : table[i - RowLength];
             for (var bit = 0; bit < 8; bit++)
             {
-                crc = (crc & 0x8000) != 0 ? (crc << 1) ^ 0x1021 : crc << 1;
+                crc = (crc & 0x8000) != 0 ? (crc << 1) ^ Polynomial : crc << 1;
             }
 
             table[i] = (ushort)crc;

@@ -63,7 +63,7 @@ public sealed class Ring
 
     /// <summary>
     /// Equal for two rings if they have the same version and shards, and otherwise different (except with a probability of 2^-64).
-    /// Slots move only between shards whose rings have the same digest. 0 for a ring without shards only.
+    /// Slots move only between shards whose rings have the same digest. Only a ring without shards has the digest 0.
     /// </summary>
     public ulong Digest { get; }
 
@@ -90,6 +90,6 @@ public sealed class Ring
             hash.Add(VirtualNodes);
         }
 
-        return hash.Value == 0 ? 1 : hash.Value;
+        return hash.Value == 0 ? 1 : hash.Value; // 0 is reserved for the empty ring.
     }
 }

@@ -11,8 +11,8 @@ namespace Flotilla.Topology;
 /// Each slot lies at the CRC32 of its two bytes, so a shard owns some hundreds to two thousand ranges of slots. A slot belongs to
 /// the first virtual node at or after its point (Karger et al., "Consistent hashing and random trees", 1997). CRC32 is linear:
 /// similar names give points with a few fixed distances, and some shards would get far more than their share. So each shard
-/// number up to 100 has its own number of virtual nodes. With it the shard takes at most 1.12 times its share when it joins the
-/// shards with lower numbers.
+/// number up to 100 has its own number of virtual nodes. These numbers are chosen so that a shard takes at most 1.12 times its fair share
+/// when it joins the shards with lower numbers.
 /// </remarks>
 internal static class ScatteredRing
 {
@@ -21,7 +21,9 @@ internal static class ScatteredRing
 
     // All slots, sorted by their points on the ring.
     private static readonly (uint Point, ushort Slot)[] SlotPoints = MakeSlotPoints();
-    private static readonly int[] SlotsBefore = MakeSlotsBefore();
+
+    // An index into SlotPoints. The ring is divided into 16384 equal buckets, and this is the number of slots before each bucket.
+    private static readonly int[] SlotsBeforeBucket = MakeSlotsBeforeBucket();
 
     // The number of virtual nodes of shards 1 to 100.
     private static ReadOnlySpan<ushort> VirtualNodesByShard =>
@@ -43,40 +45,42 @@ internal static class ScatteredRing
     /// </remarks>
     public static void Assign(ShardId[] shards, ShardId[] owners)
     {
-        var distances = new ulong[Slot.Count]; // Indexed by the slot's position on the ring, not by its number.
-        Array.Fill(distances, ulong.MaxValue);
+        // For each slot, the distance to the nearest virtual node so far. Indexed like SlotPoints, and not by slot number.
+        var ownerDistances = new ulong[Slot.Count];
+        Array.Fill(ownerDistances, ulong.MaxValue);
         foreach (var shard in shards)
         {
             var name = ShardName.Of(shard);
             var count = shard.Value <= VirtualNodesByShard.Length ? VirtualNodesByShard[shard.Value - 1] : DefaultVirtualNodes;
             for (var i = 0; i < count; i++)
             {
-                TakeNearestSlots(name.ChecksumOf(i), shard, distances, owners);
+                TakeNearestSlots(name.ChecksumOf(i), shard, ownerDistances, owners);
             }
         }
     }
 
     /// <summary>Gives a virtual node's shard the slots at or before its point, until it meets a slot with a nearer virtual node.</summary>
-    private static void TakeNearestSlots(uint point, ShardId shard, ulong[] distances, ShardId[] owners)
+    private static void TakeNearestSlots(uint point, ShardId shard, ulong[] ownerDistances, ShardId[] owners)
     {
-        // Find the first slot after the point. The table gives a position shortly before it.
-        var at = SlotsBefore[point >> BucketShift];
-        while (at < SlotPoints.Length && SlotPoints[at].Point <= point)
+        // Find the first slot after the point. The search starts at the beginning of the point's bucket.
+        var position = SlotsBeforeBucket[point >> BucketShift];
+        while (position < SlotPoints.Length && SlotPoints[position].Point <= point)
         {
-            at++;
+            position++;
         }
 
-        for (var n = 0; n < SlotPoints.Length; n++)
+        // Walk counterclockwise from there, at most once around the ring.
+        for (var visited = 0; visited < SlotPoints.Length; visited++)
         {
-            at = at == 0 ? SlotPoints.Length - 1 : at - 1;
-            var distance = point - SlotPoints[at].Point; // Modulo 2^32, because the ring is round.
-            if (distance >= distances[at])
+            position = position == 0 ? SlotPoints.Length - 1 : position - 1;
+            var distance = point - SlotPoints[position].Point; // Modulo 2^32, because the ring is round.
+            if (distance >= ownerDistances[position])
             {
                 return;
             }
 
-            distances[at] = distance;
-            owners[SlotPoints[at].Slot] = shard;
+            ownerDistances[position] = distance;
+            owners[SlotPoints[position].Slot] = shard;
         }
     }
 
@@ -94,19 +98,18 @@ internal static class ScatteredRing
         return points;
     }
 
-    // For each of 16384 equal parts of the ring, the number of slots before it.
-    private static int[] MakeSlotsBefore()
+    private static int[] MakeSlotsBeforeBucket()
     {
         var before = new int[1 << (32 - BucketShift)];
-        var at = 0;
-        for (var part = 0; part < before.Length; part++)
+        var position = 0;
+        for (var bucket = 0; bucket < before.Length; bucket++)
         {
-            while (at < SlotPoints.Length && SlotPoints[at].Point < (uint)part << BucketShift)
+            while (position < SlotPoints.Length && SlotPoints[position].Point < (uint)bucket << BucketShift)
             {
-                at++;
+                position++;
             }
 
-            before[part] = at;
+            before[bucket] = position;
         }
 
         return before;

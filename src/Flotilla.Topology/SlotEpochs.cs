@@ -13,7 +13,8 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     private SlotEpochs(SlotSet slots, uint[] epochs)
     {
         Slots = slots;
-        _epochs = epochs.Length > 1 && !epochs.AsSpan().ContainsAnyExcept(epochs[0]) ? [epochs[0]] : epochs;
+        var repeatsOneEpoch = epochs.Length > 1 && !epochs.AsSpan().ContainsAnyExcept(epochs[0]);
+        _epochs = repeatsOneEpoch ? [epochs[0]] : epochs;
     }
 
     /// <summary>No slot.</summary>
@@ -38,7 +39,7 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
                 return SlotEpoch.None;
             }
 
-            return At(IsUniform ? 0 : Slots.CountBelow(slot));
+            return EpochAt(IsUniform ? 0 : Slots.CountBelow(slot));
         }
     }
 
@@ -95,41 +96,41 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     {
         ArgumentNullException.ThrowIfNull(runs);
         var ranges = new List<SlotRange>();
-        var owned = 0;
-        var next = 0;
+        var ownedCount = 0;
+        var nextSlot = 0;
         foreach (var (epoch, count) in runs)
         {
-            if (count < 1 || count > Slot.Count - next)
+            if (count < 1 || count > Slot.Count - nextSlot)
             {
-                throw new ArgumentException($"{count} slots from slot {next} on make no run.", nameof(runs));
+                throw new ArgumentException($"{count} slots from slot {nextSlot} on make no run.", nameof(runs));
             }
 
             if (!epoch.IsNone)
             {
-                ranges.Add(SlotRange.Of(next, next + count - 1));
-                owned += count;
+                ranges.Add(SlotRange.Of(nextSlot, nextSlot + count - 1));
+                ownedCount += count;
             }
 
-            next += count;
+            nextSlot += count;
         }
 
-        if (next != Slot.Count)
+        if (nextSlot != Slot.Count)
         {
-            throw new ArgumentException($"The runs end at slot {next}.", nameof(runs));
+            throw new ArgumentException($"The runs end at slot {nextSlot}.", nameof(runs));
         }
 
-        var epochs = new uint[owned];
-        var at = 0;
+        var epochs = new uint[ownedCount];
+        var filled = 0;
         foreach (var (epoch, count) in runs)
         {
             if (!epoch.IsNone)
             {
-                epochs.AsSpan(at, count).Fill(epoch.Value);
-                at += count;
+                epochs.AsSpan(filled, count).Fill(epoch.Value);
+                filled += count;
             }
         }
 
-        return owned == 0 ? Empty : new SlotEpochs(SlotSet.Of(ranges), epochs);
+        return ownedCount == 0 ? Empty : new SlotEpochs(SlotSet.Of(ranges), epochs);
     }
 
     /// <summary>The union of both. If both have a slot, the epoch in <paramref name="others"/> counts.</summary>
@@ -137,20 +138,28 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     {
         ArgumentNullException.ThrowIfNull(others);
         var slots = Slots.Union(others.Slots);
-        var hasOneEpoch = IsUniform && others.IsUniform && (Count == 0 || others.Count == 0 || _epochs[0] == others._epochs[0]);
-        if (hasOneEpoch && !slots.IsEmpty)
+        if (IsUniform && others.IsUniform && !slots.IsEmpty)
         {
-            return new SlotEpochs(slots, Count == 0 ? others._epochs : _epochs);
+            // A shortcut: if the union has only one epoch, no slot needs to be looked up.
+            if (Count == 0)
+            {
+                return new SlotEpochs(slots, others._epochs);
+            }
+
+            if (others.Count == 0 || _epochs[0] == others._epochs[0])
+            {
+                return new SlotEpochs(slots, _epochs);
+            }
         }
 
-        return Make(slots, slot => others[slot] is { IsNone: false } other ? other : this[slot]);
+        return Make(slots, slot => others.Slots.Contains(slot) ? others[slot] : this[slot]);
     }
 
     /// <summary>Without these slots.</summary>
-    public SlotEpochs Without(SlotSet slots) => PartOf(Slots.Except(slots));
+    public SlotEpochs Without(SlotSet slots) => Subset(Slots.Except(slots));
 
     /// <summary>The owned slots that are also in the given set, with their epochs.</summary>
-    public SlotEpochs Only(SlotSet slots) => PartOf(Slots.Intersect(slots));
+    public SlotEpochs Only(SlotSet slots) => Subset(Slots.Intersect(slots));
 
     /// <summary>The same slots, each with its next epoch. Throws <see cref="OverflowException"/> as <see cref="SlotEpoch.Next"/>.</summary>
     public SlotEpochs Next() =>
@@ -160,18 +169,18 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     public IEnumerable<(SlotEpoch Epoch, int Count)> Runs()
     {
         var ranges = Slots.Ranges();
-        var next = 0; // The first slot that no run covers yet.
+        var nextSlot = 0; // The first slot that no run covers yet.
         var index = 0; // The number of owned slots before it.
         var runs = new List<(SlotEpoch, int)>((2 * ranges.Count) + 1);
         foreach (var range in ranges)
         {
-            AddGap(range.First.Value - next);
+            AddGap(range.First.Value - nextSlot);
             AddRuns(runs, index, range.Count);
-            next = range.Last.Value + 1;
+            nextSlot = range.Last.Value + 1;
             index += range.Count;
         }
 
-        AddGap(Slot.Count - next);
+        AddGap(Slot.Count - nextSlot);
         return runs;
 
         void AddGap(int count)
@@ -197,12 +206,12 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
         var index = 0;
         foreach (var slot in Slots.Slots())
         {
-            yield return (slot, At(index++));
+            yield return (slot, EpochAt(index++));
         }
     }
 
     /// <summary>The epoch of the slot at this position in <see cref="Slots"/>.</summary>
-    private SlotEpoch At(int index) => new(IsUniform ? _epochs[0] : _epochs[index]);
+    private SlotEpoch EpochAt(int index) => new(IsUniform ? _epochs[0] : _epochs[index]);
 
     /// <inheritdoc/>
     public bool Equals(SlotEpochs? other) =>
@@ -215,10 +224,15 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     public override int GetHashCode() => Slots.GetHashCode();
 
     /// <inheritdoc/>
-    public override string ToString() =>
-        Count == 0 ? "no slots"
-        : IsUniform ? $"{Slots} under {new SlotEpoch(_epochs[0])}"
-        : $"{Slots} under e{_epochs.Min()} to e{_epochs.Max()}";
+    public override string ToString()
+    {
+        if (Count == 0)
+        {
+            return "no slots";
+        }
+
+        return IsUniform ? $"{Slots} under {new SlotEpoch(_epochs[0])}" : $"{Slots} under e{_epochs.Min()} to e{_epochs.Max()}";
+    }
 
     private static SlotEpochs Make(SlotSet slots, Func<Slot, SlotEpoch> epochOf)
     {
@@ -244,20 +258,20 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
         {
             var firstDifferent = IsUniform ? -1 : _epochs.AsSpan(index, count).IndexOfAnyExcept(_epochs[index]);
             var length = firstDifferent > 0 ? firstDifferent : count;
-            runs.Add((At(index), length));
+            runs.Add((EpochAt(index), length));
             index += length;
             count -= length;
         }
     }
 
     /// <summary>The epochs of a subset of the owned slots.</summary>
-    private SlotEpochs PartOf(SlotSet some)
+    private SlotEpochs Subset(SlotSet subset)
     {
-        if (some.Count == Count)
+        if (subset.Count == Count)
         {
             return this;
         }
 
-        return IsUniform && !some.IsEmpty ? new SlotEpochs(some, _epochs) : Make(some, slot => this[slot]);
+        return IsUniform && !subset.IsEmpty ? new SlotEpochs(subset, _epochs) : Make(subset, slot => this[slot]);
     }
 }

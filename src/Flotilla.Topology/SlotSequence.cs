@@ -23,8 +23,8 @@ public sealed class SlotSequence : IEnumerable<Slot>
     public struct Enumerator : IEnumerator<Slot>
     {
         private readonly ulong[] _bits;
-        private int _word = -1; // The index of the current 64-bit word; -1 before the first.
-        private ulong _rest; // The bits of the current word that were not returned yet.
+        private int _wordIndex = -1; // The index of the current 64-bit word; -1 before the first.
+        private ulong _remainingBits; // The bits of the current word that were not returned yet.
 
         internal Enumerator(ulong[] bits) => _bits = bits;
 
@@ -37,23 +37,24 @@ public sealed class SlotSequence : IEnumerable<Slot>
         /// <inheritdoc/>
         public bool MoveNext()
         {
-            while (_rest == 0)
+            while (_remainingBits == 0)
             {
-                if (_word + 1 == _bits.Length)
+                if (_wordIndex + 1 == _bits.Length)
                 {
                     return false;
                 }
 
-                _rest = _bits[++_word];
+                _wordIndex++;
+                _remainingBits = _bits[_wordIndex];
             }
 
-            Current = new Slot((ushort)((_word * 64) + BitOperations.TrailingZeroCount(_rest)));
-            _rest &= _rest - 1; // Clears the lowest set bit.
+            Current = new Slot((ushort)((_wordIndex * 64) + BitOperations.TrailingZeroCount(_remainingBits)));
+            _remainingBits &= _remainingBits - 1; // Clears the lowest set bit.
             return true;
         }
 
         /// <inheritdoc/>
-        public void Reset() => (_word, _rest) = (-1, 0);
+        public void Reset() => (_wordIndex, _remainingBits) = (-1, 0);
 
         /// <inheritdoc/>
         public readonly void Dispose()

@@ -16,7 +16,7 @@ public sealed class SlotSet : IEquatable<SlotSet>
     private readonly ulong[] _bits;
 
     // Created on first use: two threads may both create one, with the same result.
-    private ushort[]? _below; // The number of slots before each word.
+    private ushort[]? _countBeforeWord; // The number of slots before each word.
     private SlotRange[]? _ranges;
 
     private SlotSet(ulong[] bits)
@@ -117,7 +117,8 @@ public sealed class SlotSet : IEquatable<SlotSet>
             var value = of(new Slot((ushort)i));
             if (!bits.TryGetValue(value, out var words))
             {
-                bits[value] = words = new ulong[Words];
+                words = new ulong[Words];
+                bits[value] = words;
             }
 
             words[i >> 6] |= 1UL << (i & 63);
@@ -141,9 +142,9 @@ public sealed class SlotSet : IEquatable<SlotSet>
             return Count;
         }
 
-        _below ??= MakeBelow();
+        _countBeforeWord ??= CountBeforeEachWord();
         var lowerBits = (1UL << (slot.Value & 63)) - 1;
-        return _below[word] + BitOperations.PopCount(_bits[word] & lowerBits);
+        return _countBeforeWord[word] + BitOperations.PopCount(_bits[word] & lowerBits);
     }
 
     /// <summary>The slots that are in either set.</summary>
@@ -243,27 +244,34 @@ public sealed class SlotSet : IEquatable<SlotSet>
     private SlotRange[] FindRanges()
     {
         var ranges = new List<SlotRange>();
+        var rangeStart = 0;
+        var lastBitOfPreviousWord = 0UL;
 
-        // The carry is the highest bit of the previous word. An extra empty word at the end closes a range that includes the last slot.
-        var (first, carry) = (0, 0UL);
+        // The loop visits an extra empty word at the end, which closes a range that includes the last slot.
         for (var i = 0; i <= Words; i++)
         {
             // An edge is a bit that differs from the one before it: a range begins there, or has just ended.
             var word = i < Words ? _bits[i] : 0;
-            for (var edges = word ^ ((word << 1) | carry); edges != 0; edges &= edges - 1)
+            var precedingBits = (word << 1) | lastBitOfPreviousWord;
+            var edges = word ^ precedingBits;
+            while (edges != 0)
             {
                 var bit = BitOperations.TrailingZeroCount(edges);
-                if (((word >> bit) & 1) == 1)
+                var slot = (i * 64) + bit;
+                var isInSet = (word & (1UL << bit)) != 0;
+                if (isInSet)
                 {
-                    first = (i * 64) + bit;
+                    rangeStart = slot;
                 }
                 else
                 {
-                    ranges.Add(new SlotRange(new Slot((ushort)first), new Slot((ushort)((i * 64) + bit - 1))));
+                    ranges.Add(new SlotRange(new Slot((ushort)rangeStart), new Slot((ushort)(slot - 1))));
                 }
+
+                edges &= edges - 1; // Clears the lowest set bit.
             }
 
-            carry = word >> 63;
+            lastBitOfPreviousWord = word >> 63;
         }
 
         return [.. ranges];
@@ -305,27 +313,27 @@ public sealed class SlotSet : IEquatable<SlotSet>
         return text.Length == 0 ? "no slots" : text.ToString();
     }
 
-    private SlotSet Combine(SlotSet other, Func<ulong, ulong, ulong> of)
+    private SlotSet Combine(SlotSet other, Func<ulong, ulong, ulong> combineWords)
     {
         var bits = new ulong[Words];
         for (var i = 0; i < Words; i++)
         {
-            bits[i] = of(_bits[i], other._bits[i]);
+            bits[i] = combineWords(_bits[i], other._bits[i]);
         }
 
         return new SlotSet(bits);
     }
 
-    private ushort[] MakeBelow()
+    private ushort[] CountBeforeEachWord()
     {
-        var below = new ushort[Words];
+        var countBeforeWord = new ushort[Words];
         var count = 0;
         for (var i = 0; i < Words; i++)
         {
-            below[i] = (ushort)count;
+            countBeforeWord[i] = (ushort)count;
             count += BitOperations.PopCount(_bits[i]);
         }
 
-        return below;
+        return countBeforeWord;
     }
 }

@@ -16,7 +16,12 @@ public sealed class AccessPage : GossipItem
     internal const byte Kind = (byte)'U';
 
     private AccessPage(int number, ulong version, byte[] bytes, ReadOnlyMemory<byte> content)
-        : base(bytes, StableHash.Mix(((ulong)number << 8) | Kind)) => (Number, Version, Content) = (number, version, content);
+        : base(bytes, StableHash.Mix(((ulong)number << 8) | Kind))
+    {
+        Number = number;
+        Version = version;
+        Content = content;
+    }
 
     /// <summary>The number, 0 to <see cref="AccessPages.Count"/> - 1.</summary>
     public int Number { get; }
@@ -53,7 +58,8 @@ public sealed class AccessPage : GossipItem
             (byte kind, ref EncodedReader<MalformedBodyException> from) =>
             {
                 from.Require(kind == Kind, "it is no page of users");
-                var (number, version) = ((int)from.Varint(AccessPages.Count - 1), from.Varint(ulong.MaxValue));
+                var number = (int)from.Varint(AccessPages.Count - 1);
+                var version = from.Varint(ulong.MaxValue);
                 from.Require(version > 0 && from.Remaining <= MaxContentBytes, "a page of users has no version, or is too long");
                 return new AccessPage(number, version, copy, from.Take(from.Remaining));
             },
@@ -62,10 +68,10 @@ public sealed class AccessPage : GossipItem
 
     internal override bool IsOfSame(GossipItem other) => other is AccessPage page && page.Number == Number;
 
-    /// <summary>Equal versions differ only by mistake. Then the higher bytes are kept, so that all nodes agree.</summary>
+    /// <summary>The higher version wins. Should equal versions differ by mistake, the bytes decide, so that all nodes agree.</summary>
     internal override int CompareTo(GossipItem other)
     {
-        var c = Version.CompareTo(((AccessPage)other).Version);
-        return c == 0 ? Bytes.Span.SequenceCompareTo(other.Bytes.Span) : c;
+        var byVersion = Version.CompareTo(((AccessPage)other).Version);
+        return byVersion == 0 ? Bytes.Span.SequenceCompareTo(other.Bytes.Span) : byVersion;
     }
 }

@@ -9,8 +9,9 @@ namespace Flotilla.Topology.Access;
 /// the pages that it touches. A hash of a name selects its page, and each page has its own version. Immutable.
 /// </summary>
 /// <remarks>
-/// <para>The document's version is the sum of its pages' versions. A change raises the version of each page that it replaces by one, so its
-/// resulting version shows which version of the document it was based on.</para>
+/// <para>The document's version is the sum of its pages' versions. A change raises the version of each page that it replaces by one, so the
+/// version after a change, minus the number of replaced pages, is the version on which the change was based.</para>
+/// <para>Before format level 6 (a version of the cluster's data formats), the document was not split. Such a document is page 0.</para>
 /// <para>A snapshot holds the whole document, and a log entry holds the pages that a change replaces. Both use this format:</para>
 /// <code>
 /// document = 0xFF  count × (number  version  content:bytes), numbers ascending     since format level 6
@@ -68,17 +69,18 @@ public sealed class AccessPages
     public AccessPages With(IEnumerable<AccessPage> others)
     {
         ArgumentNullException.ThrowIfNull(others);
-        AccessPage?[]? next = null;
+        AccessPage?[]? merged = null; // A copy of _pages, made when the first page changes.
         foreach (var page in others)
         {
-            if ((next ?? _pages)[page.Number] is not { } old || page.CompareTo(old) > 0)
+            var known = (merged ?? _pages)[page.Number];
+            if (known is null || page.CompareTo(known) > 0)
             {
-                next ??= [.. _pages];
-                next[page.Number] = page;
+                merged ??= [.. _pages];
+                merged[page.Number] = page;
             }
         }
 
-        return next is null ? this : new AccessPages(next);
+        return merged is null ? this : new AccessPages(merged);
     }
 
     /// <summary>The pages that are newer than the others' or missing there.</summary>
@@ -120,12 +122,15 @@ public sealed class AccessPages
         return to.ToArray();
     }
 
-    /// <summary>Writes the whole document. Page 0 alone is written as earlier releases read it.</summary>
-    public ReadOnlyMemory<byte> Write() =>
-        _pages[0] is { } first && first.Version == Version ? first.Content : Write([.. Present]);
+    /// <summary>Writes the whole document. If only page 0 exists, the result is its bare content, which earlier releases read.</summary>
+    public ReadOnlyMemory<byte> Write()
+    {
+        // The document's version is the sum over all pages, so it equals that of page 0 only if there is no other page.
+        return _pages[0] is { } pageZero && pageZero.Version == Version ? pageZero.Content : Write([.. Present]);
+    }
 
     /// <summary>Reads the pages of a document; null if it is malformed.</summary>
-    /// <param name="version">The version that the whole document has with them.</param>
+    /// <param name="version">The document's version. Only used for a document that is just page 0, which stores no version.</param>
     /// <param name="document">Any bytes.</param>
     public static IReadOnlyList<AccessPage>? Read(ulong version, ReadOnlyMemory<byte> document)
     {
@@ -140,10 +145,12 @@ public sealed class AccessPages
             var pages = new AccessPage[from.Varint(Count)];
             for (var i = 0; i < pages.Length; i++)
             {
-                var (number, pageVersion) = ((int)from.Varint(Count - 1), from.Varint(ulong.MaxValue));
+                var number = (int)from.Varint(Count - 1);
+                var pageVersion = from.Varint(ulong.MaxValue);
                 var content = from.Bytes();
+                var isInOrder = i == 0 || number > pages[i - 1].Number;
                 from.Require(
-                    pageVersion > 0 && content.Length <= AccessPage.MaxContentBytes && (i == 0 || number > pages[i - 1].Number),
+                    pageVersion > 0 && content.Length <= AccessPage.MaxContentBytes && isInOrder,
                     "a page of users has no version, is too long or out of order");
                 pages[i] = AccessPage.Of(number, pageVersion, content.Span);
             }
@@ -184,7 +191,12 @@ public sealed class AccessPages
     /// <summary>The version that a document of this version has after a change, which raises each page by one.</summary>
     public static ulong VersionAfter(ulong version, ReadOnlyMemory<byte> change)
     {
-        var changedPages = AreNamedIn(change) ? Read(version, change)?.Count ?? 0 : 1;
+        if (!AreNamedIn(change))
+        {
+            return version + 1; // The change replaces page 0 only.
+        }
+
+        var changedPages = Read(version, change)?.Count ?? 0; // A malformed change replaces nothing.
         return version + (ulong)changedPages;
     }
 }

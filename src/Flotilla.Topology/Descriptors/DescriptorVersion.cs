@@ -12,8 +12,8 @@ public readonly record struct DescriptorVersion(ulong Term, ulong Index) : IComp
     /// <inheritdoc/>
     public int CompareTo(DescriptorVersion other)
     {
-        var c = Term.CompareTo(other.Term);
-        return c == 0 ? Index.CompareTo(other.Index) : c;
+        var byTerm = Term.CompareTo(other.Term);
+        return byTerm == 0 ? Index.CompareTo(other.Index) : byTerm;
     }
 
     /// <inheritdoc/>

@@ -5,7 +5,7 @@ namespace Flotilla.Topology.Descriptors;
 
 /// <summary>
 /// Identifies a shard permanently: its number and its Raft group. Two groups with the same number are two different shards. Nodes
-/// report them, and never merge them.
+/// report such a duplicate number as a problem, and never merge the two shards.
 /// </summary>
 /// <param name="Shard">The number, from 1 on.</param>
 /// <param name="Group">The Raft group, never 0.</param>
@@ -14,8 +14,8 @@ public readonly record struct ShardKey(ShardId Shard, ulong Group) : IComparable
     /// <inheritdoc/>
     public int CompareTo(ShardKey other)
     {
-        var c = Shard.CompareTo(other.Shard);
-        return c == 0 ? Group.CompareTo(other.Group) : c;
+        var byNumber = Shard.CompareTo(other.Shard);
+        return byNumber == 0 ? Group.CompareTo(other.Group) : byNumber;
     }
 
     /// <inheritdoc/>
@@ -77,7 +77,7 @@ public enum MovePhase : byte
     /// <summary>The target has a full copy, and the source sends the changes since then.</summary>
     CatchingUp = 8,
 
-    /// <summary>The move is decided. Both shards are learning that the other one knows it.</summary>
+    /// <summary>The outcome of the move is decided. The two shards are confirming to each other that they know the outcome.</summary>
     Ending = 9,
 }
 
@@ -119,7 +119,7 @@ public sealed record ShardDescriptor
     /// <summary>The leader in the version's term; null if it has stepped down.</summary>
     public string? Leader { get; init; }
 
-    /// <summary>The log index of the configuration below.</summary>
+    /// <summary>The log index of the Raft configuration that has these <see cref="Voters"/> and <see cref="Learners"/>.</summary>
     public ulong ConfigurationIndex { get; init; }
 
     /// <summary>
@@ -181,8 +181,8 @@ public sealed record ShardDescriptor
     public ImmutableArray<ulong> AccessVersions { get; init; } = [];
 
     /// <summary>
-    /// The document of users and permissions, if it came with the descriptor: from this process, or before
-    /// <see cref="DescriptorCodec.AccessPagesLevel"/>. Otherwise its pages come as items of their own.
+    /// The document of users and permissions. It is filled in a descriptor that this process created, or whose format level is below
+    /// <see cref="DescriptorCodec.AccessPagesLevel"/>. Otherwise it is empty, because gossip spreads the pages separately.
     /// </summary>
     public AccessPages Access { get; init; } = AccessPages.Empty;
 

@@ -46,28 +46,28 @@ internal static class SlotEpochsCodec
             return SlotEpochs.Empty;
         }
 
-        var slots = form == SlotRanges ? ReadRuns(ref from) : SlotSet.OfBitmap(from.Take(SlotSet.BitmapBytes).Span);
+        var slots = form == SlotRanges ? ReadRanges(ref from) : SlotSet.OfBitmap(from.Take(SlotSet.BitmapBytes).Span);
         from.Require(!slots.IsEmpty, "there are epochs without slots");
         return SlotEpochs.OfEach(slots, ReadEpochs(ref from, slots.Count));
     }
 
     private static void WriteSlots(EncodedWriter to, SlotSet slots)
     {
-        var runs = new EncodedWriter();
+        var encodedRanges = new EncodedWriter();
         var ranges = slots.Ranges();
-        runs.Varint((uint)ranges.Count);
-        var next = 0;
+        encodedRanges.Varint((uint)ranges.Count);
+        var previousEnd = 0; // The first slot after the previous range.
         foreach (var range in ranges)
         {
-            runs.Varint((uint)(range.First.Value - next));
-            runs.Varint((uint)(range.Count - 1));
-            next = range.Last.Value + 1;
+            encodedRanges.Varint((uint)(range.First.Value - previousEnd));
+            encodedRanges.Varint((uint)(range.Count - 1));
+            previousEnd = range.Last.Value + 1;
         }
 
-        if (runs.Length <= SlotSet.BitmapBytes)
+        if (encodedRanges.Length <= SlotSet.BitmapBytes)
         {
             to.Byte(SlotRanges);
-            to.Append(runs.Written.Span);
+            to.Append(encodedRanges.Written.Span);
             return;
         }
 
@@ -75,16 +75,17 @@ internal static class SlotEpochsCodec
         to.Append(slots.Bitmap());
     }
 
-    private static SlotSet ReadRuns(ref EncodedReader<MalformedBodyException> from)
+    private static SlotSet ReadRanges(ref EncodedReader<MalformedBodyException> from)
     {
         var ranges = new SlotRange[from.Count(Slot.Count / 2, minBytes: 2)];
-        var next = 0UL;
+        var previousEnd = 0UL;
         for (var i = 0; i < ranges.Length; i++)
         {
-            var first = next + from.Varint(Slot.Count);
-            next = first + from.Varint(Slot.Count) + 1;
-            from.Require(next <= Slot.Count, "there is no such slot");
-            ranges[i] = SlotRange.Of((int)first, (int)next - 1);
+            var first = previousEnd + from.Varint(Slot.Count);
+            var last = first + from.Varint(Slot.Count);
+            from.Require(last < Slot.Count, "there is no such slot");
+            ranges[i] = SlotRange.Of((int)first, (int)last);
+            previousEnd = last + 1;
         }
 
         return SlotSet.Of(ranges);
@@ -105,9 +106,9 @@ internal static class SlotEpochsCodec
         var perSlotBytes = 0; // The size of the form with one difference for each slot.
         foreach (var (epoch, count) in owned)
         {
-            var before = runs.Length;
-            runs.Varint(epoch.Value - lowest);
-            perSlotBytes += count * (runs.Length - before);
+            var difference = epoch.Value - lowest;
+            perSlotBytes += count * Encoded.VarintSize(difference);
+            runs.Varint(difference);
             runs.Varint((uint)count - 1);
         }
 
@@ -125,7 +126,8 @@ internal static class SlotEpochsCodec
         }
     }
 
-    private static uint[] ReadEpochs(ref EncodedReader<MalformedBodyException> from, int slots)
+    // Returns one epoch for each slot, or a single epoch if all slots have the same.
+    private static uint[] ReadEpochs(ref EncodedReader<MalformedBodyException> from, int slotCount)
     {
         var lowest = (uint)from.Varint(uint.MaxValue);
         from.Require(lowest > 0, "a slot is owned under no epoch");
@@ -136,14 +138,15 @@ internal static class SlotEpochsCodec
             return [lowest];
         }
 
-        var epochs = new uint[slots];
-        for (var i = 0; i < slots;)
+        var epochs = new uint[slotCount];
+        var filled = 0;
+        while (filled < slotCount)
         {
             var epoch = lowest + (uint)from.Varint(uint.MaxValue - lowest);
-            var run = form == EpochRuns ? (int)from.Varint(Slot.Count) + 1 : 1;
-            from.Require(run <= slots - i, "there are more epochs than slots");
-            epochs.AsSpan(i, run).Fill(epoch);
-            i += run;
+            var runLength = form == EpochRuns ? (int)from.Varint(Slot.Count) + 1 : 1;
+            from.Require(runLength <= slotCount - filled, "there are more epochs than slots");
+            epochs.AsSpan(filled, runLength).Fill(epoch);
+            filled += runLength;
         }
 
         return epochs;

@@ -43,11 +43,11 @@ public readonly record struct TransferProgress(TransferTarget To, long Bytes, lo
         foreach (ref var transfer in transfers.AsSpan())
         {
             var to = new TransferTarget(from.Text(DescriptorCodec.MaxNodeId), new ShardId((int)from.Varint(int.MaxValue)));
-            transfer = new TransferProgress(to, Amount(ref from), Amount(ref from), Amount(ref from));
+            transfer = new TransferProgress(to, ReadAmount(ref from), ReadAmount(ref from), ReadAmount(ref from));
         }
 
         return [.. transfers];
     }
 
-    private static long Amount(ref EncodedReader<MalformedBodyException> from) => (long)from.Varint(long.MaxValue);
+    private static long ReadAmount(ref EncodedReader<MalformedBodyException> from) => (long)from.Varint(long.MaxValue);
 }

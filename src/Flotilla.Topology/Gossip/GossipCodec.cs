@@ -17,10 +17,10 @@ namespace Flotilla.Topology.Gossip;
 /// T table        cluster:u64  items                          the file (TableCodec)
 /// S shard        as in DescriptorCodec
 /// U users        number:varint  version:varint  content        a page of users and permissions, from format level 6 on
-/// N node         node:text  incarnation:u64  boot:varint  revision:varint  four addresses:text  flags:u8 (1: should not lead)
-///                [zone:text  isCrowded:u8  spareBytes:varint  syncMs:varint]
+/// N node         as in NodeItem
 /// items        = count × (length  sealed item of kind S, N or U)
 /// </code>
+/// D, F and W are messages, and S, U and N are the items that they carry. A digest hashes the sender's table of items into 2^bits buckets.
 /// </remarks>
 public static class GossipCodec
 {
@@ -80,7 +80,7 @@ public static class GossipCodec
         return Seal.Close(kind, to.Written.Span);
     }
 
-    /// <summary>Encodes a message. A <c>News</c> message that would be too long is split into several, in the order of its items.</summary>
+    /// <summary>Encodes a message. A <c>News</c> message above half of <see cref="MaxBytes"/> is split into several, in order.</summary>
     public static List<byte[]> EncodeAll(GossipMessage message)
     {
         if (message is not GossipMessage.News { Items.Length: > 1 } news || LengthOf(news) <= MaxBytes / 2)
@@ -124,10 +124,10 @@ public static class GossipCodec
             return false;
         }
 
-        string? leftOut = null;
+        string? itemProblem = null;
         message = Seal.Read(
-            bytes, (byte kind, ref EncodedReader<MalformedBodyException> from) => Read(kind, ref from, out leftOut), out problem);
-        problem ??= leftOut;
+            bytes, (byte kind, ref EncodedReader<MalformedBodyException> from) => Read(kind, ref from, out itemProblem), out problem);
+        problem ??= itemProblem;
         return message is not null;
     }
 
@@ -142,9 +142,9 @@ public static class GossipCodec
     }
 
     /// <summary>Reads the output of <see cref="WriteItems"/>, and skips invalid items.</summary>
-    internal static ImmutableArray<GossipItem> ReadItems(ref EncodedReader<MalformedBodyException> from, out string? leftOut)
+    internal static ImmutableArray<GossipItem> ReadItems(ref EncodedReader<MalformedBodyException> from, out string? itemProblem)
     {
-        leftOut = null;
+        itemProblem = null;
         var count = from.Count(int.MaxValue, MinItemBytes);
         var items = ImmutableArray.CreateBuilder<GossipItem>(Math.Min(count, 1024));
         for (var i = 0; i < count; i++)
@@ -153,7 +153,7 @@ public static class GossipCodec
             var item = TryOpenItem(bytes, out var problem);
             if (item is null)
             {
-                leftOut ??= "an item was left out: " + problem;
+                itemProblem ??= "an item was left out: " + problem;
                 continue;
             }
 
@@ -180,37 +180,52 @@ public static class GossipCodec
         };
     }
 
-    private static GossipMessage Read(byte kind, ref EncodedReader<MalformedBodyException> from, out string? leftOut)
+    private static GossipMessage Read(byte kind, ref EncodedReader<MalformedBodyException> from, out string? itemProblem)
     {
         from.Require(kind is DigestKind or DifferenceKind or NewsKind, "it is no message of gossip");
         var cluster = from.UInt64();
-        leftOut = null;
-        if (kind == NewsKind)
+        itemProblem = null;
+        return kind switch
         {
-            return new GossipMessage.News(cluster, ReadItems(ref from, out leftOut));
-        }
+            DigestKind => ReadDigest(cluster, ref from),
+            DifferenceKind => ReadDifference(cluster, ref from, out itemProblem),
+            _ => new GossipMessage.News(cluster, ReadItems(ref from, out itemProblem)),
+        };
+    }
 
-        var salt = kind == DigestKind ? from.UInt64() : 0;
+    private static byte ReadBucketBits(ref EncodedReader<MalformedBodyException> from)
+    {
         var bits = from.Byte();
         from.Require(bits is >= TableDigest.MinBits and <= TableDigest.MaxBits, "it has no such number of buckets");
-        if (kind == DigestKind)
-        {
-            var hashes = new ushort[1 << bits];
-            for (var i = 0; i < hashes.Length; i++)
-            {
-                hashes[i] = from.UInt16();
-            }
+        return bits;
+    }
 
-            return new GossipMessage.Digest(cluster, new TableDigest(salt, bits, ImmutableArray.Create(hashes)));
+    private static GossipMessage.Digest ReadDigest(ulong cluster, ref EncodedReader<MalformedBodyException> from)
+    {
+        var salt = from.UInt64();
+        var bits = ReadBucketBits(ref from);
+        var hashes = new ushort[1 << bits];
+        for (var i = 0; i < hashes.Length; i++)
+        {
+            hashes[i] = from.UInt16();
         }
 
-        var buckets = new ushort[from.Count(1 << bits, minBytes: 2)];
+        return new GossipMessage.Digest(cluster, new TableDigest(salt, bits, ImmutableArray.Create(hashes)));
+    }
+
+    private static GossipMessage.Difference ReadDifference(
+        ulong cluster, ref EncodedReader<MalformedBodyException> from, out string? itemProblem)
+    {
+        var bits = ReadBucketBits(ref from);
+        var bucketCount = 1 << bits;
+        var buckets = new ushort[from.Count(bucketCount, minBytes: sizeof(ushort))];
         for (var i = 0; i < buckets.Length; i++)
         {
             buckets[i] = from.UInt16();
-            from.Require(buckets[i] < 1 << bits && (i == 0 || buckets[i] > buckets[i - 1]), "its buckets are out of order");
+            var isInOrder = i == 0 || buckets[i] > buckets[i - 1];
+            from.Require(buckets[i] < bucketCount && isInOrder, "its buckets are out of order");
         }
 
-        return new GossipMessage.Difference(cluster, bits, ImmutableArray.Create(buckets), ReadItems(ref from, out leftOut));
+        return new GossipMessage.Difference(cluster, bits, ImmutableArray.Create(buckets), ReadItems(ref from, out itemProblem));
     }
 }

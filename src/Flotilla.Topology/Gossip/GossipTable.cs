@@ -141,9 +141,9 @@ public sealed class GossipTable
     public GossipTable Merge(IReadOnlyList<GossipItem> items, out IReadOnlyList<GossipItem> changed)
     {
         ArgumentNullException.ThrowIfNull(items);
-        Bucket[]? buckets = null;
+        Bucket[]? buckets = null; // A copy of _buckets, made when the first item changes the table.
         var (shardCount, nodeCount, count) = (ShardCount, NodeCount, Count);
-        var taken = new List<GossipItem>();
+        var accepted = new List<GossipItem>();
         foreach (var item in items)
         {
             var index = BucketOf(item.KeyHash, BucketBits);
@@ -166,45 +166,44 @@ public sealed class GossipTable
             }
             else
             {
-                taken.Remove(old); // The replaced item may have come earlier in the same list.
+                accepted.Remove(old); // The replaced item may have come earlier in the same list.
             }
 
-            taken.Add(item);
+            accepted.Add(item);
         }
 
-        changed = taken;
+        changed = accepted;
         return buckets is null ? this : new GossipTable(buckets, shardCount, nodeCount, count);
     }
 
-    /// <summary>The sum of the hashes of a bucket's items, if there are 2^<paramref name="bits"/> buckets.</summary>
+    /// <summary>The sum of the hashes of the items in one bucket of a digest that has 2^<paramref name="bits"/> buckets.</summary>
     internal ulong SumOf(int bucket, int bits)
     {
         var sum = 0UL;
-        foreach (var part in PartsOf(bucket, bits))
+        foreach (var tableBucket in TableBucketsOf(bucket, bits))
         {
-            sum = unchecked(sum + part.Sum);
+            sum = unchecked(sum + tableBucket.Sum);
         }
 
         return sum;
     }
 
-    /// <summary>Adds the items of a bucket, if there are 2^<paramref name="bits"/> buckets, in the order of their
-    /// arrival.</summary>
+    /// <summary>Adds to a list the items in one bucket of a digest that has 2^<paramref name="bits"/> buckets.</summary>
     internal void AddItemsOf(int bucket, int bits, List<GossipItem> to)
     {
-        foreach (var part in PartsOf(bucket, bits))
+        foreach (var tableBucket in TableBucketsOf(bucket, bits))
         {
-            to.AddRange(part.Items);
+            to.AddRange(tableBucket.Items);
         }
     }
 
     /// <summary>
     /// A digest may use fewer buckets than the table. Returns the consecutive table buckets that make up one of its buckets.
     /// </summary>
-    private ReadOnlySpan<Bucket> PartsOf(int bucket, int bits)
+    private ReadOnlySpan<Bucket> TableBucketsOf(int bucket, int bits)
     {
-        var each = 1 << (BucketBits - bits);
-        return _buckets.AsSpan(bucket * each, each);
+        var tableBucketsPerBucket = 1 << (BucketBits - bits);
+        return _buckets.AsSpan(bucket * tableBucketsPerBucket, tableBucketsPerBucket);
     }
 
     private static int BucketOf(ulong keyHash, int bits) => (int)(keyHash >> (64 - bits));
@@ -225,9 +224,16 @@ public sealed class GossipTable
             return null;
         }
 
-        public Bucket With(GossipItem item, GossipItem? old) =>
-            new(
-                unchecked(Sum + item.Hash - (old?.Hash ?? 0)),
-                old is null ? [.. Items, item] : [.. Items.Select(i => ReferenceEquals(i, old) ? item : i)]);
+        /// <summary>This bucket with an item, which replaces <paramref name="old"/> unless that is null.</summary>
+        public Bucket With(GossipItem item, GossipItem? old)
+        {
+            if (old is null)
+            {
+                return new Bucket(unchecked(Sum + item.Hash), [.. Items, item]);
+            }
+
+            var items = Items.Select(known => ReferenceEquals(known, old) ? item : known);
+            return new Bucket(unchecked(Sum + item.Hash - old.Hash), [.. items]);
+        }
     }
 }

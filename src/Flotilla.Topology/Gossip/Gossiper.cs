@@ -29,15 +29,15 @@ public sealed record GossipOptions(ulong ClusterId, string? Self, ulong Incarnat
 /// <remarks>
 /// Changes spread in two ways. They are sent to all known nodes at once. Nodes that miss this learn of them by anti-entropy: each
 /// second, each node compares digests with one other node, and both request what they lack (Demers et al., "Epidemic algorithms
-/// for replicated database maintenance", PODC 1987). If a fraction m of the nodes lacks an item, about m² e^(m - 1) still lacks
-/// it after one round: the nodes that asked another one without the item, and that no node with the item asked. If one node of n
-/// has an item, all have it after about log₂ n rounds. If a fraction p of the messages is lost, this takes about 1 / (1 - p)²
-/// times as long.
+/// for replicated database maintenance", PODC 1987). If one node of n has an item, all have it after about log₂ n rounds. If a fraction p
+/// of the messages is lost, this takes about 1 / (1 - p)² times as long.
+/// <para>An exchange has three messages. A <i>digest</i> has a hash for each bucket of the sender's table. The peer answers with a
+/// <i>difference</i>: its items in the buckets that differ. The first node then sends the items that the peer lacks, as <i>news</i>.</para>
 /// </remarks>
 public sealed class Gossiper
 {
     private readonly GossipOptions _options;
-    private NodeItem? _own; // The last record that this process published of its node; null before the first.
+    private NodeItem? _ownRecord; // The last record that this process published of its node; null before the first.
 
     /// <summary>Starts with the items that are already known.</summary>
     /// <param name="options">The identity and limits.</param>
@@ -72,20 +72,21 @@ public sealed class Gossiper
     public GossipOutput Publish(ShardDescriptor descriptor, bool isUrgent = true)
     {
         ArgumentNullException.ThrowIfNull(descriptor);
-        var output = new Step(this);
+        var step = new Step(this);
         var item = ShardItem.Of(descriptor);
-        output.Merge(descriptor.FormatLevel < DescriptorCodec.AccessPagesLevel ? [item] : [item, .. descriptor.Access.Present]);
+        var containsUsers = descriptor.FormatLevel < DescriptorCodec.AccessPagesLevel; // At later levels, the users are separate items.
+        step.Merge(containsUsers ? [item] : [item, .. descriptor.Access.Present]);
         if (Table.Find(item) is ShardItem current && !current.IsSame(item))
         {
-            output.Report(new GossipProblem.Superseded(current.Descriptor));
+            step.Report(new GossipProblem.Superseded(current.Descriptor));
         }
 
         if (isUrgent)
         {
-            output.Broadcast(output.Changed);
+            step.Broadcast(step.Changed);
         }
 
-        return output.Done();
+        return step.Done();
     }
 
     /// <summary>
@@ -95,7 +96,7 @@ public sealed class Gossiper
         NodeAddresses addresses, bool avoidsLeadership, NodeLoad load = NodeLoad.Untold, NodeTraits traits = default,
         bool isShuttingDown = false)
     {
-        var output = new Step(this);
+        var step = new Step(this);
         if (_options.Self is { } self)
         {
             var known = Table.FindNode(self);
@@ -121,12 +122,12 @@ public sealed class Gossiper
                 }
             }
 
-            _own = record == known?.Record ? known : NodeItem.Of(record);
-            output.Merge([_own]);
-            output.Broadcast(output.Changed);
+            _ownRecord = record == known?.Record ? known : NodeItem.Of(record);
+            step.Merge([_ownRecord]);
+            step.Broadcast(step.Changed);
         }
 
-        return output.Done();
+        return step.Done();
     }
 
     /// <summary>Starts an exchange with a random peer. Call it every second.</summary>
@@ -141,7 +142,8 @@ public sealed class Gossiper
         }
 
         // Multiplying and keeping the high 64 bits maps the random number evenly to an index.
-        var peer = reachable[(int)((UInt128)StableHash.Mix(random) * (ulong)reachable.Count >> 64)];
+        var peerIndex = (int)(((UInt128)StableHash.Mix(random) * (ulong)reachable.Count) >> 64);
+        var peer = reachable[peerIndex];
         var digest = TableDigest.Of(Table, StableHash.Mix(~random));
         return new GossipOutput([new GossipSend([peer], new GossipMessage.Digest(ClusterId, digest))], [], []);
     }
@@ -153,33 +155,37 @@ public sealed class Gossiper
     {
         ArgumentNullException.ThrowIfNull(from);
         ArgumentNullException.ThrowIfNull(message);
-        var output = new Step(this);
+        var step = new Step(this);
         if (message.ClusterId != 0 && ClusterId != 0 && message.ClusterId != ClusterId)
         {
-            output.Report(new GossipProblem.Foreign(from, message.ClusterId));
-            return output.Done();
+            step.Report(new GossipProblem.Foreign(from, message.ClusterId));
+            return step.Done();
         }
 
-        ClusterId = ClusterId == 0 ? message.ClusterId : ClusterId;
+        if (ClusterId == 0)
+        {
+            ClusterId = message.ClusterId;
+        }
+
         var before = Table;
         switch (message)
         {
             case GossipMessage.Digest(_, var digest):
-                output.Answer(from, digest);
+                step.AnswerDigest(from, digest);
                 break;
             case GossipMessage.Difference(_, var bits, var buckets, var items):
-                output.Merge(items);
-                output.Complete(from, bits, buckets, items, before);
+                step.Merge(items);
+                step.AnswerDifference(from, bits, buckets, items, before);
                 break;
             case GossipMessage.News(_, var items):
-                output.Merge(items);
+                step.Merge(items);
                 break;
             default:
                 throw new ArgumentException($"There is no such message: {message.GetType()}.", nameof(message));
         }
 
-        output.ReassertOwnRecord();
-        return output.Done();
+        step.ReassertOwnRecord();
+        return step.Done();
     }
 
     /// <summary>Collects the output of one step.</summary>
@@ -230,11 +236,11 @@ public sealed class Gossiper
         /// Answers a digest with all items of this table in the buckets that differ, split into messages. One step sends a limited number
         /// of bytes. The digest's random salt selects the first bucket, so that no bucket is always left out.
         /// </summary>
-        public void Answer(string to, TableDigest digest)
+        public void AnswerDigest(string to, TableDigest digest)
         {
             var buckets = digest.BucketsThatDifferFrom(gossiper.Table);
             var items = new List<GossipItem>();
-            var chunk = new Chunk(gossiper._options.MessageBytes);
+            var pending = new PendingMessage(gossiper._options.MessageBytes);
             var bytesLeft = gossiper._options.StepBytes;
             var start = buckets.Count == 0 ? 0 : (int)(digest.Salt % (ulong)buckets.Count);
             for (var n = 0; n < buckets.Count && bytesLeft > 0; n++)
@@ -244,15 +250,15 @@ public sealed class Gossiper
                 gossiper.Table.AddItemsOf(bucket, digest.Bits, items);
                 foreach (var item in items)
                 {
-                    if (!chunk.HasSpaceFor(item))
+                    if (!pending.HasSpaceFor(item))
                     {
                         SendDifference();
                     }
 
-                    bytesLeft -= chunk.Add(item);
+                    bytesLeft -= pending.Add(item);
                 }
 
-                chunk.Buckets.Add((ushort)bucket);
+                pending.Buckets.Add((ushort)bucket);
             }
 
             // Sent even without items, because it is useful to know that the tables are equal.
@@ -260,20 +266,21 @@ public sealed class Gossiper
 
             void SendDifference()
             {
-                chunk.Buckets.Sort();
+                pending.Buckets.Sort();
                 _sends.Add(new GossipSend(
                     [to],
-                    new GossipMessage.Difference(gossiper.ClusterId, digest.Bits, [.. chunk.Buckets], [.. chunk.Items])));
-                chunk.Clear();
+                    new GossipMessage.Difference(gossiper.ClusterId, digest.Bits, [.. pending.Buckets], [.. pending.Items])));
+                pending.Clear();
             }
         }
 
         /// <summary>
-        /// Ends an exchange by sending the items of these buckets that the peer lacks: those that were in the table before the peer's
-        /// message, that the message did not replace, and that it did not contain. If a bucket was split between two messages, its first
-        /// part may be sent back once, which is harmless.
+        /// Ends an exchange by sending the items that the peer lacks. These are the items of the differing buckets that this table had
+        /// before the peer's message, and that the message neither contained nor replaced. If the peer has split a bucket between two
+        /// messages, the items of the first message may be sent back to it once, which is harmless.
         /// </summary>
-        public void Complete(string to, int bits, ImmutableArray<ushort> buckets, ImmutableArray<GossipItem> theirs, GossipTable before)
+        public void AnswerDifference(
+            string to, int bits, ImmutableArray<ushort> buckets, ImmutableArray<GossipItem> theirs, GossipTable before)
         {
             var ours = new List<GossipItem>();
             foreach (var bucket in buckets)
@@ -281,13 +288,13 @@ public sealed class Gossiper
                 before.AddItemsOf(bucket, bits, ours);
             }
 
-            var hashes = theirs.Select(item => item.Hash).ToHashSet();
-            var chunk = new Chunk(gossiper._options.MessageBytes);
+            var theirHashes = theirs.Select(item => item.Hash).ToHashSet();
+            var pending = new PendingMessage(gossiper._options.MessageBytes);
             var bytesLeft = gossiper._options.StepBytes;
             foreach (var item in ours)
             {
-                // Skip an item that the peer has sent too, or that its message has just replaced by a newer one.
-                if (hashes.Contains(item.Hash) || gossiper.Table.Find(item) is not { } current || !current.IsSame(item))
+                var peerHasIt = theirHashes.Contains(item.Hash);
+                if (peerHasIt || WasReplaced(item))
                 {
                     continue;
                 }
@@ -297,47 +304,51 @@ public sealed class Gossiper
                     break;
                 }
 
-                if (!chunk.HasSpaceFor(item))
+                if (!pending.HasSpaceFor(item))
                 {
                     SendNews();
                 }
 
-                bytesLeft -= chunk.Add(item);
+                bytesLeft -= pending.Add(item);
             }
 
-            if (chunk.Items.Count > 0)
+            if (pending.Items.Count > 0)
             {
                 SendNews();
             }
 
             void SendNews()
             {
-                _sends.Add(new GossipSend([to], new GossipMessage.News(gossiper.ClusterId, [.. chunk.Items])));
-                chunk.Clear();
+                _sends.Add(new GossipSend([to], new GossipMessage.News(gossiper.ClusterId, [.. pending.Items])));
+                pending.Clear();
             }
         }
 
+        private bool WasReplaced(GossipItem item) => gossiper.Table.Find(item) is not { } current || !current.IsSame(item);
+
         /// <summary>
-        /// Only this node publishes its own record. Another record comes from another process with its id, or from before its
-        /// disk was wiped. In both cases this node publishes its record again, with a higher revision.
+        /// Only this node may publish its own record. If the table has a different record of this node, it comes from another process with
+        /// the same id, or from before this node's disk was wiped. In both cases this node publishes again, with a higher revision.
         /// </summary>
         public void ReassertOwnRecord()
         {
-            if (gossiper._own is not { } own || gossiper.Table.FindNode(own.Record.Node) is not { } heard || heard.IsSame(own))
+            if (gossiper._ownRecord is not { } own || gossiper.Table.FindNode(own.Record.Node) is not { } heard || heard.IsSame(own))
             {
                 return;
             }
 
             Report(new GossipProblem.Impostor(heard.Record));
+
+            // The foreign record is replaced within this step, so the caller never sees it as a change.
             Changed = [.. Changed.Where(item => !ReferenceEquals(item, heard))];
-            gossiper._own = NodeItem.Of(own.Record with { Revision = heard.Record.Revision + 1 });
-            Merge([gossiper._own]);
-            Broadcast([gossiper._own]);
+            gossiper._ownRecord = NodeItem.Of(own.Record with { Revision = heard.Record.Revision + 1 });
+            Merge([gossiper._ownRecord]);
+            Broadcast([gossiper._ownRecord]);
         }
     }
 
     /// <summary>The items of one message, and the buckets that they complete.</summary>
-    private sealed class Chunk(int maxBytes)
+    private sealed class PendingMessage(int maxBytes)
     {
         private int _bytes;
 

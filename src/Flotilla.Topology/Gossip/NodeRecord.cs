@@ -79,6 +79,11 @@ public sealed record NodeRecord(
 /// <summary>
 /// A node's entry in the gossip table: its decoded record, together with the original bytes, which nodes forward unchanged.
 /// </summary>
+/// <remarks><code>
+/// record = node:text  incarnation:u64  boot  revision  four addresses:text  flags:u8  [traits  [sentinel:text  replica:text]]
+/// flags  = bit 0: avoids leadership, bits 1 and 2: load, bit 3: is shutting down, bit 7: the disk is full
+/// traits = zone:text  isCrowded:u8  spareBytes  syncMs  isStalled:u8  replaceAfterMs  cacheBytes  isDiskShared:u8
+/// </code>Numbers are varints unless a type is given. Parts in brackets are optional.</remarks>
 public sealed class NodeItem : GossipItem
 {
     internal const byte Kind = (byte)'N';
@@ -108,12 +113,15 @@ public sealed class NodeItem : GossipItem
         to.Varint(record.Boot);
         to.Varint(record.Revision);
         DescriptorCodec.WriteAddresses(to, record.Addresses);
-        var flags = (record.AvoidsLeadership ? AvoidsLeadershipFlag : 0) | (record.IsShuttingDown ? ShuttingDownFlag : 0);
+        var flags = (int)record.Load << LoadShift;
+        flags |= record.AvoidsLeadership ? AvoidsLeadershipFlag : 0;
+        flags |= record.IsShuttingDown ? ShuttingDownFlag : 0;
         flags |= record.Traits.IsFull ? FullFlag : 0;
-        to.Byte((byte)(flags | ((int)record.Load << LoadShift)));
+        to.Byte((byte)flags);
 
-        // The remaining fields are optional, and are recognized by their position. So the traits are written whenever the addresses are.
-        var hasSentinelAddresses = (record.Addresses.RespSentinel ?? record.Addresses.RespReplica) is not null;
+        // The remaining fields are optional, and are recognized by their position. So if the Sentinel addresses are written, the traits
+        // before them must be written too, even if they are empty.
+        var hasSentinelAddresses = record.Addresses.RespSentinel is not null || record.Addresses.RespReplica is not null;
         if (record.Traits != default || hasSentinelAddresses)
         {
             to.Text(record.Traits.Zone, NodeTraits.MaxZone);
@@ -152,8 +160,8 @@ public sealed class NodeItem : GossipItem
     {
         ArgumentNullException.ThrowIfNull(one);
         ArgumentNullException.ThrowIfNull(other);
-        var c = one.Record.Revision.CompareTo(other.Record.Revision);
-        return c == 0 ? one.Bytes.Span.SequenceCompareTo(other.Bytes.Span) : c;
+        var byRevision = one.Record.Revision.CompareTo(other.Record.Revision);
+        return byRevision == 0 ? one.Bytes.Span.SequenceCompareTo(other.Bytes.Span) : byRevision;
     }
 
     internal override bool IsOfSame(GossipItem other) => other is NodeItem node && node.Record.Node == Record.Node;
@@ -183,26 +191,40 @@ public sealed class NodeItem : GossipItem
             DescriptorCodec.ReadAddresses(ref from));
         var flags = from.Byte();
         from.Require(record.Incarnation != 0, "it has no incarnation");
+        var traits = from.Remaining > 0 ? ReadTraits(ref from, isFull: (flags & FullFlag) != 0) : default;
+        var addresses = from.Remaining > 0 ? ReadSentinelAddresses(ref from, record.Addresses) : record.Addresses;
         return record with
         {
             AvoidsLeadership = (flags & AvoidsLeadershipFlag) != 0,
             Load = (NodeLoad)((flags >> LoadShift) & LoadMask),
-            Traits = from.Remaining > 0 ? ReadTraits(ref from) with { IsFull = (flags & FullFlag) != 0 } : default,
             IsShuttingDown = (flags & ShuttingDownFlag) != 0,
-            Addresses = from.Remaining > 0 ? ReadSentinelAddresses(ref from, record.Addresses) : record.Addresses,
+            Traits = traits,
+            Addresses = addresses,
         };
     }
 
     private static NodeAddresses ReadSentinelAddresses(ref EncodedReader<MalformedBodyException> from, NodeAddresses others) =>
         others with { RespSentinel = from.Text(DescriptorCodec.MaxAddress), RespReplica = from.Text(DescriptorCodec.MaxAddress) };
 
-    // Releases have appended fields one after the other, so a record of an earlier release may end before any of the later fields.
-    private static NodeTraits ReadTraits(ref EncodedReader<MalformedBodyException> from) =>
-        new(from.Text(NodeTraits.MaxZone), from.Byte() != 0, (long)from.Varint(long.MaxValue), (int)from.Varint(int.MaxValue))
+    private static NodeTraits ReadTraits(ref EncodedReader<MalformedBodyException> from, bool isFull)
+    {
+        var zone = from.Text(NodeTraits.MaxZone);
+        var isCrowded = from.Byte() != 0;
+        var spareBytes = (long)from.Varint(long.MaxValue);
+        var syncMs = (int)from.Varint(int.MaxValue);
+
+        // Later releases have appended these fields one after the other, so the record may end before any of them.
+        var isStalled = from.Remaining > 0 && from.Byte() != 0;
+        var replaceAfterMs = from.Remaining > 0 ? from.Varint(int.MaxValue) : 0;
+        var cacheBytes = from.Remaining > 0 ? (long)from.Varint(long.MaxValue) : 0;
+        var isDiskShared = from.Remaining > 0 && from.Byte() != 0;
+        return new NodeTraits(zone, isCrowded, spareBytes, syncMs)
         {
-            IsStalled = from.Remaining > 0 && from.Byte() != 0,
-            ReplaceAfter = from.Remaining > 0 && from.Varint(int.MaxValue) is > 0 and var ms ? TimeSpan.FromMilliseconds(ms) : null,
-            CacheBytes = from.Remaining > 0 ? (long)from.Varint(long.MaxValue) : 0,
-            IsDiskShared = from.Remaining > 0 && from.Byte() != 0,
+            IsFull = isFull,
+            IsStalled = isStalled,
+            ReplaceAfter = replaceAfterMs > 0 ? TimeSpan.FromMilliseconds(replaceAfterMs) : null,
+            CacheBytes = cacheBytes,
+            IsDiskShared = isDiskShared,
         };
+    }
 }

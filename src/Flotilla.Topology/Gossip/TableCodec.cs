@@ -30,7 +30,7 @@ public static class TableCodec
     /// <returns>The table; empty if the bytes are invalid.</returns>
     public static GossipTable Decode(ReadOnlyMemory<byte> bytes, ulong clusterId, out string? problem)
     {
-        string? leftOut = null;
+        string? itemProblem = null;
         var table = Seal.Read(
             bytes,
             (byte kind, ref EncodedReader<MalformedBodyException> from) =>
@@ -39,10 +39,10 @@ public static class TableCodec
                 var cluster = from.UInt64();
                 from.Require(
                     clusterId == 0 || cluster == clusterId, $"it belongs to cluster {cluster:x16}, not to {clusterId:x16}");
-                return GossipTable.Empty.Merge(GossipCodec.ReadItems(ref from, out leftOut), out _);
+                return GossipTable.Empty.Merge(GossipCodec.ReadItems(ref from, out itemProblem), out _);
             },
             out problem);
-        problem ??= leftOut;
+        problem ??= itemProblem;
         return table ?? GossipTable.Empty;
     }
 }

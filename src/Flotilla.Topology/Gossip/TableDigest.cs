@@ -23,7 +23,8 @@ public sealed record TableDigest(ulong Salt, int Bits, ImmutableArray<ushort> Ha
     public static TableDigest Of(GossipTable table, ulong salt)
     {
         ArgumentNullException.ThrowIfNull(table);
-        return Of(table, salt, Math.Clamp(BitOperations.Log2((uint)table.Count | 1), MinBits, MaxBits));
+        var bits = BitOperations.Log2((uint)Math.Max(table.Count, 1));
+        return Of(table, salt, Math.Clamp(bits, MinBits, MaxBits));
     }
 
     /// <summary>The digest of a table with 2^<paramref name="bits"/> buckets, for a comparison with another digest of that

@@ -13,11 +13,11 @@ namespace Flotilla.Topology.Ownership;
 /// <list type="number">
 /// <item>Only the keeper's leader creates versions, each one above the last one in its log. If two concurrent changes claim the same
 /// version, the first one in the log gets it, and the second has no effect.</item>
-/// <item>The keeper changes only when it retires. That is final, and a retired log takes no more versions. The descriptor of a retired
-/// shard is made after that entry, so whoever knows of the retirement also knows the last version.</item>
-/// <item>The next keeper is the lowest shard that is left. Its leader first copies the newest version that it knows, and only then creates
-/// others. A process that has just started does neither before it has compared its table with another process: it may lack the
-/// descriptor of the shard that retired last.</item>
+/// <item>The keeper changes only when its shard retires. Retirement is final, and the log of a retired shard accepts no more versions. The
+/// descriptor that announces the retirement is created afterwards, so it also names the last version.</item>
+/// <item>The next keeper is the remaining shard with the lowest number. Its leader first copies the newest version that it knows, and only
+/// then creates new versions. A process that has just started neither copies nor creates a version until it has compared its gossip table
+/// with another process, because it may lack the descriptor of the shard that retired last.</item>
 /// <item>The replicas of the retired shard stay on their disks until the new keeper has the last version. So that version survives a
 /// restart of all nodes at any moment.</item>
 /// </list>

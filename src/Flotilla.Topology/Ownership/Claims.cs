@@ -19,11 +19,12 @@ internal sealed class Claims
     public Claims(IReadOnlyList<ShardDescriptor> shards)
     {
         _claims = [.. shards.Select(static shard => (shard.Key, shard.Slots))];
-        var (hasConflict, owned) = (false, SlotSet.Empty);
+        var hasConflict = false;
+        var owned = SlotSet.Empty; // The slots that the shards before the current one claim.
         for (var index = 0; index < _claims.Length; index++)
         {
             var claimed = _claims[index].Slots;
-            var claimant = checked((ushort)(index + 1));
+            var claimant = checked((ushort)(index + 1)); // This shard, as _owners stores it.
 
             // Slots that no earlier shard claims go to this shard. For the others, the higher epoch decides.
             foreach (var range in claimed.Slots.Except(owned).Ranges())
@@ -93,7 +94,8 @@ internal sealed class Claims
                 {
                     if (!slotsByPair.TryGetValue((owner, index), out var slots))
                     {
-                        slotsByPair[(owner, index)] = slots = [];
+                        slots = [];
+                        slotsByPair[(owner, index)] = slots;
                     }
 
                     slots.Add(slot);

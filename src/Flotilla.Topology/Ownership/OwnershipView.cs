@@ -22,7 +22,6 @@ public sealed class OwnershipView
 {
     private readonly Claims _claims;
     private readonly Dictionary<ShardKey, ShardDescriptor> _byKey;
-    private readonly HashSet<ShardId> _doubled;
     private readonly Dictionary<ShardId, ShardDescriptor> _onRing;
 
     private OwnershipView(GossipTable table, OwnershipView? previous)
@@ -30,10 +29,9 @@ public sealed class OwnershipView
         Table = table;
         Shards = [.. table.Shards.Select(s => s.Descriptor)];
         _byKey = Shards.ToDictionary(d => d.Key);
-        _doubled = [.. table.Doubled];
 
-        // If two active groups have the same number, the lower one is on the ring. It takes part in no moves, but all nodes must
-        // calculate the same ring.
+        // If two active Raft groups have the same shard number by mistake, the one with the lower group id is on the ring. Neither takes
+        // part in moves, but all nodes must still calculate the same ring.
         _onRing = [];
         foreach (var shard in Shards.Where(d => d.State == ShardState.Active))
         {
@@ -42,9 +40,11 @@ public sealed class OwnershipView
 
         ShardId[] active = [.. _onRing.Keys.Order()];
 
-        // The version only rises: shards adopt the highest one (ShardLife), and the version of a retired shard still counts.
-        var version = Math.Clamp(
-            Shards.Select(static d => d.RingVersion).DefaultIfEmpty(Ring.First).Max(), Ring.First, Ring.Newest);
+        // The ring's version must never fall. So the highest version of any shard counts, even that of a retired shard.
+        var highestVersion = Shards.Select(static d => d.RingVersion).DefaultIfEmpty(Ring.First).Max();
+        var version = Math.Clamp(highestVersion, Ring.First, Ring.Newest);
+
+        // The ring and the claims are expensive to calculate, so they are taken from the previous view if their inputs are unchanged.
         var isSameRing = previous is not null && previous.Ring.Version == version && previous.Ring.Shards.SequenceEqual(active);
         Ring = isSameRing ? previous!.Ring : new Ring(active, version);
         _claims = previous is not null && previous._claims.AreOf(Shards) ? previous._claims : new Claims(Shards);
@@ -78,17 +78,26 @@ public sealed class OwnershipView
     }
 
     /// <summary>The owner of a slot: of all shards that claim it, the one with the highest slot epoch. Null if there is none.</summary>
-    public ShardDescriptor? OwnerOf(Slot slot) => _claims.IndexOf(slot) is >= 0 and var index ? Shards[index] : null;
+    public ShardDescriptor? OwnerOf(Slot slot)
+    {
+        var index = _claims.IndexOf(slot);
+        return index >= 0 ? Shards[index] : null;
+    }
 
     /// <summary>The slots that a shard of this view owns.</summary>
     /// <param name="shard">One of <see cref="Shards"/>.</param>
     public SlotSet OwnedBy(ShardDescriptor shard)
     {
         ArgumentNullException.ThrowIfNull(shard);
-        var contended = _claims.Contended.Intersect(shard.Slots.Slots);
-        return contended.IsEmpty
-            ? shard.Slots.Slots
-            : shard.Slots.Slots.Except(SlotSet.Of(contended.Slots().Where(slot => !ReferenceEquals(OwnerOf(slot), shard))));
+        var claimed = shard.Slots.Slots;
+        var contended = _claims.Contended.Intersect(claimed);
+        if (contended.IsEmpty)
+        {
+            return claimed;
+        }
+
+        var lostToOthers = contended.Slots().Where(slot => !ReferenceEquals(OwnerOf(slot), shard));
+        return claimed.Except(SlotSet.Of(lostToOthers));
     }
 
     /// <summary>
@@ -99,9 +108,13 @@ public sealed class OwnershipView
     public SlotSet Overruled(SlotEpochs claimed)
     {
         ArgumentNullException.ThrowIfNull(claimed);
-        return !_claims.Contended.IsEmpty
-            ? SlotSet.Of(claimed.Entries().Where(claim => EpochOf(claim.Slot) > claim.Epoch).Select(static claim => claim.Slot))
-            : SlotSet.Empty;
+        if (_claims.Contended.IsEmpty)
+        {
+            return SlotSet.Empty;
+        }
+
+        var outdatedClaims = claimed.Entries().Where(claim => EpochOf(claim.Slot) > claim.Epoch);
+        return SlotSet.Of(outdatedClaims.Select(static claim => claim.Slot));
     }
 
     /// <summary>The epoch of a slot's owner; none if the slot has no owner.</summary>
@@ -111,9 +124,8 @@ public sealed class OwnershipView
     public ShardDescriptor? Find(ShardKey key) => _byKey.GetValueOrDefault(key);
 
     /// <summary>
-    /// The slots that should move to a shard. While there are any, the shard's descriptor must name this view's ring. Otherwise
-    /// no shard may start to send them. If there are none, the shard need not publish a new descriptor after a change of the
-    /// ring.
+    /// The slots that the ring assigns to a shard, but that the shard does not own yet. Other shards send these slots only after the shard
+    /// has published the digest of this ring. So a shard that expects no slots need not publish anything after a change of the ring.
     /// </summary>
     /// <param name="shard">The shard.</param>
     /// <param name="owned">The slots that the shard owns according to its log.</param>

@@ -68,7 +68,8 @@ public static class RingPreview
             RingEdit.Remove remove => active.Where(shard => shard != remove.Shard),
             _ => active,
         };
-        var ring = new Ring([.. activeAfterEdit], edit is RingEdit.Upgrade upgrade ? upgrade.Version : version);
+        var versionAfterEdit = edit is RingEdit.Upgrade upgrade ? upgrade.Version : version;
+        var ring = new Ring([.. activeAfterEdit], versionAfterEdit);
         if (ring.Shards.Count == 0)
         {
             return [.. shards.Select(static share => new ShardFlow(share.Shard, share.Slots.Count, default, default))];
@@ -78,19 +79,21 @@ public static class RingPreview
         var outgoing = shards.ToDictionary(static share => share.Shard, static _ => default(Flow));
         foreach (var source in shards)
         {
-            foreach (var (target, slots) in source.Slots.Slots().CountBy(ring.Owner).Where(to => to.Key != source.Shard))
+            var slotsByNewOwner = source.Slots.Slots().CountBy(ring.Owner);
+            foreach (var (target, slots) in slotsByNewOwner.Where(owner => owner.Key != source.Shard))
             {
-                var flow = new Flow(slots, PartOf(source.Records, slots, source), PartOf(source.Bytes, slots, source));
+                var flow = new Flow(slots, EstimateInSlots(source.Records, slots, source), EstimateInSlots(source.Bytes, slots, source));
                 incoming[target] += flow;
                 outgoing[source.Shard] += flow;
             }
         }
 
-        return [.. incoming.Keys.Union(outgoing.Keys).Order().Select(shard =>
+        var allShards = incoming.Keys.Union(outgoing.Keys).Order();
+        return [.. allShards.Select(shard =>
             new ShardFlow(shard, ring.SlotsOf(shard).Count, incoming.GetValueOrDefault(shard), outgoing.GetValueOrDefault(shard)))];
     }
 
     /// <summary>The fraction of a shard's records or bytes that lies in so many of its slots, if all slots hold the same amount.</summary>
-    private static long PartOf(long amount, int slots, RingShare of) =>
-        slots == 0 ? 0 : (long)((Int128)amount * slots / of.Slots.Count);
+    private static long EstimateInSlots(long amount, int slots, RingShare shard) =>
+        slots == 0 ? 0 : (long)((Int128)amount * slots / shard.Slots.Count);
 }

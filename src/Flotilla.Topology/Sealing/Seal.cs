@@ -13,14 +13,16 @@ internal static class Seal
     /// <summary>The only format so far. Readers reject others, and skip unknown bytes after the known fields.</summary>
     public const byte Format = 1;
 
-    /// <summary>The size of the shortest sealed message, in bytes.</summary>
-    public const int MinLength = 3 + ChecksumBytes;
+    /// <summary>The size of the shortest sealed message, in bytes. Its body is empty, so the length takes one byte.</summary>
+    public const int MinLength = KindAndFormatBytes + 1 + ChecksumBytes;
 
     /// <summary>The size of the checksum at the end, in bytes.</summary>
     public const int ChecksumBytes = sizeof(uint);
 
+    private const int KindAndFormatBytes = 2;
+
     /// <summary>The sealed size of a body of this length, in bytes.</summary>
-    public static int LengthOf(int body) => 2 + Encoded.VarintSize((uint)body) + body + ChecksumBytes;
+    public static int LengthOf(int body) => KindAndFormatBytes + Encoded.VarintSize((uint)body) + body + ChecksumBytes;
 
     /// <summary>Seals a body.</summary>
     public static byte[] Close(byte kind, ReadOnlySpan<byte> body)
@@ -28,8 +30,8 @@ internal static class Seal
         var bytes = new byte[LengthOf(body.Length)];
         bytes[0] = kind;
         bytes[1] = Format;
-        var at = Encoded.WriteBytes(bytes, 2, body);
-        BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(at), Crc32C.Compute(0, bytes.AsSpan(0, at)));
+        var checksumAt = Encoded.WriteBytes(bytes, KindAndFormatBytes, body);
+        BinaryPrimitives.WriteUInt32LittleEndian(bytes.AsSpan(checksumAt), Crc32C.Compute(0, bytes.AsSpan(0, checksumAt)));
         return bytes;
     }
 
@@ -48,7 +50,7 @@ internal static class Seal
 
         try
         {
-            var from = new EncodedReader<MalformedBodyException>(bytes[2..^ChecksumBytes]);
+            var from = new EncodedReader<MalformedBodyException>(bytes[KindAndFormatBytes..^ChecksumBytes]);
             from.Require(from.Varint(int.MaxValue) == (uint)from.Remaining, "its length is wrong");
             return read(bytes.Span[0], ref from);
         }
@@ -59,14 +61,24 @@ internal static class Seal
         }
     }
 
-    // Detects the usual faults without throwing an exception. In this order: too short, a wrong checksum, the format of another release.
-    private static string? RefusalOf(ReadOnlySpan<byte> bytes) =>
-        bytes.Length < MinLength ? "it is too short"
-        // The checksum comes first, because without it not even the format can be trusted.
-        : Crc32C.Compute(0, bytes[..^ChecksumBytes]) != BinaryPrimitives.ReadUInt32LittleEndian(bytes[^ChecksumBytes..])
-            ? "its checksum is wrong"
-        : bytes[1] != Format ? $"its format is {bytes[1]}, and this release reads {Format}"
-        : null;
+    // Detects the usual faults without throwing an exception. Returns null if there is none.
+    private static string? RefusalOf(ReadOnlySpan<byte> bytes)
+    {
+        if (bytes.Length < MinLength)
+        {
+            return "it is too short";
+        }
+
+        // The checksum is verified before the format, because a damaged message may name any format.
+        var storedChecksum = BinaryPrimitives.ReadUInt32LittleEndian(bytes[^ChecksumBytes..]);
+        if (Crc32C.Compute(0, bytes[..^ChecksumBytes]) != storedChecksum)
+        {
+            return "its checksum is wrong";
+        }
+
+        var format = bytes[1];
+        return format == Format ? null : $"its format is {format}, and this release reads {Format}";
+    }
 }
 
 /// <summary>Reads the body of a sealed message of a kind.</summary>

@@ -4,7 +4,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Wire.Backups;
 
-/// <summary>The format of a backup (docs/internals/backups.md). Explicit and append-only: backups are kept for years.</summary>
+/// <summary>
+/// The format of a backup file (docs/internals/backups.md): a magic, followed by <i>frames</i>, each with a kind, a content and a checksum.
+/// The records below are the contents of these frames. Formats are only ever added, because backups are kept for years.
+/// </summary>
 public static class BackupFormat
 {
     /// <summary>
@@ -81,8 +84,8 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
     }
 
     /// <summary>
-    /// The checksum that the frame after this head continues (the checksums of frames are chained). For formats above 2 it is computed as
-    /// if the format were 2, so it is the same in all of them.
+    /// The checksums of frames are chained, and this is the value from which the frame after the head continues. For formats above 2 it is
+    /// computed as if the format were 2, so the checksums of the later frames don't depend on the format number.
     /// </summary>
     public uint ChecksumBehind()
     {
@@ -190,7 +193,7 @@ public readonly record struct BackupEnd(ulong Id, long Contents)
 /// <summary>Ends a backup of the formats 1 to 3.</summary>
 /// <param name="Shards">How many images of shards there are.</param>
 /// <param name="Blocks">How many blocks all images have together.</param>
-/// <param name="Records">How many records there are, including those of slots for which another image counts.</param>
+/// <param name="Records">How many records there are, including duplicates in slots that several images contain.</param>
 /// <param name="Bytes">How many bytes of the file are before this frame.</param>
 public readonly record struct BackupFoot(int Shards, long Blocks, long Records, long Bytes)
 {

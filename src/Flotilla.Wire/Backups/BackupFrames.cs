@@ -59,10 +59,10 @@ public sealed class BackupFrameWriter(uint checksum = 0)
         span[0] = (byte)kind;
         BinaryPrimitives.WriteUInt32LittleEndian(span[1..], (uint)content.Length);
         content.CopyTo(span[BackupFrameReader.HeadBytes..]);
-        var end = BackupFrameReader.HeadBytes + content.Length;
-        Checksum = Crc32C.Compute(Checksum, span[..end]);
-        BinaryPrimitives.WriteUInt32LittleEndian(span[end..], Checksum);
-        to.Advance(end + sizeof(uint));
+        var checksumAt = BackupFrameReader.HeadBytes + content.Length;
+        Checksum = Crc32C.Compute(Checksum, span[..checksumAt]);
+        BinaryPrimitives.WriteUInt32LittleEndian(span[checksumAt..], Checksum);
+        to.Advance(checksumAt + sizeof(uint));
     }
 }
 
@@ -87,23 +87,26 @@ public sealed class BackupFrameReader(Stream from, uint checksum = 0, long offse
     /// <exception cref="BackupDamagedException">The next bytes are no frame, not the expected one, or cut short.</exception>
     public async ValueTask<BackupFrame?> ReadAsync(CancellationToken cancel)
     {
-        var head = await from.ReadAtLeastAsync(_buffer.AsMemory(0, HeadBytes), HeadBytes, throwOnEndOfStream: false, cancel);
-        if (head == 0)
+        var headBytesRead = await from.ReadAtLeastAsync(_buffer.AsMemory(0, HeadBytes), HeadBytes, throwOnEndOfStream: false, cancel);
+        if (headBytesRead == 0)
         {
             return null;
         }
 
-        Require(head == HeadBytes, "it is truncated");
+        Require(headBytesRead == HeadBytes, "it is truncated");
         var length = BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(1));
         Require(length <= BackupFormat.MaxContentBytes, "it is damaged here: there is no frame of such a length");
-        var rest = (int)length + sizeof(uint);
-        var restRead = await from.ReadAtLeastAsync(_buffer.AsMemory(HeadBytes, rest), rest, throwOnEndOfStream: false, cancel);
-        Require(restRead == rest, "it is truncated");
-        var end = HeadBytes + (int)length;
-        _checksum = Crc32C.Compute(_checksum, _buffer.AsSpan(0, end));
-        Require(BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(end)) == _checksum, "it is damaged here: the checksum is wrong");
+        var contentAndChecksumBytes = (int)length + sizeof(uint);
+        var bytesRead = await from.ReadAtLeastAsync(
+            _buffer.AsMemory(HeadBytes, contentAndChecksumBytes), contentAndChecksumBytes, throwOnEndOfStream: false, cancel);
+        Require(bytesRead == contentAndChecksumBytes, "it is truncated");
+
+        var checksumAt = HeadBytes + (int)length;
+        _checksum = Crc32C.Compute(_checksum, _buffer.AsSpan(0, checksumAt));
+        var storedChecksum = BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(checksumAt));
+        Require(storedChecksum == _checksum, "it is damaged here: the checksum is wrong");
         var frame = new BackupFrame((BackupFrameKind)_buffer[0], Offset, _buffer.AsMemory(HeadBytes, (int)length));
-        Offset += end + sizeof(uint);
+        Offset += checksumAt + sizeof(uint);
         return frame;
     }
 

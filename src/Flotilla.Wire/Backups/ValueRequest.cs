@@ -17,7 +17,12 @@ public static class ValueRequest
         var keys = new List<ReadOnlyMemory<byte>>();
         while (!body.IsEmpty)
         {
-            var length = body.Length < sizeof(ushort) ? 0 : BinaryPrimitives.ReadUInt16LittleEndian(body.Span);
+            if (body.Length < sizeof(ushort))
+            {
+                return null;
+            }
+
+            var length = BinaryPrimitives.ReadUInt16LittleEndian(body.Span);
             if (length == 0 || sizeof(ushort) + length > body.Length)
             {
                 return null;

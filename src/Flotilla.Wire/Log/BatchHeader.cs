@@ -22,7 +22,7 @@ public enum BatchKind : byte
 /// <summary>
 /// The header of a batch in the write-ahead log. A batch is the unit of group commit: one write and one sync. The header has the format
 /// of a log record, so a reader can skip it like any record. It has a checksum of its own, so recovery recognizes it even if the batch
-/// before it is damaged.
+/// before it is damaged. So there are two checksums: one of this header alone, and <see cref="Checksum"/> for the whole batch.
 /// </summary>
 /// <remarks><code>
 /// at  bytes  (little-endian)             at  bytes
@@ -36,20 +36,20 @@ public enum BatchKind : byte
 /// <param name="Records">How many records follow.</param>
 /// <param name="Generation">The segment's generation, which tells old bytes of a recycled file from new ones.</param>
 /// <param name="Durable">Everything in the segment below this offset was durable when the batch was written.</param>
-/// <param name="BatchBytes">Bytes of the batch, this head included; a multiple of 8.</param>
+/// <param name="BatchBytes">Bytes of the batch, this header included; a multiple of 8.</param>
 /// <param name="Previous">The checksum of the batch before, or of the segment header: seeds <paramref name="Checksum"/>.</param>
-/// <param name="Checksum">CRC32C, seeded with <paramref name="Previous"/>, over this head and the heads of all records. These
-/// contain the checksums of the records' contents.</param>
+/// <param name="Checksum">CRC32C, seeded with <paramref name="Previous"/>, over this header and the first eight bytes (the
+/// <i>head</i>) of each record. A record's head contains the checksum of its content.</param>
 public readonly record struct BatchHeader(
     BatchKind Kind, uint Records, ulong Generation, ulong Durable, uint BatchBytes, uint Previous, uint Checksum)
 {
-    /// <summary>Bytes of the encoded head.</summary>
+    /// <summary>Bytes of the encoded header.</summary>
     public const int Bytes = 48;
 
-    /// <summary>The generation's offset in the head. Recovery searches for the generation.</summary>
+    /// <summary>The generation's offset in the header. Recovery finds headers by searching for the generation.</summary>
     public const int GenerationOffset = 16;
 
-    // The batch's checksum covers the bytes between the head's own checksum and the field for the batch's checksum.
+    // The batch's checksum covers the bytes between the header's own checksum and the field for the batch's checksum.
     private const int CoveredStart = 4;
     private const int CoveredEnd = 40;
 
@@ -63,7 +63,7 @@ public readonly record struct BatchHeader(
         RecordHead.WriteChecksum(to);
     }
 
-    /// <summary>Reads a head. False if <paramref name="from"/> does not begin with a complete one.</summary>
+    /// <summary>Reads a header. False if <paramref name="from"/> does not begin with a complete one.</summary>
     public static bool TryRead(ReadOnlySpan<byte> from, out BatchHeader header)
     {
         header = default;
@@ -73,7 +73,8 @@ public readonly record struct BatchHeader(
         }
 
         from = from[..Bytes];
-        if (BinaryPrimitives.ReadUInt32LittleEndian(from[4..]) != Bytes || from[8] != (byte)RecordKind.Batch || !RecordHead.Verify(from))
+        var looksLikeHeader = BinaryPrimitives.ReadUInt32LittleEndian(from[4..]) == Bytes && from[8] == (byte)RecordKind.Batch;
+        if (!looksLikeHeader || !RecordHead.Verify(from))
         {
             return false;
         }
@@ -90,7 +91,7 @@ public readonly record struct BatchHeader(
     }
 
     /// <summary>
-    /// Computes the checksum for a batch with this head: over the head's fields, except for its two checksums, and the eight-byte
+    /// Computes the checksum for a batch with this header: over its fields, except for its two checksums, and the eight-byte
     /// heads of <paramref name="records"/>. Null if the records are malformed or their number is wrong, or if
     /// <paramref name="verify"/> is set and one has a wrong checksum.
     /// </summary>

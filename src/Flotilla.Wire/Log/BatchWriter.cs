@@ -15,15 +15,18 @@ public sealed class BatchWriter
     /// <summary>A record with entries ends after this many bytes. So reading one entry never means reading many.</summary>
     public const int EntriesRecordBytes = 32 << 10;
 
-    private const int EntryHeadBytes = 5;
+    // Each record begins with 16 common bytes: checksum, length, kind, and a number. Fields of 8 bytes follow at offsets 16, 24 and 32.
+    private const int CommonBytes = RecordHead.MinRecordBytes;
+    private const int EntryHeadBytes = 5; // Before each entry's payload: its kind (1 byte) and its length (4 bytes).
+    private const int VoteOffset = 40;
     private const int EntriesHeadBytes = 40;
     private const int RegistersHeadBytes = 32;
     private const int RetainedBytes = 512 << 10;
 
     // Large batches reuse one buffer until the next full garbage collection. Keeping that buffer forever could take a fifth of a small
     // node's working memory.
-    private readonly WeakReference<byte[]> _large = new([]);
-    private byte[]? _retained; // The buffer of RetainedBytes that replaces a large one after Clear.
+    private readonly WeakReference<byte[]> _lastLargeBuffer = new([]);
+    private byte[]? _retainedBuffer; // The buffer of RetainedBytes that replaces a large one after Clear.
     private byte[] _buffer = new byte[1 << 10];
     private uint _records;
 
@@ -47,8 +50,9 @@ public sealed class BatchWriter
         _records = 0;
         if (_buffer.Length > RetainedBytes)
         {
-            _large.SetTarget(_buffer);
-            _buffer = _retained ??= new byte[RetainedBytes];
+            _lastLargeBuffer.SetTarget(_buffer);
+            _retainedBuffer ??= new byte[RetainedBytes];
+            _buffer = _retainedBuffer;
         }
     }
 
@@ -63,30 +67,32 @@ public sealed class BatchWriter
         var first = entries[start].Index;
 
         // Write the entries first, after the space for the record's head. The head follows below, once their number and size are known.
-        var at = offset + EntriesHeadBytes;
+        var recordBytes = EntriesHeadBytes;
         var count = 0;
         while (start + count < entries.Count)
         {
             var entry = entries[start + count];
-            var bytes = checked(EntryHeadBytes + entry.Payload.Length);
-            if (count > 0 && (entry.Term != term || at - offset + bytes > EntriesRecordBytes))
+            var entryBytes = checked(EntryHeadBytes + entry.Payload.Length);
+            var belongsInNextRecord = entry.Term != term || recordBytes + entryBytes > EntriesRecordBytes;
+            if (count > 0 && belongsInNextRecord)
             {
                 break;
             }
 
-            EnsureCapacity(checked(at + bytes + RecordHead.Alignment));
+            var at = offset + recordBytes;
+            EnsureCapacity(checked(at + entryBytes + RecordHead.Alignment));
             _buffer[at] = (byte)entry.Kind;
             BinaryPrimitives.WriteInt32LittleEndian(_buffer.AsSpan(at + 1), entry.Payload.Length);
             entry.Payload.Span.CopyTo(_buffer.AsSpan(at + EntryHeadBytes));
-            at += bytes;
+            recordBytes += entryBytes;
             count++;
         }
 
-        var record = BeginRecord(RecordKind.Entries, (uint)count, at - offset);
+        var record = BeginRecord(RecordKind.Entries, (uint)count, recordBytes);
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[24..], first.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[32..], term.Value);
-        record[(at - offset)..].Clear();
+        record[recordBytes..].Clear(); // The padding.
         RecordHead.WriteChecksum(record);
         return count;
     }
@@ -96,17 +102,17 @@ public sealed class BatchWriter
     {
         var vote = state.VotedFor.Value;
         var voteBytes = vote is null ? 0 : Encoding.UTF8.GetByteCount(vote);
-        // The length of the vote plus one; 0 means no vote.
-        var record = BeginRecord(RecordKind.HardState, vote is null ? 0 : (uint)voteBytes + 1, 40 + voteBytes);
+        var voteBytesPlusOne = vote is null ? 0 : (uint)voteBytes + 1; // 0 means no vote.
+        var record = BeginRecord(RecordKind.HardState, voteBytesPlusOne, VoteOffset + voteBytes);
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[24..], state.Term.Value);
         BinaryPrimitives.WriteUInt64LittleEndian(record[32..], state.Commit.Value);
-        record[40..].Clear();
-        _ = Encoding.UTF8.GetBytes(vote, record[40..]);
+        record[VoteOffset..].Clear();
+        _ = Encoding.UTF8.GetBytes(vote, record[VoteOffset..]);
         RecordHead.WriteChecksum(record);
     }
 
-    /// <summary>Adds a group's identity state.</summary>
+    /// <summary>Adds a group's identity state: whether this replica is admitted, and the incarnations of the peers that it knows.</summary>
     public void AddIdentity(GroupId group, IdentityState identity)
     {
         const int fixedBytes = 32; // The record's head, the group, and the flag "admitted".
@@ -121,15 +127,15 @@ public sealed class BatchWriter
         BinaryPrimitives.WriteUInt64LittleEndian(record[16..], group.Value);
         record[24..].Clear();
         record[24] = identity.Admitted ? (byte)1 : (byte)0;
-        var rest = record[fixedBytes..];
+        var unwritten = record[fixedBytes..];
         for (var i = 0; i < identity.Known.Count; i++)
         {
             var peer = identity.Known[i];
-            var nameBytes = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", rest[peerHeadBytes..]);
-            BinaryPrimitives.WriteUInt64LittleEndian(rest, peer.Incarnation.Value);
-            BinaryPrimitives.WriteInt32LittleEndian(rest[8..], nameBytes);
-            rest[12] = peer.ReportedEmpty ? (byte)1 : (byte)0;
-            rest = rest[(peerHeadBytes + nameBytes)..];
+            var nameBytes = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", unwritten[peerHeadBytes..]);
+            BinaryPrimitives.WriteUInt64LittleEndian(unwritten, peer.Incarnation.Value);
+            BinaryPrimitives.WriteInt32LittleEndian(unwritten[8..], nameBytes);
+            unwritten[12] = peer.ReportedEmpty ? (byte)1 : (byte)0;
+            unwritten = unwritten[(peerHeadBytes + nameBytes)..];
         }
 
         RecordHead.WriteChecksum(record);
@@ -176,7 +182,7 @@ public sealed class BatchWriter
     /// </summary>
     public bool TryAddOldest(ulong sequence, int length)
     {
-        const int bytes = 16 + sizeof(ulong);
+        const int bytes = CommonBytes + sizeof(ulong);
         if (length - Length < bytes)
         {
             return false;
@@ -209,10 +215,10 @@ public sealed class BatchWriter
 
     private void AddNumbers(RecordKind kind, params ReadOnlySpan<ulong> numbers)
     {
-        var record = BeginRecord(kind, 0, 16 + (numbers.Length * sizeof(ulong)));
+        var record = BeginRecord(kind, 0, CommonBytes + (numbers.Length * sizeof(ulong)));
         for (var i = 0; i < numbers.Length; i++)
         {
-            BinaryPrimitives.WriteUInt64LittleEndian(record[(16 + (i * sizeof(ulong)))..], numbers[i]);
+            BinaryPrimitives.WriteUInt64LittleEndian(record[(CommonBytes + (i * sizeof(ulong)))..], numbers[i]);
         }
 
         RecordHead.WriteChecksum(record);
@@ -237,7 +243,7 @@ public sealed class BatchWriter
         if (bytes > _buffer.Length)
         {
             // Reuse the last large buffer if it still exists and is big enough. Otherwise at least double the size.
-            var larger = _large.TryGetTarget(out var large) && large.Length >= bytes
+            var larger = _lastLargeBuffer.TryGetTarget(out var large) && large.Length >= bytes
                 ? large
                 : new byte[Math.Min(Array.MaxLength, Math.Max(bytes, _buffer.Length * 2L))];
             _buffer.CopyTo(larger, 0);

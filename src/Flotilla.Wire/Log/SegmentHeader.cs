@@ -107,9 +107,9 @@ public readonly record struct SegmentHeader(
             BinaryPrimitives.ReadUInt64LittleEndian(from[48..]),
             BinaryPrimitives.ReadUInt32LittleEndian(from[56..]),
             BinaryPrimitives.ReadUInt64LittleEndian(from[64..]));
-        var sound = header.Generation != 0 && header.Sequence != 0 && header.SegmentBytes >= Bytes && header.SegmentBytes <= long.MaxValue
-            && header.PredecessorEnd <= long.MaxValue;
-        return sound ? SegmentHeaderState.Valid : SegmentHeaderState.Damaged;
+        var isNumbered = header.Generation != 0 && header.Sequence != 0;
+        var hasValidLengths = header.SegmentBytes is >= Bytes and <= long.MaxValue && header.PredecessorEnd <= long.MaxValue;
+        return isNumbered && hasValidLengths ? SegmentHeaderState.Valid : SegmentHeaderState.Damaged;
     }
 }
 

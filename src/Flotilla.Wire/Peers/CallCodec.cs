@@ -32,9 +32,9 @@ internal static class CallCodec
     /// </summary>
     public static CallRequest Asserted(in CallRequest request)
     {
-        if (ProblemOf(request) is { } wrong)
+        if (ProblemOf(request) is { } problem)
         {
-            throw new ArgumentException($"a call to shard {request.Shard} {wrong}", nameof(request));
+            throw new ArgumentException($"a call to shard {request.Shard} {problem}", nameof(request));
         }
 
         return request;
@@ -59,18 +59,7 @@ internal static class CallCodec
                 proto.Get = new Proto.Get { Key = Check.Wrap(request.Key) };
                 break;
             case CallKind.Scan:
-                proto.Scan = new Proto.Scan
-                {
-                    From = Check.Wrap(request.Scan.From),
-                    Prefix = Check.Wrap(request.Scan.Prefix),
-                    Limit = (uint)request.Scan.Limit,
-                    MaxBytes = (uint)request.Scan.MaxBytes,
-                    Counts = request.Scan.Counts,
-                    CountsNoDatabases = request.Scan.CountsNoDatabases,
-                    OmitsValues = request.Scan.OmitsValues,
-                    TellsMoment = request.Scan.TellsMoment,
-                };
-                proto.Scan.Keys.AddRange((request.Scan.Keys ?? []).Select(static key => Check.Wrap(key)));
+                proto.Scan = ToProto(request.Scan);
                 break;
             case CallKind.Inquiry:
                 proto.Inquiry = Check.Wrap(request.Key);
@@ -101,19 +90,7 @@ internal static class CallCodec
             case Proto.CallRequest.CallOneofCase.Get:
                 return CallRequest.Get(proto.Id, shard, hops, timeoutMs, Check.Key(proto.Get.Key), proto.Stale);
             case Proto.CallRequest.CallOneofCase.Scan:
-                var limit = Check.Between(proto.Scan.Limit, 1, MaxScanRecords, "the limit of a scan is out of range");
-                var maxBytes = Check.Between(proto.Scan.MaxBytes, 1, MaxScanBytes, "the size of a scan is out of range");
-                return CallRequest.ScanPage(
-                    proto.Id, shard, hops, timeoutMs,
-                    new ScanRequest(proto.Scan.From.Memory, proto.Scan.Prefix.Memory, limit, maxBytes)
-                    {
-                        Keys = KeysOf(proto.Scan),
-                        Counts = proto.Scan.Counts,
-                        CountsNoDatabases = proto.Scan.CountsNoDatabases,
-                        OmitsValues = proto.Scan.OmitsValues,
-                        TellsMoment = proto.Scan.TellsMoment,
-                    },
-                    proto.Stale);
+                return CallRequest.ScanPage(proto.Id, shard, hops, timeoutMs, FromProto(proto.Scan), proto.Stale);
             case Proto.CallRequest.CallOneofCase.Inquiry:
                 return CallRequest.Inquiry(proto.Id, shard, timeoutMs, proto.Inquiry.Memory);
             case Proto.CallRequest.CallOneofCase.Watch:
@@ -127,6 +104,37 @@ internal static class CallCodec
             default:
                 throw new PeerFormatException("a call asks for nothing that is known here");
         }
+    }
+
+    private static Proto.Scan ToProto(in ScanRequest scan)
+    {
+        var proto = new Proto.Scan
+        {
+            From = Check.Wrap(scan.From),
+            Prefix = Check.Wrap(scan.Prefix),
+            Limit = (uint)scan.Limit,
+            MaxBytes = (uint)scan.MaxBytes,
+            Counts = scan.Counts,
+            CountsNoDatabases = scan.CountsNoDatabases,
+            OmitsValues = scan.OmitsValues,
+            TellsMoment = scan.TellsMoment,
+        };
+        proto.Keys.AddRange((scan.Keys ?? []).Select(static key => Check.Wrap(key)));
+        return proto;
+    }
+
+    private static ScanRequest FromProto(Proto.Scan proto)
+    {
+        var limit = Check.Between(proto.Limit, 1, MaxScanRecords, "the limit of a scan is out of range");
+        var maxBytes = Check.Between(proto.MaxBytes, 1, MaxScanBytes, "the size of a scan is out of range");
+        return new ScanRequest(proto.From.Memory, proto.Prefix.Memory, limit, maxBytes)
+        {
+            Keys = ReadKeys(proto),
+            Counts = proto.Counts,
+            CountsNoDatabases = proto.CountsNoDatabases,
+            OmitsValues = proto.OmitsValues,
+            TellsMoment = proto.TellsMoment,
+        };
     }
 
     // Why the receiver would refuse the request; null if it is valid.
@@ -157,22 +165,28 @@ internal static class CallCodec
 
     private static string? ProblemOfScan(in ScanRequest scan)
     {
-        if (scan.Keys is { } keys && (keys.Count is < 1 or > ScanRequest.MaxKeys || keys[0].IsEmpty || !AreInOrder(keys)))
+        if (scan.Keys is { } keys && !AreValidKeys(keys))
         {
             return "reads no key, too many, an empty one, or not in their order";
         }
 
-        return scan.Limit is < 1 or > MaxScanRecords || scan.MaxBytes is < 1 or > MaxScanBytes ? "has a bound out of range" : null;
+        var isInRange = scan is { Limit: >= 1 and <= MaxScanRecords, MaxBytes: >= 1 and <= MaxScanBytes };
+        return isInRange ? null : "has a bound out of range";
     }
+
+    // If the keys are in order, only the first one can be empty.
+    private static bool AreValidKeys(IReadOnlyList<ReadOnlyMemory<byte>> keys) =>
+        keys.Count is >= 1 and <= ScanRequest.MaxKeys && !keys[0].IsEmpty && AreInOrder(keys);
 
     private static void Validate(Proto.ShardChange change)
     {
         Check.That(change.Kind <= byte.MaxValue && Enum.IsDefined((ChangeKind)change.Kind), "a change is of no kind that is known here");
         var kind = (ChangeKind)change.Kind;
         var namesMode = change.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async;
-        Check.That(kind == ChangeKind.SetMode ? namesMode : change.Mode == 0, "a switch names no mode, or something else does");
-        Check.That(
-            !change.Force || kind is ChangeKind.SetMode or ChangeKind.RemoveMember, "something else than a switch or a removal is forced");
+        var modeFitsKind = kind == ChangeKind.SetMode ? namesMode : change.Mode == 0;
+        Check.That(modeFitsKind, "a switch names no mode, or something else does");
+        var mayBeForced = kind is ChangeKind.SetMode or ChangeKind.RemoveMember;
+        Check.That(!change.Force || mayBeForced, "something else than a switch or a removal is forced");
         Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");
         Check.That(change.Level <= FormatLevel.Max, "a format level is out of range");
         Check.That(change.Ring <= Ring.Newest, "the ring is of a version that is not known here");
@@ -180,7 +194,7 @@ internal static class CallCodec
         _ = Check.Optional(change.Address);
     }
 
-    private static ReadOnlyMemory<byte>[]? KeysOf(Proto.Scan scan)
+    private static ReadOnlyMemory<byte>[]? ReadKeys(Proto.Scan scan)
     {
         Check.That(scan.Keys.Count <= ScanRequest.MaxKeys, "a call reads too many keys");
         ReadOnlyMemory<byte>[]? keys = scan.Keys.Count == 0 ? null : [.. scan.Keys.Select(static key => Check.Key(key))];
@@ -260,21 +274,19 @@ internal static class CallCodec
         ShardMode? mode = proto.Mode == 0 ? null : (ShardMode)proto.Mode;
         return proto.AnswerCase switch
         {
-            Proto.CallReply.AnswerOneofCase.Result => new CallReply(
-                proto.Id,
-                new CommandResult(Code(proto.Result.Code), VersionProto.Read(proto.Result.Version), proto.Result.Value.Memory)
-                {
-                    ExpiresAtMs = Check.NonNegative(proto.Result.ExpiresAtMs),
-                },
-                null, leader, http, detail)
-            {
-                Mode = mode,
-            },
+            Proto.CallReply.AnswerOneofCase.Result =>
+                new CallReply(proto.Id, FromProto(proto.Result), Page: null, leader, http, detail) { Mode = mode },
             Proto.CallReply.AnswerOneofCase.Page =>
                 new CallReply(proto.Id, default, FromProto(proto.Page), leader, http, detail) { Mode = mode },
             _ => throw new PeerFormatException("an answer holds nothing that is known here"),
         };
     }
+
+    private static CommandResult FromProto(Proto.Result proto) =>
+        new(ReadCode(proto.Code), VersionProto.Read(proto.Version), proto.Value.Memory)
+        {
+            ExpiresAtMs = Check.NonNegative(proto.ExpiresAtMs),
+        };
 
     private static Proto.Page ToProto(ScanPage page)
     {
@@ -304,17 +316,18 @@ internal static class CallCodec
     {
         Check.That(proto.Records.Count <= MaxScanRecords, "a page has too many records");
         var records = proto.Records.Count == 0 ? [] : new Record[proto.Records.Count];
-        ByteString? last = null;
+        ByteString? previousKey = null;
         for (var i = 0; i < records.Length; i++)
         {
             var record = proto.Records[i];
-            Check.That(last is null || last.Span.SequenceCompareTo(record.Key.Span) < 0, "the records of a page are out of order");
-            last = record.Key;
+            var isInOrder = previousKey is null || previousKey.Span.SequenceCompareTo(record.Key.Span) < 0;
+            Check.That(isInOrder, "the records of a page are out of order");
+            previousKey = record.Key;
             records[i] = new Record(
                 Check.Key(record.Key), record.Value.Memory, VersionProto.Read(record.Version), Check.NonNegative(record.ExpiresAtMs));
         }
 
-        return new ScanPage(Code(proto.Code), records, proto.More)
+        return new ScanPage(ReadCode(proto.Code), records, proto.More)
         {
             Slots = SlotBits.Read(proto.Slots),
             Absences = proto.Absences,
@@ -324,7 +337,7 @@ internal static class CallCodec
         };
     }
 
-    private static ResultCode Code(uint code)
+    private static ResultCode ReadCode(uint code)
     {
         Check.That(code is <= (uint)ResultCode.NeedsUpgrade or (uint)ResultCode.Locked, "an answer has no code that is known here");
         return (ResultCode)code;

@@ -50,8 +50,8 @@ internal static class Check
     }
 
     /// <summary>
-    /// A key, which must not be empty. The replica checks its length: a client's long key must not close the stream, which others
-    /// use too.
+    /// A key, which must not be empty. The maximum length is checked later, by the replica. A failure here would close the stream, so
+    /// one client's long key would break the requests of all other clients.
     /// </summary>
     public static ReadOnlyMemory<byte> Key(ByteString key)
     {

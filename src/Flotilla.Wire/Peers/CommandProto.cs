@@ -24,11 +24,7 @@ internal static class CommandProto
             CommandKind.Settle => command is { Key.IsEmpty: true, WriteIdentity: null },
 
             // The commands that act on a key.
-            >= CommandKind.Put and <= CommandKind.Transact and not CommandKind.Check =>
-                !command.Key.IsEmpty
-                    && command.TtlMs >= 0
-                    && IsValid(command.WriteIdentity)
-                    && (!UsesRegisterName(command.WriteIdentity) || command.Kind is CommandKind.Put or CommandKind.Delete),
+            >= CommandKind.Put and <= CommandKind.Transact and not CommandKind.Check => IsValidKeyCommand(command),
             _ => false,
         };
         return isValid ? null : "carries no valid command";
@@ -48,39 +44,39 @@ internal static class CommandProto
         };
         switch (command.WriteIdentity)
         {
-            case WriteIdentity.InSession s:
+            case WriteIdentity.InSession inSession:
                 proto.InSession = new Proto.InSession
                 {
-                    Session = Of(s.Session),
-                    Mark = s.Mark,
-                    Ahead = s.Sequence - s.Mark,
-                    IsRetry = s.IsRetry,
-                    Origin = s.Origin.Value,
+                    Session = Of(inSession.Session),
+                    Mark = inSession.Mark,
+                    Ahead = inSession.Sequence - inSession.Mark,
+                    IsRetry = inSession.IsRetry,
+                    Origin = inSession.Origin.Value,
                 };
                 break;
-            case WriteIdentity.ByKey k:
+            case WriteIdentity.ByKey byKey:
                 proto.ByKey = new Proto.ByKey
                 {
-                    Key = Check.Wrap(k.Key),
-                    LifeMs = (ulong)k.Terms.LifeMs,
-                    UntilMs = (ulong)k.UntilMs,
-                    IsRetry = k.IsRetry,
+                    Key = Check.Wrap(byKey.Key),
+                    LifeMs = (ulong)byKey.Terms.LifeMs,
+                    UntilMs = (ulong)byKey.UntilMs,
+                    IsRetry = byKey.IsRetry,
                 };
                 break;
-            case WriteIdentity.Closing c:
-                proto.Closing = Of(c.Session);
+            case WriteIdentity.Closing closing:
+                proto.Closing = Of(closing.Session);
                 break;
-            case WriteIdentity.SameWrite w:
-                proto.SameWrite = Of(w.Name);
+            case WriteIdentity.SameWrite write:
+                proto.SameWrite = Of(write.Name);
                 break;
-            case WriteIdentity.ByRegister w:
-                proto.ByRegister = w.Name is { } name ? Of(name) : new Proto.RegisterName();
+            case WriteIdentity.ByRegister write:
+                proto.ByRegister = write.Name is { } name ? Of(name) : new Proto.RegisterName();
                 break;
             case WriteIdentity.NameWanted:
                 proto.Naming = new Proto.RegisterName();
                 break;
             default:
-                // The kind alone says that a session is to be opened.
+                // The command has no identity, or it opens a session, which its kind already says.
                 break;
         }
 
@@ -121,12 +117,24 @@ internal static class CommandProto
         }
     }
 
+    private static bool IsValidKeyCommand(in Command command)
+    {
+        if (command.Key.IsEmpty || command.TtlMs < 0 || !IsValid(command.WriteIdentity))
+        {
+            return false;
+        }
+
+        var mayUseRegisterName = command.Kind is CommandKind.Put or CommandKind.Delete;
+        return mayUseRegisterName || !UsesRegisterName(command.WriteIdentity);
+    }
+
     private static bool IsValid(WriteIdentity? identity) => identity switch
     {
         null => true,
-        WriteIdentity.InSession s => s.Session.Index.Value > 0 && s.Sequence >= s.Mark,
-        WriteIdentity.ByKey k => k.Key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes && k.Terms.LifeMs >= 0 && k.UntilMs >= 0,
-        WriteIdentity.SameWrite w => IsValid(w.Name),
+        WriteIdentity.InSession inSession => inSession.Session.Index.Value > 0 && inSession.Sequence >= inSession.Mark,
+        WriteIdentity.ByKey byKey =>
+            byKey.Key.Length is > 0 and <= WriteIdentity.ByKey.MaxKeyBytes && byKey.Terms.LifeMs >= 0 && byKey.UntilMs >= 0,
+        WriteIdentity.SameWrite write => IsValid(write.Name),
         WriteIdentity.ByRegister { Name: { } name } => IsValid(name),
         WriteIdentity.ByRegister => true,
         WriteIdentity.NameWanted => true,
@@ -150,7 +158,8 @@ internal static class CommandProto
                 return null;
             case Proto.Command.OnceOneofCase.InSession:
                 // The sequence number is sent as its distance from the session's mark, because a small number takes fewer bytes.
-                var (mark, ahead) = (proto.InSession.Mark, proto.InSession.Ahead);
+                var mark = proto.InSession.Mark;
+                var ahead = proto.InSession.Ahead;
                 Check.That(ahead <= ulong.MaxValue - mark, "a sequence is beyond 64 bits");
                 return new WriteIdentity.InSession(
                     Read(proto.InSession.Session), mark + ahead, mark, proto.InSession.IsRetry, new GroupId(proto.InSession.Origin));

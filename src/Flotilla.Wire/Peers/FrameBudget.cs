@@ -24,7 +24,7 @@ internal static class FrameBudget
     private const ulong Fixed32 = 5;
 
     // The protobuf message that is being walked. None is a field that is not counted, and Leaf is counted but not entered.
-    private enum Level
+    private enum MessageType
     {
         None,
         Leaf,
@@ -52,98 +52,95 @@ internal static class FrameBudget
     {
         var reader = new SequenceReader<byte>(frame);
         var parts = 0;
-        Walk(ref reader, frame.Length, Level.Frame, ref parts);
+        Walk(ref reader, frame.Length, MessageType.Frame, ref parts);
     }
 
-    // What a field of a message contains. The numbers are the field numbers of peer.proto.
-    private static Level Inside(Level level, ulong field) => (level, field) switch
+    // The type of message in a field. The numbers are the field numbers of peer.proto.
+    private static MessageType TypeOfField(MessageType type, ulong field) => (type, field) switch
     {
-        (Level.Frame, 3) => Level.Envelope,
-        (Level.Frame, 4) => Level.Leaf,
-        (Level.Frame, 5) => Level.Reply,
-        (Level.Frame, 7 or 8 or 9 or 10 or 21) => Level.Leaf,
-        (Level.Frame, 18) => Level.Report,
-        (Level.Report, 2 or 3 or 4) => Level.Leaf,
-        (Level.Envelope, 4) => Level.Votes,
-        (Level.Envelope, 5) => Level.Append,
-        (Level.Votes, 3) => Level.Leaf,
-        (Level.Append, 3) => Level.Leaf,
-        (Level.Reply, 3) => Level.Page,
-        (Level.Reply, 17) => Level.Watch,
-        (Level.Watch, 4) => Level.Leaf,
-        (Level.Page, 2) => Level.Leaf,
-        _ => Level.None,
+        (MessageType.Frame, 3) => MessageType.Envelope,
+        (MessageType.Frame, 4) => MessageType.Leaf, // Requests.
+        (MessageType.Frame, 5) => MessageType.Reply,
+        (MessageType.Frame, 7 or 8 or 9 or 10 or 21) => MessageType.Leaf, // Gossip, handoffs, heartbeats, registers, publications.
+        (MessageType.Frame, 18) => MessageType.Report,
+        (MessageType.Report, 2 or 3 or 4) => MessageType.Leaf, // Past samples, replicas, incidents.
+        (MessageType.Envelope, 4) => MessageType.Votes,
+        (MessageType.Envelope, 5) => MessageType.Append,
+        (MessageType.Votes, 3) => MessageType.Leaf, // Known peers.
+        (MessageType.Append, 3) => MessageType.Leaf, // Log entries.
+        (MessageType.Reply, 3) => MessageType.Page,
+        (MessageType.Reply, 17) => MessageType.Watch,
+        (MessageType.Watch, 4) => MessageType.Leaf, // Events.
+        (MessageType.Page, 2) => MessageType.Leaf, // Records.
+        _ => MessageType.None,
     };
 
     /// <summary>Counts the parts within one message. Returns false if it is malformed, so that the rest can't be counted.</summary>
-    private static bool Walk(ref SequenceReader<byte> reader, long length, Level level, ref int parts)
+    private static bool Walk(ref SequenceReader<byte> reader, long length, MessageType type, ref int parts)
     {
         var end = reader.Consumed + length;
         while (reader.Consumed < end)
         {
-            if (!TryVarint(ref reader, out var tag))
+            if (!WalkField(ref reader, end, type, ref parts))
             {
                 return false;
             }
-
-            long skip;
-            switch (tag & WireTypeMask)
-            {
-                case Varint:
-                    if (!TryVarint(ref reader, out _))
-                    {
-                        return false;
-                    }
-
-                    continue;
-                case Fixed64:
-                    skip = 8;
-                    break;
-                case Fixed32:
-                    skip = 4;
-                    break;
-                case LengthDelimited when TryVarint(ref reader, out var claimed) && claimed <= (ulong)(end - reader.Consumed):
-                    skip = (long)claimed;
-                    var inside = Inside(level, tag >> WireTypeBits);
-                    if (inside == Level.None)
-                    {
-                        break;
-                    }
-
-                    parts++;
-                    if (parts > MaxParts)
-                    {
-                        throw new PeerFormatException($"a frame has more than {MaxParts} parts");
-                    }
-
-                    if (inside == Level.Leaf)
-                    {
-                        break;
-                    }
-
-                    // Walking the nested message consumes it, so there is nothing left to skip.
-                    if (!Walk(ref reader, skip, inside, ref parts))
-                    {
-                        return false;
-                    }
-
-                    continue;
-                default:
-                    return false;
-            }
-
-            if (skip > end - reader.Consumed)
-            {
-                return false;
-            }
-
-            reader.Advance(skip);
         }
 
         return reader.Consumed == end;
     }
 
-    private static bool TryVarint(ref SequenceReader<byte> reader, out ulong value)
+    /// <summary>Consumes one field of a message that ends at <paramref name="end"/>, and counts its parts. False if malformed.</summary>
+    private static bool WalkField(ref SequenceReader<byte> reader, long end, MessageType type, ref int parts)
+    {
+        if (!TryReadVarint(ref reader, out var tag))
+        {
+            return false;
+        }
+
+        return (tag & WireTypeMask) switch
+        {
+            Varint => TryReadVarint(ref reader, out _),
+            Fixed64 => TrySkip(ref reader, sizeof(ulong), end),
+            Fixed32 => TrySkip(ref reader, sizeof(uint), end),
+            LengthDelimited => WalkLengthDelimited(ref reader, end, TypeOfField(type, tag >> WireTypeBits), ref parts),
+            _ => false,
+        };
+    }
+
+    private static bool WalkLengthDelimited(ref SequenceReader<byte> reader, long end, MessageType fieldType, ref int parts)
+    {
+        if (!TryReadVarint(ref reader, out var length) || length > (ulong)(end - reader.Consumed))
+        {
+            return false;
+        }
+
+        if (fieldType != MessageType.None)
+        {
+            parts++;
+            if (parts > MaxParts)
+            {
+                throw new PeerFormatException($"a frame has more than {MaxParts} parts");
+            }
+        }
+
+        return fieldType is MessageType.None or MessageType.Leaf
+            ? TrySkip(ref reader, (long)length, end)
+            : Walk(ref reader, (long)length, fieldType, ref parts);
+    }
+
+    private static bool TrySkip(ref SequenceReader<byte> reader, long bytes, long end)
+    {
+        if (bytes > end - reader.Consumed)
+        {
+            return false;
+        }
+
+        reader.Advance(bytes);
+        return true;
+    }
+
+    private static bool TryReadVarint(ref SequenceReader<byte> reader, out ulong value)
     {
         value = 0;
         for (var shift = 0; shift < 64; shift += 7)

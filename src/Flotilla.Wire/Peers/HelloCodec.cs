@@ -29,7 +29,9 @@ internal static class HelloCodec
         ProcessId = hello.Process,
         AssignedBootstrapId = hello.AssignedBootstrapId,
         HasJoined = hello.HasJoined,
-        FirstFlags = hello.FirstFlags is { Length: <= Check.MaxTextChars } flags ? flags : "", // The flags only serve to explain an error.
+
+        // Flags that are too long are left out. They only serve to explain an error, and the receiver would refuse the whole hello.
+        FirstFlags = hello.FirstFlags is { Length: <= Check.MaxTextChars } flags ? flags : "",
     };
 
     public static Hello FromProto(Proto.Hello proto)
@@ -57,10 +59,12 @@ internal static class HelloCodec
     /// </summary>
     public static Release ReleaseOf(uint oldest, uint newest, string name)
     {
-        var first = Math.Max(oldest, FormatLevel.First);
+        // A level that the peer does not name arrives as 0.
+        var oldestLevel = Math.Max(oldest, FormatLevel.First);
+        var newestLevel = Math.Max(newest, oldestLevel);
         return new Release(
             Check.Optional(name) ?? Release.BeforeLevels.Name,
-            Check.Between(first, FormatLevel.First, FormatLevel.Max, "a format level is out of range"),
-            Check.Between(Math.Max(newest, first), FormatLevel.First, FormatLevel.Max, "a format level is out of range"));
+            Check.Between(oldestLevel, FormatLevel.First, FormatLevel.Max, "a format level is out of range"),
+            Check.Between(newestLevel, FormatLevel.First, FormatLevel.Max, "a format level is out of range"));
     }
 }

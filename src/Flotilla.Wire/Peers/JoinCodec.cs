@@ -16,7 +16,11 @@ public sealed record JoinRequestMessage(uint Version, NodeId Node, Incarnation I
     public Release Release { get; init; } = Release.Own;
 }
 
-/// <summary>All that a node needs to join a cluster: how the cluster began, and its present nodes.</summary>
+/// <summary>
+/// All that a node needs to join a cluster: the settings with which the cluster began, and its present nodes. The cluster id is a hash of
+/// these initial settings; "the hash" below means that id. The <i>ring</i> assigns hash slots to shards, and a <i>format level</i> is a
+/// version of the data formats.
+/// </summary>
 /// <param name="ClusterId">The cluster id: the hash of the initial flags and the nonce.</param>
 /// <param name="Members">The initial nodes with their first addresses, which are a part of the hash.</param>
 /// <param name="Shards">The initial number of shards.</param>
@@ -127,8 +131,6 @@ public static class JoinCodec
         Check.That(proto.Members.Count <= MaxNodes && proto.Nodes.Count <= MaxNodes, "an answer names too many nodes");
         Check.That(proto.FirstNodes.Count <= MaxNodes, "an answer names too many first nodes");
         Check.That(proto.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async, "an answer names a mode in which no cluster begins");
-
-        // Earlier releases send no ring version and no format levels. These then arrive as 0, which Math.Max turns into the first one.
         return new JoinAnswer(
             proto.ClusterId,
             [.. proto.Members.Select(Member)],
@@ -140,13 +142,9 @@ public static class JoinCodec
             Mode = (ShardMode)proto.Mode,
             AssignedBootstrapId = proto.AssignedBootstrapId,
             Bootstrap = proto.BootstrapId == 0 ? null : new(proto.BootstrapId, [.. proto.FirstNodes.Select(BootstrapCodec.FromProto)]),
-            Ring = Check.Between(
-                Math.Max(proto.Ring, (uint)Topology.Ring.First), Topology.Ring.First, Topology.Ring.Newest,
-                "the ring is of a version that is not known here"),
-            FirstLevel = Check.Between(
-                Math.Max(proto.FirstLevel, FormatLevel.First), FormatLevel.First, FormatLevel.Max, "a format level is out of range"),
-            Level = Check.Between(
-                Math.Max(proto.Level, FormatLevel.First), FormatLevel.First, FormatLevel.Max, "a format level is out of range"),
+            Ring = ReadRingVersion(proto.Ring),
+            FirstLevel = ReadFormatLevel(proto.FirstLevel),
+            Level = ReadFormatLevel(proto.Level),
         };
     }
 
@@ -171,6 +169,15 @@ public static class JoinCodec
         Check.That(proto.Cluster is not null, "an adoption names no cluster");
         return new AdoptRequestMessage(proto.ProtocolVersion, Check.Node(proto.NodeId), Check.Node(proto.Caller), FromProto(proto.Cluster));
     }
+
+    // Earlier releases send no ring version. It then arrives as 0, which means the first version.
+    private static int ReadRingVersion(uint version) => Check.Between(
+        Math.Max(version, (uint)Topology.Ring.First), Topology.Ring.First, Topology.Ring.Newest,
+        "the ring is of a version that is not known here");
+
+    // Earlier releases send no format level. It then arrives as 0, which means the first level.
+    private static int ReadFormatLevel(uint level) =>
+        Check.Between(Math.Max(level, FormatLevel.First), FormatLevel.First, FormatLevel.Max, "a format level is out of range");
 
     private static Proto.JoinNode Member(ClusterMember member) => new() { NodeId = member.Node.Value, RpcAddress = member.Rpc };
 

@@ -4,7 +4,10 @@ using Proto = Flotilla.Wire.Protos;
 
 namespace Flotilla.Wire.Peers;
 
-/// <summary>Encodes and decodes Raft messages between replicas.</summary>
+/// <summary>
+/// Converts Raft messages between replicas to and from protobuf, and validates them. An <i>envelope</i> holds one message, its Raft group,
+/// and the fields that all kinds of messages have, such as the term.
+/// </summary>
 internal static class MessageCodec
 {
     private static readonly Proto.TimeoutNow TimeoutNow = new();
@@ -112,16 +115,27 @@ internal static class MessageCodec
     {
         Check.That(proto.Group != 0, "a message names no group");
         Check.That(proto.Agreement <= (uint)Agreement.Conflicts, "a comparison has no result that is known here");
-        var (group, term) = (new GroupId(proto.Group), new Term(proto.Term));
-        var promise = proto.Promise is { } p ? new Promise(new(p.Incarnation), new(p.Term), new(p.Index), p.Registers) : default;
+        var group = new GroupId(proto.Group);
+        var term = new Term(proto.Term);
+        var promise = proto.Promise is { } promised
+            ? new Promise(new(promised.Incarnation), new(promised.Term), new(promised.Index), promised.Registers)
+            : default;
         var checksum = new Checksum(new LogIndex(proto.Applied), proto.Checksum);
         var comparison = new Comparison(new LogIndex(proto.Compared), (Agreement)proto.Agreement);
-        if (proto.AppendEntriesReply is { } r)
+        if (proto.AppendEntriesReply is { } reply)
         {
             // A leader gets this reply for each round of reads. So it is built in one allocation, without the "with" copy below.
-            return new(group, new AppendEntriesReply(
-                term, r.Success, new(r.MatchIndex), new(r.ConflictIndex), new(r.ConflictTerm), new(r.RejectedIndex), r.Round, r.NoSpace)
-            { Promise = promise, Registers = proto.Registers, Checksum = checksum, Comparison = comparison, Lease = new(proto.Lease) });
+            var appendReply = new AppendEntriesReply(
+                term, reply.Success, new(reply.MatchIndex), new(reply.ConflictIndex), new(reply.ConflictTerm), new(reply.RejectedIndex),
+                reply.Round, reply.NoSpace)
+            {
+                Promise = promise,
+                Registers = proto.Registers,
+                Checksum = checksum,
+                Comparison = comparison,
+                Lease = new(proto.Lease),
+            };
+            return new PeerEnvelope(group, appendReply);
         }
 
         Message message = proto.MessageCase switch
@@ -157,8 +171,15 @@ internal static class MessageCodec
             Proto.Envelope.MessageOneofCase.GoQuietReply => new GoQuietReply(term, proto.GoQuietReply.Question, proto.GoQuietReply.Agrees),
             _ => throw new PeerFormatException("an envelope holds no message that is known here"),
         };
-        return new(group, message with
-        { Promise = promise, Registers = proto.Registers, Checksum = checksum, Comparison = comparison, Lease = new(proto.Lease) });
+        var withCommonFields = message with
+        {
+            Promise = promise,
+            Registers = proto.Registers,
+            Checksum = checksum,
+            Comparison = comparison,
+            Lease = new(proto.Lease),
+        };
+        return new PeerEnvelope(group, withCommonFields);
     }
 
     private static GoQuiet FromProto(Term term, Proto.GoQuiet proto)
@@ -208,15 +229,15 @@ internal static class MessageCodec
         var count = proto.Entries.Count;
         Check.That(proto.PrevLogIndex <= ulong.MaxValue - (ulong)count, "entries run over the highest index");
         var entries = count == 0 ? [] : new Entry[count];
-        var last = proto.PrevLogTerm;
+        var previousTerm = proto.PrevLogTerm;
         for (var i = 0; i < count; i++)
         {
             var entry = proto.Entries[i];
             Check.That(entry.Kind <= (uint)EntryKind.Configuration, "an entry is of no kind that is known here");
 
             // Terms never decrease along a log, and none is above the leader's (Raft paper, section 5.3).
-            Check.That(entry.Term >= last && entry.Term <= term.Value, "the terms of entries are out of order");
-            last = entry.Term;
+            Check.That(entry.Term >= previousTerm && entry.Term <= term.Value, "the terms of entries are out of order");
+            previousTerm = entry.Term;
             entries[i] = new Entry(
                 new LogIndex(proto.PrevLogIndex + 1 + (ulong)i), new Term(entry.Term), (EntryKind)entry.Kind, entry.Payload.Memory);
         }
@@ -259,12 +280,13 @@ internal static class MessageCodec
 
     private static InstallSnapshot FromProto(Term term, Proto.InstallSnapshot proto)
     {
-        var bytes = Check.NonNegative(proto.TotalBytes);
+        var totalBytes = Check.NonNegative(proto.TotalBytes);
         Check.That(proto.Index > 0 && proto.LastTerm > 0 && proto.LastTerm <= term.Value, "a snapshot's last entry cannot be");
-        Check.That(
-            proto.IsStream || (proto.Offset <= proto.TotalBytes && (ulong)proto.Data.Length <= proto.TotalBytes - proto.Offset),
-            "a chunk of a snapshot is past its end");
-        var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, bytes) { IsStream = proto.IsStream };
+
+        // The range of a chunk is checked only for a snapshot that is not streamed. The subtraction avoids an overflow.
+        var isWithinSnapshot = proto.Offset <= proto.TotalBytes && (ulong)proto.Data.Length <= proto.TotalBytes - proto.Offset;
+        Check.That(proto.IsStream || isWithinSnapshot, "a chunk of a snapshot is past its end");
+        var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, totalBytes) { IsStream = proto.IsStream };
         return new InstallSnapshot(
             term, snapshot, Check.NonNegative(proto.Offset), proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation))
         {

@@ -11,6 +11,8 @@ namespace Flotilla.Wire.Peers;
 /// Encodes and decodes the frames of <c>peer.proto</c>. Encoding does not copy payloads, keys and values, so their bytes must not
 /// change until the frame is sent. Decoding copies them once, and checks everything. An invalid frame throws a
 /// <see cref="PeerFormatException"/>, so later code need not check again.
+/// <para>A <i>frame</i> is everything that one node sends to another at once. A <i>handoff</i> is a message about a move of slots between
+/// shards, a <i>register</i> message replicates a write of a leaderless mode, and a <i>publication</i> belongs to pub/sub.</para>
 /// </summary>
 public static class PeerCodec
 {
@@ -27,12 +29,14 @@ public static class PeerCodec
     public static void Write(PeerFrame frame, Proto.PeerFrame reused, Rpc.RpcDuplex to)
     {
         to.Write(Fill(reused, frame));
-        foreach (var list in (ReadOnlySpan<System.Collections.IList>)[
-            reused.Messages, reused.Requests, reused.Replies, reused.Gossip, reused.Handoffs, reused.Heartbeats, reused.Registers,
-            reused.Publications])
-        {
-            list.Clear();
-        }
+        reused.Messages.Clear();
+        reused.Requests.Clear();
+        reused.Replies.Clear();
+        reused.Gossip.Clear();
+        reused.Handoffs.Clear();
+        reused.Heartbeats.Clear();
+        reused.Registers.Clear();
+        reused.Publications.Clear();
     }
 
     private static Proto.PeerFrame Fill(Proto.PeerFrame proto, PeerFrame frame)

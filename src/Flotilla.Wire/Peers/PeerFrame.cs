@@ -143,7 +143,10 @@ public sealed class PeerFrame
         Report = null;
     }
 
-    /// <summary>The approximate size of a message in a frame, in bytes. It keeps a batch below the limit.</summary>
+    /// <summary>
+    /// The approximate size of a message in a frame, in bytes, with which a sender keeps a frame below the size limit. The constants here
+    /// and in the overloads are rough allowances for the fixed fields and for protobuf's tags.
+    /// </summary>
     public static int ApproximateBytes(Message message)
     {
         var bytes = 64;
@@ -187,9 +190,9 @@ public sealed class PeerFrame
         var bytes = 128 + reply.Result.Value.Length;
         if (reply.Watch is { } watch)
         {
-            foreach (var read in watch.Events)
+            foreach (var watchEvent in watch.Events)
             {
-                bytes += read.Cost;
+                bytes += watchEvent.Cost;
             }
         }
 
@@ -299,7 +302,7 @@ public enum CallKind : byte
 /// <param name="Id">A number that the sender chose, unique in its direction of the stream; the reply has it too.</param>
 /// <param name="Shard">The shard.</param>
 /// <param name="Hops">How often the request was forwarded before; 0 to 15.</param>
-/// <param name="TimeoutMs">The time left, 1 to 600,000.</param>
+/// <param name="TimeoutMs">The time left, 1 to 600,000. The factory methods clamp their argument to this range.</param>
 /// <param name="Stale">For reads: the replica's state may be stale.</param>
 /// <param name="Kind">Which of the following fields is used.</param>
 /// <param name="Command">The write.</param>
@@ -326,33 +329,33 @@ public readonly record struct CallRequest(
     public WatchPull? Watch { get; init; }
 
     /// <summary>
-    /// Requests events from a replica. If there are none, the replica waits for this time, which is brought into range.
+    /// Requests events from a replica. If there are none, the replica waits for them until the timeout.
     /// </summary>
     public static CallRequest WatchOf(ulong id, ShardId shard, int timeoutMs, WatchPull watch) =>
         CallCodec.Asserted(
             new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Watch, default, default, default) { Watch = watch });
 
-    /// <summary>Sends an encoded administrative request. The time is brought into range.</summary>
+    /// <summary>Sends an encoded administrative request.</summary>
     public static CallRequest ChangeOf(ulong id, ShardId shard, int timeoutMs, Protos.ShardChange change) =>
         CallCodec.Asserted(
             new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Change, default, default, default) { Change = change });
 
-    /// <summary>Asks the process a question. The answer is the value of the result. The time is brought into range.</summary>
+    /// <summary>Asks the process a question. The answer is the value of the result.</summary>
     public static CallRequest Inquiry(ulong id, ShardId shard, int timeoutMs, ReadOnlyMemory<byte> question) =>
         CallCodec.Asserted(new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Inquiry, default, question, default));
 
-    /// <summary>Forwards a write. The time is brought into range.</summary>
+    /// <summary>Forwards a write.</summary>
     /// <exception cref="ArgumentException">The receiver would refuse the request and close the stream, which all other requests
     /// use too.</exception>
     public static CallRequest Write(ulong id, ShardId shard, int hops, int timeoutMs, in Command command) =>
         CallCodec.Asserted(new(id, shard, hops, CallCodec.TimeInRange(timeoutMs), false, CallKind.Command, command, default, default));
 
-    /// <summary>Forwards a get. The time is brought into range.</summary>
+    /// <summary>Forwards a get.</summary>
     /// <exception cref="ArgumentException">As for <see cref="Write"/>.</exception>
     public static CallRequest Get(ulong id, ShardId shard, int hops, int timeoutMs, ReadOnlyMemory<byte> key, bool stale) =>
         CallCodec.Asserted(new(id, shard, hops, CallCodec.TimeInRange(timeoutMs), stale, CallKind.Get, default, key, default));
 
-    /// <summary>Forwards a page of a scan. The time is brought into range.</summary>
+    /// <summary>Forwards a page of a scan.</summary>
     /// <exception cref="ArgumentException">As for <see cref="Write"/>.</exception>
     public static CallRequest ScanPage(ulong id, ShardId shard, int hops, int timeoutMs, in ScanRequest scan, bool stale) =>
         CallCodec.Asserted(new(id, shard, hops, CallCodec.TimeInRange(timeoutMs), stale, CallKind.Scan, default, default, scan));

@@ -11,7 +11,7 @@ public enum PublicationKind : byte
     /// <summary>A message.</summary>
     Message = 0,
 
-    /// <summary>Carries only a number. Messages up to that number that have not arrived yet will never arrive.</summary>
+    /// <summary>Carries only the number of a message. Any message up to that number that is still missing will never arrive.</summary>
     Count = 1,
 
     /// <summary>Like <see cref="Count"/>, and the process publishes no more.</summary>
@@ -23,7 +23,9 @@ public enum PublicationKind : byte
     /// <summary>A message that subscribers get only after the <see cref="Release"/> of the next question.</summary>
     Held = 4,
 
-    /// <summary>Without bytes, asks how many subscribers each held message has. With bytes, it is for the receiver's listener.</summary>
+    /// <summary>
+    /// If it has no bytes, asks how many subscribers each held message has. Otherwise its bytes are a question for the receiver's listener.
+    /// </summary>
     Question = 5,
 
     /// <summary>The answer to the question with its number.</summary>
@@ -38,7 +40,10 @@ public enum PublicationKind : byte
     /// <summary>The sender has stopped waiting for the answer to this question. Later messages may have overtaken its messages.</summary>
     Late = 9,
 
-    /// <summary>The channel of a message that would have been held, for a node that is not waited for. It comes too late.</summary>
+    /// <summary>
+    /// Replaces a <see cref="Held"/> message for a node whose answer the sender does not wait for. It names only the channel, because the
+    /// message itself would come too late.
+    /// </summary>
     Skipped = 10,
 }
 

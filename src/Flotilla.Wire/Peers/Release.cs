@@ -46,11 +46,17 @@ public sealed record Release(string Name, int Oldest, int Newest)
     /// <inheritdoc/>
     public override string ToString() => Name;
 
-    // Only the program's own assembly has a commit, and only if it was built in a repository.
+    // Shortens "VERSION+COMMIT" to the first digits of the commit. The commit is missing if the program was not built in a repository.
     private static string NameOf(Assembly? assembly)
     {
-        var full = assembly?.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
-        var commit = full.IndexOf('+', StringComparison.Ordinal);
-        return commit < 0 ? full : full[..Math.Min(full.Length, commit + 1 + CommitDigits)];
+        var version = assembly?.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
+        var plusAt = version.IndexOf('+', StringComparison.Ordinal);
+        if (plusAt < 0)
+        {
+            return version;
+        }
+
+        var shortenedLength = plusAt + 1 + CommitDigits;
+        return version.Length <= shortenedLength ? version : version[..shortenedLength];
     }
 }

@@ -11,7 +11,7 @@ internal struct ByteQueue
     private const int SmallBytes = 1024;
     private const int MaxSharedBytes = 128 << 10;
 
-    // The shared pool would keep dozens of each size, which is more than a small node has.
+    // Long arrays have a pool of their own. The shared pool would keep dozens of each size, which is more memory than a small node has.
     private static readonly ArrayPool<byte> LongArrays = ArrayPool<byte>.Create(maxArrayLength: 2 << 20, maxArraysPerBucket: 2);
 
     private byte[]? _array;
@@ -38,7 +38,7 @@ internal struct ByteQueue
     {
         if (_array is null || _array.Length - _end < bytes)
         {
-            MakeRoom(bytes);
+            ShiftOrGrow(bytes);
         }
     }
 
@@ -80,7 +80,7 @@ internal struct ByteQueue
         this = default;
     }
 
-    private void MakeRoom(int bytes)
+    private void ShiftOrGrow(int bytes)
     {
         var length = Length;
         // Shift the bytes to the front only if at least as many were removed as remain, which keeps the amortized cost linear.
@@ -93,8 +93,9 @@ internal struct ByteQueue
             return;
         }
 
-        var wanted = length + (long)Math.Max(bytes, length);
-        var size = (int)Math.Max(Math.Min(wanted, Array.MaxLength), checked(length + bytes));
+        var requiredSize = checked(length + bytes);
+        var doubledSize = (int)Math.Min(2L * length, Array.MaxLength);
+        var size = Math.Max(requiredSize, doubledSize);
         MoveTo(PoolOf(size).Rent(size));
     }
 

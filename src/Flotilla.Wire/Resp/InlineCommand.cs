@@ -10,10 +10,10 @@ namespace Flotilla.Wire.Resp;
 internal ref struct InlineCommand(Span<byte> line)
 {
     private readonly Span<byte> _line = line;
-    private int _at;
+    private int _readAt;
 
-    // Unquoting never makes an argument longer, so the arguments are written over the line itself. This is where they end.
-    private int _written;
+    // Unquoting never makes an argument longer, so the arguments are written over the line itself. This is where the next byte goes.
+    private int _writeAt;
 
     /// <summary>Whether a quote is not closed, or not followed by a blank. Known when there is no next argument.</summary>
     public bool IsUnbalanced { get; private set; }
@@ -22,20 +22,20 @@ internal ref struct InlineCommand(Span<byte> line)
     public bool TryNext(out ArgumentRange range)
     {
         range = default;
-        while (_at < _line.Length && IsBlank(_line[_at]))
+        while (_readAt < _line.Length && IsBlank(_line[_readAt]))
         {
-            _at++;
+            _readAt++;
         }
 
-        if (_at == _line.Length)
+        if (_readAt == _line.Length)
         {
             return false;
         }
 
-        var start = _written;
-        while (_at < _line.Length)
+        var start = _writeAt;
+        while (_readAt < _line.Length)
         {
-            var next = _line[_at++];
+            var next = _line[_readAt++];
             if (next is (byte)'"' or (byte)'\'')
             {
                 if (!TryReadQuoted(next))
@@ -47,41 +47,42 @@ internal ref struct InlineCommand(Span<byte> line)
                 break; // A closing quote ends the argument.
             }
 
+            // As in Redis, a vertical tab or a form feed is a blank between arguments, but does not end an argument.
             if (next is (byte)' ' or (byte)'\t' or (byte)'\r')
             {
                 break;
             }
 
-            _line[_written++] = next;
+            _line[_writeAt++] = next;
         }
 
-        range = new ArgumentRange(start, _written - start);
+        range = new ArgumentRange(start, _writeAt - start);
         return true;
     }
 
     private bool TryReadQuoted(byte quote)
     {
-        while (_at < _line.Length)
+        while (_readAt < _line.Length)
         {
-            var next = _line[_at++];
+            var next = _line[_readAt++];
             if (next == quote)
             {
-                return _at == _line.Length || IsBlank(_line[_at]);
+                return _readAt == _line.Length || IsBlank(_line[_readAt]);
             }
 
-            if (next == '\\' && _at < _line.Length)
+            if (next == '\\' && _readAt < _line.Length)
             {
                 if (quote == '"')
                 {
                     next = ReadEscape();
                 }
-                else if (_line[_at] == '\'')
+                else if (_line[_readAt] == '\'')
                 {
-                    next = _line[_at++];
+                    next = _line[_readAt++];
                 }
             }
 
-            _line[_written++] = next;
+            _line[_writeAt++] = next;
         }
 
         return false;
@@ -89,11 +90,10 @@ internal ref struct InlineCommand(Span<byte> line)
 
     private byte ReadEscape()
     {
-        var next = _line[_at++];
-        if (next == 'x' && _at + 2 <= _line.Length
-            && Utf8Parser.TryParse(_line.Slice(_at, 2), out byte value, out var digits, 'x') && digits == 2)
+        var next = _line[_readAt++];
+        if (next == 'x' && TryPeekHexByte(out var value))
         {
-            _at += 2;
+            _readAt += 2;
             return value;
         }
 
@@ -106,6 +106,12 @@ internal ref struct InlineCommand(Span<byte> line)
             (byte)'a' => (byte)'\a',
             _ => next,
         };
+    }
+
+    private readonly bool TryPeekHexByte(out byte value)
+    {
+        value = 0;
+        return _readAt + 2 <= _line.Length && Utf8Parser.TryParse(_line.Slice(_readAt, 2), out value, out var digits, 'x') && digits == 2;
     }
 
     private static bool IsBlank(byte b) => b is (byte)' ' or (>= (byte)'\t' and <= (byte)'\r');

@@ -3,8 +3,8 @@ using System.Buffers.Binary;
 namespace Flotilla.Wire.Resp;
 
 /// <summary>
-/// A command of a client: its name and the other arguments. It has one array of its own, so it stays valid, and so does each
-/// argument. An argument that is kept keeps the whole array.
+/// A command of a client: its name and the other arguments. The arguments are copied into one array, so they stay valid
+/// after the connection's buffer is reused. A reference to one argument keeps the whole array alive.
 /// </summary>
 public readonly struct RespCommand
 {

@@ -9,13 +9,19 @@ public static class RespInteger
         value = 0;
         var isNegative = !text.IsEmpty && text[0] == '-';
         var digits = isNegative ? text[1..] : text;
-        if (digits.IsEmpty || digits.Length > 19 || (digits[0] == '0' && text.Length > 1))
+        if (digits.IsEmpty || digits.Length > 19)
+        {
+            return false;
+        }
+
+        // Only the text "0" may have a zero as its first digit. This also rejects "-0".
+        if (digits[0] == '0' && text.Length > 1)
         {
             return false;
         }
 
         // 19 digits fit into 64 bits without a sign.
-        ulong sum = 0;
+        ulong magnitude = 0;
         foreach (var digit in digits)
         {
             if (!char.IsAsciiDigit((char)digit))
@@ -23,10 +29,11 @@ public static class RespInteger
                 return false;
             }
 
-            sum = (sum * 10) + (ulong)(digit - '0');
+            magnitude = (magnitude * 10) + (ulong)(digit - '0');
         }
 
-        value = isNegative ? (long)(0 - sum) : (long)sum;
-        return sum <= (isNegative ? 1UL << 63 : long.MaxValue);
+        value = isNegative ? (long)(0 - magnitude) : (long)magnitude;
+        var maxMagnitude = isNegative ? (ulong)long.MaxValue + 1 : long.MaxValue;
+        return magnitude <= maxMagnitude;
     }
 }

@@ -3,31 +3,34 @@ namespace Flotilla.Wire.Resp;
 /// <summary>
 /// An incremental parser for the commands of one Redis client (RESP), which does no I/O. Receive into <see cref="FreeSpace"/>, report
 /// the number of bytes with <see cref="Took"/>, and call <see cref="TryRead"/> until it returns false. Then check <see cref="Error"/>.
-/// <para>A command is an array of bulk strings, or an inline command: a <i>typed</i> line as from telnet. The parser looks at each byte
+/// <para>A command is an array of bulk strings, or an inline command: a line as it is typed in telnet. The parser looks at each byte
 /// once, and allocates nothing for bytes that were only announced. Between commands it holds no buffer. Not thread-safe.</para>
+/// <para>If <see cref="RespLimits.MayDrop"/> is set, a command that is too long is not an error. The parser pauses at it
+/// (<see cref="IsTooLong"/>), and the caller <i>drops</i> it with <see cref="TryDrop"/>: its bytes are discarded as they arrive.</para>
 /// </summary>
 /// <remarks>
-/// Reads what Redis 7.0 reads, with two exceptions. The limits hold for typed commands too. And CR LF must follow each length and
+/// Reads what Redis 7.0 reads, with two exceptions. The limits hold for inline commands too. And CR LF must follow each length and
 /// argument: Redis skips any two bytes, so it silently shortens the values of a client that counts characters instead of bytes.
 /// </remarks>
 public sealed class RespReader(RespLimits limits) : IDisposable
 {
-    /// <summary>The most bytes of a typed command, and of a line with a length.</summary>
+    /// <summary>The most bytes of an inline command, and of a line with a length.</summary>
     public const int MaxLineBytes = 64 << 10;
 
-    private const int RetainedRanges = 64;
+    private const int CrLfBytes = 2;
+    private const int RetainedRanges = 64; // A longer array of argument ranges is released between commands.
     private const string TooLongLine = "Protocol error: too big inline request";
     private const string InvalidCount = "Protocol error: invalid multibulk length";
     private const string InvalidLength = "Protocol error: invalid bulk length";
 
     private ByteQueue _received;
 
-    // The command that is being read. All places count from its first byte, which is also the first in the queue.
+    // The command that is being read. All offsets count from its first byte, which is also the first in the queue.
     private ArgumentRange[] _ranges = [];
     private int _argumentCount; // 0 until it is known.
     private int _argumentsRead;
     private int _at; // The offset of the next byte to parse.
-    private int _searched; // Bytes from _at on that have no line end.
+    private int _searchedBytes; // How many bytes from _at on were already searched for a line end, without finding one.
     private int _argumentLength = -1; // Of the argument at _at; negative until it is known.
     private bool _isDropping; // The command's bytes are removed as they are read.
 
@@ -66,7 +69,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             var ranges = _ranges.AsSpan(0, _isDropping ? 0 : _argumentsRead);
             command = ranges.IsEmpty ? default : RespCommand.Copy(_received.Bytes, ranges);
             _received.Remove(_at);
-            Restart();
+            ResetForNextCommand();
             if (command.Count > 0)
             {
                 return true;
@@ -93,7 +96,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
 
     /// <summary>
     /// After <see cref="TryRead"/> has returned false: drops the unfinished command, also the bytes of it that will arrive. False if its
-    /// name is not known yet, or if it is typed.
+    /// name is not known yet, or if it is an inline command.
     /// </summary>
     /// <param name="name">The command without its other arguments.</param>
     public bool TryDrop(out RespCommand name)
@@ -116,14 +119,14 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     {
         _received.Clear();
         _ranges = [];
-        Restart();
+        ResetForNextCommand();
     }
 
     private void RemoveDropped()
     {
         if (_isDropping)
         {
-            // Discard what was parsed, and as much of the current argument as has arrived.
+            // Discard what was parsed, and as much of the current argument as has arrived. An unknown length (-1) counts as 0 bytes.
             var arrivedBytes = Math.Clamp(_argumentLength, 0, _received.Length - _at);
             _received.Remove(_at + arrivedBytes);
             _at = 0;
@@ -132,17 +135,17 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
     }
 
-    private void Restart()
+    private void ResetForNextCommand()
     {
         _isDropping = false;
         _at = 0;
-        _searched = 0;
+        _searchedBytes = 0;
         _argumentLength = -1;
         _argumentCount = 0;
         _argumentsRead = 0;
     }
 
-    /// <summary>Finds the arguments of the next command. There are none if it is empty.</summary>
+    /// <summary>Finds the positions of the next command's arguments. Returns true once the command is complete; it may be empty.</summary>
     private bool TryReadRanges(Span<byte> bytes)
     {
         if (Error is not null || IsTooLong)
@@ -171,7 +174,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
 
             var rest = bytes[_at..];
-            if (rest.Length < _argumentLength + 2)
+            if (rest.Length < _argumentLength + CrLfBytes)
             {
                 return false;
             }
@@ -182,7 +185,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             }
 
             AddRange(new ArgumentRange(_at, _argumentLength));
-            _at += _argumentLength + 2;
+            _at += _argumentLength + CrLfBytes;
             _argumentLength = -1;
         }
 
@@ -243,15 +246,15 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         _argumentLength = (int)length;
-        var isWithinLimits = length <= Limits.MaxArgumentBytes && _at + length + 2 <= Limits.MaxCommandBytes;
+        var isWithinLimits = length <= Limits.MaxArgumentBytes && _at + length + CrLfBytes <= Limits.MaxCommandBytes;
         if (_isDropping || isWithinLimits)
         {
             return true;
         }
 
-        IsTooLong = mayDrop;
         if (mayDrop)
         {
+            IsTooLong = true;
             return false;
         }
 
@@ -264,34 +267,39 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     private bool TryReadNumberFast(ReadOnlySpan<byte> bytes, byte kind, out long number)
     {
         const int maxDigits = 9;
+        const int shortestLineBytes = 4; // The kind, one digit, CR and LF.
         number = 0;
         var line = bytes[_at..];
-        if (line.Length < 4 || line[0] != kind || line[1] == '0')
+        if (line.Length < shortestLineBytes || line[0] != kind || line[1] == '0')
         {
             return false;
         }
 
-        var at = 1;
-        for (; at < line.Length - 2 && at <= maxDigits && char.IsAsciiDigit((char)line[at]); at++)
+        // The digits begin after the kind, and must leave space for CR and LF.
+        var maxDigitsEnd = Math.Min(1 + maxDigits, line.Length - CrLfBytes);
+        var digitsEnd = 1;
+        while (digitsEnd < maxDigitsEnd && char.IsAsciiDigit((char)line[digitsEnd]))
         {
-            number = (number * 10) + (line[at] - '0');
+            number = (number * 10) + (line[digitsEnd] - '0');
+            digitsEnd++;
         }
 
-        if (at == 1 || line[at] != '\r' || line[at + 1] != '\n')
+        var hasDigits = digitsEnd > 1;
+        if (!hasDigits || line[digitsEnd] != '\r' || line[digitsEnd + 1] != '\n')
         {
             return false;
         }
 
-        _at += at + 2;
-        _searched = 0;
+        _at += digitsEnd + CrLfBytes;
+        _searchedBytes = 0;
         return true;
     }
 
-    /// <summary>Takes a line without its end. It keeps a CR that no LF follows, which makes any number invalid.</summary>
-    private bool TryReadLine(ReadOnlySpan<byte> bytes, string tooLong, out ReadOnlySpan<byte> line)
+    /// <summary>Consumes the line at <c>_at</c>, and returns it without CR and LF. False if it is incomplete or too long.</summary>
+    private bool TryReadLine(ReadOnlySpan<byte> bytes, string tooLongError, out ReadOnlySpan<byte> line)
     {
         line = default;
-        if (!TryFindEnd(bytes, (byte)'\r', tooLong, out var length))
+        if (!TryFindEnd(bytes, (byte)'\r', tooLongError, out var length))
         {
             return false;
         }
@@ -302,28 +310,31 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             return false; // The LF has not arrived yet.
         }
 
-        line = bytes.Slice(_at, bytes[afterCr] == '\n' ? length : length + 1);
-        _at += length + 2;
-        _searched = 0;
+        // If no LF follows, the CR stays in the returned line, so that the caller rejects the line as an invalid number.
+        var endsWithCrLf = bytes[afterCr] == '\n';
+        line = bytes.Slice(_at, endsWithCrLf ? length : length + 1);
+        _at += length + CrLfBytes;
+        _searchedBytes = 0;
         return true;
     }
 
     // Searches the line at _at for the byte "end", continuing where the last search stopped. "length" excludes that byte.
-    private bool TryFindEnd(ReadOnlySpan<byte> bytes, byte end, string tooLong, out int length)
+    private bool TryFindEnd(ReadOnlySpan<byte> bytes, byte end, string tooLongError, out int length)
     {
         var line = bytes[_at..];
-        var found = line[_searched..Math.Min(line.Length, MaxLineBytes + 1)].IndexOf(end);
-        length = _searched + found;
+        var searchEnd = Math.Min(line.Length, MaxLineBytes + 1);
+        var found = line[_searchedBytes..searchEnd].IndexOf(end);
+        length = _searchedBytes + found;
         if (found >= 0)
         {
-            _searched = length;
+            _searchedBytes = length;
             return true;
         }
 
-        _searched = line.Length;
+        _searchedBytes = line.Length;
         if (line.Length > MaxLineBytes)
         {
-            return Fail(tooLong);
+            return Fail(tooLongError);
         }
 
         return false;
@@ -341,8 +352,8 @@ public sealed class RespReader(RespLimits limits) : IDisposable
             return Fail(TooLongLine);
         }
 
-        var typed = new InlineCommand(bytes[..length]);
-        while (typed.TryNext(out var range))
+        var inline = new InlineCommand(bytes[..length]);
+        while (inline.TryNext(out var range))
         {
             if (range.Length > Limits.MaxArgumentBytes)
             {
@@ -357,7 +368,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         }
 
         _at = length + 1;
-        if (typed.IsUnbalanced)
+        if (inline.IsUnbalanced)
         {
             return Fail("Protocol error: unbalanced quotes in request");
         }

@@ -81,6 +81,7 @@ public sealed class RespReply(RespReplyKind kind)
             RespReplyKind.Array or RespReplyKind.Map or RespReplyKind.Set or RespReplyKind.Push => $"[{string.Join(' ', Items)}]",
             _ => Text,
         };
-        return $"{(Attributes.Count == 0 ? "" : $"|[{string.Join(' ', Attributes)}] ")}{(char)Kind}{value}";
+        var attributes = Attributes.Count == 0 ? "" : $"|[{string.Join(' ', Attributes)}] ";
+        return $"{attributes}{(char)Kind}{value}";
     }
 }

@@ -17,10 +17,10 @@ public sealed class RespReplyReader : IDisposable
     private const int MaxStringBytes = 1 << 30;
     private const NumberStyles DoubleStyle = NumberStyles.AllowLeadingSign | NumberStyles.AllowDecimalPoint | NumberStyles.AllowExponent;
 
-    private readonly Stack<Aggregate> _open = []; // The aggregates (arrays, maps and the like) that still lack items, innermost on top.
+    private readonly Stack<Aggregate> _openAggregates = []; // Arrays, maps and the like that still lack items, innermost on top.
     private ByteQueue _received;
-    private IReadOnlyList<RespReply> _attributes = []; // Of the next reply.
-    private int _searched; // Bytes at the front that have no line end.
+    private IReadOnlyList<RespReply> _pendingAttributes = []; // RESP3 attributes that were read, for the reply that follows them.
+    private int _searchedBytes; // How many bytes at the front were already searched for a line end, without finding one.
 
     /// <summary>The complete replies in some bytes.</summary>
     public static IReadOnlyList<RespReply> ReadAll(ReadOnlySpan<byte> bytes)
@@ -55,13 +55,14 @@ public sealed class RespReplyReader : IDisposable
         while (TryFindLine(out var length))
         {
             var bytes = _received.Bytes;
-            var rest = bytes[(length + 2)..];
-            var stringBytes = 0;
+            var line = bytes[..length];
+            var afterLine = bytes[(length + 2)..];
+            var stringBytes = 0; // The bytes of a string that follows the line, with its CR and LF.
             reply = null;
             switch ((char)bytes[0])
             {
                 case '$' or '=' or '!': // A bulk string, a verbatim string, or a bulk error.
-                    if (!TryReadString(bytes[..length], rest, out reply, out stringBytes))
+                    if (!TryReadString(line, afterLine, out reply, out stringBytes))
                     {
                         _received.Trim();
                         return false;
@@ -69,15 +70,15 @@ public sealed class RespReplyReader : IDisposable
 
                     break;
                 case '*' or '%' or '~' or '>' or '|': // An array, a map, a set, a push, or attributes.
-                    reply = Open(bytes[..length]);
+                    reply = BeginAggregate(line);
                     break;
                 default:
-                    reply = ReadLine(bytes[..length]);
+                    reply = ReadSingleLineReply(line);
                     break;
             }
 
             _received.Remove(length + 2 + stringBytes);
-            _searched = 0;
+            _searchedBytes = 0;
             if (reply is not null && TryComplete(ref reply))
             {
                 return true;
@@ -92,12 +93,13 @@ public sealed class RespReplyReader : IDisposable
     /// <summary>Returns the buffer, with all bytes that were not read.</summary>
     public void Dispose() => _received.Clear();
 
+    /// <summary>Finds the length of the first line, without CR and LF. False if the line has not arrived completely.</summary>
     private bool TryFindLine(out int length)
     {
         var bytes = _received.Bytes;
-        var found = bytes[_searched..].IndexOf((byte)'\r');
-        length = found < 0 ? bytes.Length : _searched + found;
-        _searched = length;
+        var found = bytes[_searchedBytes..].IndexOf((byte)'\r');
+        length = found < 0 ? bytes.Length : _searchedBytes + found;
+        _searchedBytes = length;
         if (length > MaxLineBytes)
         {
             throw new RespFormatException($"a line has more than {MaxLineBytes} bytes");
@@ -116,7 +118,7 @@ public sealed class RespReplyReader : IDisposable
         return true;
     }
 
-    private static bool TryReadString(ReadOnlySpan<byte> line, ReadOnlySpan<byte> rest, out RespReply? reply, out int bytes)
+    private static bool TryReadString(ReadOnlySpan<byte> line, ReadOnlySpan<byte> afterLine, out RespReply? reply, out int bytes)
     {
         reply = null;
         bytes = 0;
@@ -128,21 +130,26 @@ public sealed class RespReplyReader : IDisposable
         }
 
         bytes = length + 2;
-        if (rest.Length < bytes)
+        if (afterLine.Length < bytes)
         {
             return false;
         }
 
-        if (!rest[length..bytes].SequenceEqual("\r\n"u8))
+        if (!afterLine[length..bytes].SequenceEqual("\r\n"u8))
         {
-            throw Unexpected($"CR and LF behind a string of {length} bytes", rest[length..bytes]);
+            throw Unexpected($"CR and LF behind a string of {length} bytes", afterLine[length..bytes]);
         }
 
-        var value = rest[..length];
+        var value = afterLine[..length];
         if (line[0] == '=')
         {
             // A verbatim string begins with its format, such as "txt:", which is not part of the value.
-            value = length >= 4 && value[3] == ':' ? value[4..] : throw Unexpected("a format of three bytes and a colon", value);
+            if (value is not [_, _, _, (byte)':', ..])
+            {
+                throw Unexpected("a format of three bytes and a colon", value);
+            }
+
+            value = value[4..];
         }
 
         reply = new RespReply(line[0] == '!' ? RespReplyKind.Error : (RespReplyKind)line[0]) { Bytes = value.ToArray() };
@@ -153,27 +160,32 @@ public sealed class RespReplyReader : IDisposable
     /// Begins an aggregate reply, such as an array. Returns the reply if it is already complete because it has no items. Returns null
     /// if items follow, or for attributes, which are no reply of their own.
     /// </summary>
-    private RespReply? Open(ReadOnlySpan<byte> line)
+    private RespReply? BeginAggregate(ReadOnlySpan<byte> line)
     {
         var kind = (char)line[0];
         var count = ReadCount(line, int.MaxValue / 2);
         if (count > 0)
         {
-            if (_open.Count == MaxDepth)
+            if (_openAggregates.Count == MaxDepth)
             {
                 throw new RespFormatException($"more than {MaxDepth} arrays, maps, sets or attributes are inside each other");
             }
 
             var itemCount = kind is '%' or '|' ? count * 2 : count; // Maps and attributes count pairs.
-            _open.Push(new Aggregate(kind, itemCount, _attributes));
-            _attributes = [];
+            _openAggregates.Push(new Aggregate(kind, itemCount, _pendingAttributes));
+            _pendingAttributes = [];
             return null;
         }
 
-        return kind == '|' ? null : new RespReply(count < 0 ? RespReplyKind.Null : (RespReplyKind)kind);
+        if (kind == '|')
+        {
+            return null;
+        }
+
+        return new RespReply(count < 0 ? RespReplyKind.Null : (RespReplyKind)kind);
     }
 
-    private static RespReply ReadLine(ReadOnlySpan<byte> line)
+    private static RespReply ReadSingleLineReply(ReadOnlySpan<byte> line)
     {
         var value = line[1..];
         switch ((char)line[0])
@@ -188,11 +200,17 @@ public sealed class RespReplyReader : IDisposable
                 return new RespReply(RespReplyKind.Boolean) { Integer = value[0] == 't' ? 1 : 0 };
             case ',' when TryReadDouble(value, out var number):
                 return new RespReply(RespReplyKind.Double) { Double = number };
-            case '(' when value.TrimStart("+-"u8) is { IsEmpty: false } digits && !digits.ContainsAnyExceptInRange((byte)'0', (byte)'9'):
+            case '(' when IsBigNumber(value):
                 return new RespReply(RespReplyKind.BigNumber) { Bytes = value.ToArray() };
             default:
                 throw Unexpected("a reply", line);
         }
+    }
+
+    private static bool IsBigNumber(ReadOnlySpan<byte> text)
+    {
+        var digits = text.TrimStart("+-"u8);
+        return !digits.IsEmpty && !digits.ContainsAnyExceptInRange((byte)'0', (byte)'9');
     }
 
     private static bool TryReadDouble(ReadOnlySpan<byte> text, out double value)
@@ -224,9 +242,9 @@ public sealed class RespReplyReader : IDisposable
     /// </summary>
     private bool TryComplete(ref RespReply reply)
     {
-        reply.Attributes = _attributes;
-        _attributes = [];
-        while (_open.TryPeek(out var aggregate))
+        reply.Attributes = _pendingAttributes;
+        _pendingAttributes = [];
+        while (_openAggregates.TryPeek(out var aggregate))
         {
             aggregate.Items.Add(reply);
             if (aggregate.Items.Count < aggregate.Count)
@@ -234,11 +252,11 @@ public sealed class RespReplyReader : IDisposable
                 return false;
             }
 
-            _ = _open.Pop();
+            _ = _openAggregates.Pop();
             if (aggregate.Kind == '|')
             {
                 // Attributes are no reply of their own: they are kept for the reply that follows.
-                _attributes = [.. aggregate.Attributes, .. aggregate.Items];
+                _pendingAttributes = [.. aggregate.Attributes, .. aggregate.Items];
                 return false;
             }
 

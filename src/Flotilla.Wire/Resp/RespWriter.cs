@@ -13,7 +13,7 @@ namespace Flotilla.Wire.Resp;
 public sealed class RespWriter : IDisposable
 {
     // A type, an integer of 64 bits, and the line's end.
-    private const int MaxHeadBytes = 24;
+    private const int MaxNumberLineBytes = 24;
 
     private ByteQueue _unsent;
 
@@ -24,7 +24,7 @@ public sealed class RespWriter : IDisposable
         set => field = value is 2 or 3 ? value : throw new ArgumentOutOfRangeException(nameof(value), value, "the version is 2 or 3");
     } = 2;
 
-    /// <summary>Sees each reply that is an error, and returns the text to write. An encoded error stays as it is.</summary>
+    /// <summary>Called for each error reply, and returns the text to write. <see cref="WriteEncoded"/> ignores that text.</summary>
     public Func<string, string>? OnError { get; init; }
 
     /// <summary>The bytes that were written and not sent yet, valid until the next call.</summary>
@@ -54,13 +54,13 @@ public sealed class RespWriter : IDisposable
     }
 
     /// <summary>Writes an integer.</summary>
-    public void WriteInteger(long value) => WriteHead(':', value);
+    public void WriteInteger(long value) => WriteNumberLine(':', value);
 
     /// <summary>Writes a string of any bytes.</summary>
     public void WriteBulkString(ReadOnlySpan<byte> value)
     {
-        _unsent.Reserve(checked(value.Length + MaxHeadBytes + 2));
-        WriteHead('$', value.Length);
+        _unsent.Reserve(checked(value.Length + MaxNumberLineBytes + 2));
+        WriteNumberLine('$', value.Length);
         WriteRaw(value);
         WriteRaw("\r\n"u8);
     }
@@ -69,8 +69,8 @@ public sealed class RespWriter : IDisposable
     public void WriteBulkString(string value)
     {
         var length = Encoding.UTF8.GetByteCount(value);
-        _unsent.Reserve(checked(length + MaxHeadBytes + 2));
-        WriteHead('$', length);
+        _unsent.Reserve(checked(length + MaxNumberLineBytes + 2));
+        WriteNumberLine('$', length);
         _unsent.Add(Encoding.UTF8.GetBytes(value, _unsent.FreeSpace));
         WriteRaw("\r\n"u8);
     }
@@ -82,19 +82,29 @@ public sealed class RespWriter : IDisposable
     public void WriteNullArray() => WriteRaw(Version == 2 ? "*-1\r\n"u8 : "_\r\n"u8);
 
     /// <summary>Begins an array. Write its items next.</summary>
-    public void WriteArrayHeader(int items) => WriteHeader('*', items);
+    public void WriteArrayHeader(int items) => WriteAggregateHeader('*', items);
 
     /// <summary>Begins a map. Write each key and its value next. In version 2 it is an array of both.</summary>
-    public void WriteMapHeader(int pairs) => WriteHeader(Version == 2 ? '*' : '%', Version == 2 ? 2L * pairs : pairs);
+    public void WriteMapHeader(int pairs)
+    {
+        if (Version == 2)
+        {
+            WriteAggregateHeader('*', 2L * pairs);
+        }
+        else
+        {
+            WriteAggregateHeader('%', pairs);
+        }
+    }
 
     /// <summary>Begins a set. Write its items next. In version 2 it is an array.</summary>
-    public void WriteSetHeader(int items) => WriteHeader(Version == 2 ? '*' : '~', items);
+    public void WriteSetHeader(int items) => WriteAggregateHeader(Version == 2 ? '*' : '~', items);
 
     /// <summary>Begins a message that answers no command. Write its items next. In version 2 it is an array.</summary>
-    public void WritePushHeader(int items) => WriteHeader(Version == 2 ? '*' : '>', items);
+    public void WritePushHeader(int items) => WriteAggregateHeader(Version == 2 ? '*' : '>', items);
 
     /// <summary>Writes a floating-point number. In version 2 it is a bulk string.</summary>
-    public void WriteDouble(double value) => WriteText(',', Encoding.ASCII.GetBytes(DoubleText.Of(value)));
+    public void WriteDouble(double value) => WriteLineOrBulkString(',', Encoding.ASCII.GetBytes(DoubleText.Of(value)));
 
     /// <summary>Writes a truth value. In version 2 it is 1 or 0.</summary>
     public void WriteBoolean(bool value)
@@ -110,7 +120,7 @@ public sealed class RespWriter : IDisposable
     }
 
     /// <summary>Writes an integer of any size. In version 2 it is a bulk string.</summary>
-    public void WriteBigNumber(BigInteger value) => WriteText('(', Encoding.ASCII.GetBytes(value.ToString()));
+    public void WriteBigNumber(BigInteger value) => WriteLineOrBulkString('(', Encoding.ASCII.GetBytes(value.ToString()));
 
     /// <summary>Writes a text for people. In version 2 it is a bulk string.</summary>
     /// <param name="format">Three bytes that name the format: "txt" or "mkd", which is Markdown.</param>
@@ -128,7 +138,7 @@ public sealed class RespWriter : IDisposable
             return;
         }
 
-        WriteHead('=', checked(text.Length + 4));
+        WriteNumberLine('=', checked(format.Length + ":"u8.Length + text.Length));
         WriteRaw(format);
         WriteRaw(":"u8);
         WriteRaw(text);
@@ -138,7 +148,7 @@ public sealed class RespWriter : IDisposable
     /// <summary>Writes a complete reply that is already encoded in RESP3. For a client of RESP2, the reply is translated.</summary>
     public void WriteEncoded(ReadOnlySpan<byte> reply)
     {
-        if (reply is [(byte)'-', .. var error, _, _])
+        if (reply is [(byte)'-', .. var error, _, _]) // An error, followed by CR and LF.
         {
             _ = OnError?.Invoke(Encoding.UTF8.GetString(error));
         }
@@ -155,12 +165,12 @@ public sealed class RespWriter : IDisposable
             var end = reply.IndexOf("\r\n"u8);
             var kind = (char)reply[0];
             var text = reply[1..end];
-            var rest = reply[(end + 2)..];
+            var remaining = reply[(end + 2)..];
             switch (kind)
             {
                 case '%' or '~' or '>': // A map, a set or a push becomes an array.
                     _ = RespInteger.TryParse(text, out var items);
-                    WriteHead('*', kind == '%' ? 2 * items : items);
+                    WriteNumberLine('*', kind == '%' ? 2 * items : items);
                     break;
                 case '_':
                     WriteNull();
@@ -174,30 +184,30 @@ public sealed class RespWriter : IDisposable
                 case '$' or '=': // A bulk string or a verbatim string.
                     _ = RespInteger.TryParse(text, out var length);
                     var formatBytes = kind == '$' ? 0 : 4; // A verbatim string begins with its format, such as "txt:".
-                    WriteBulkString(rest[formatBytes..(int)length]);
-                    rest = rest[((int)length + 2)..];
+                    WriteBulkString(remaining[formatBytes..(int)length]);
+                    remaining = remaining[((int)length + 2)..];
                     break;
                 default:
                     WriteRaw(reply[..(end + 2)]);
                     break;
             }
 
-            reply = rest;
+            reply = remaining;
         }
     }
 
     /// <summary>Returns the buffer, with all that was not sent.</summary>
     public void Dispose() => _unsent.Clear();
 
-    private void WriteHeader(char kind, long count)
+    private void WriteAggregateHeader(char kind, long count)
     {
         ArgumentOutOfRangeException.ThrowIfNegative(count);
-        WriteHead(kind, count);
+        WriteNumberLine(kind, count);
     }
 
-    private void WriteHead(char kind, long number)
+    private void WriteNumberLine(char kind, long number)
     {
-        _unsent.Reserve(MaxHeadBytes);
+        _unsent.Reserve(MaxNumberLineBytes);
         var space = _unsent.FreeSpace;
         space[0] = (byte)kind;
         _ = Utf8Formatter.TryFormat(number, space[1..], out var digits);
@@ -207,7 +217,7 @@ public sealed class RespWriter : IDisposable
     }
 
     /// <summary>Writes a type of version 3 that is a bulk string in version 2.</summary>
-    private void WriteText(char kind, ReadOnlySpan<byte> text)
+    private void WriteLineOrBulkString(char kind, ReadOnlySpan<byte> text)
     {
         if (Version == 2)
         {

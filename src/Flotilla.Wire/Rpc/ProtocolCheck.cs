@@ -14,18 +14,18 @@ internal sealed class ProtocolCheck
     public const string Http1Only = "only HTTP/1.1";
 
     private volatile bool _spokeHttp2;
-    private volatile string? _other;
+    private volatile string? _otherProtocol;
 
     /// <summary>
     /// The protocol that the server of the last connection speaks instead of HTTP/2. Null if that is unknown, or if any connection so
     /// far has spoken HTTP/2.
     /// </summary>
-    public string? Other => _spokeHttp2 ? null : _other;
+    public string? Other => _spokeHttp2 ? null : _otherProtocol;
 
     /// <summary>Returns the stream to use for a new connection.</summary>
     public Stream Watch(Stream connection)
     {
-        _other = null;
+        _otherProtocol = null;
         return _spokeHttp2 ? connection : new WatchedStream(connection, this);
     }
 
@@ -53,14 +53,15 @@ internal sealed class ProtocolCheck
             }
             catch (IOException)
             {
-                // The server may have answered and closed already. The read fails too, but only after it has seen that answer.
+                // The server may have answered and closed already. The error is ignored, so that the first read can still see that
+                // answer and identify the protocol. If there is no answer, the read fails too.
             }
         }
 
         private async ValueTask<int> ReadFirstAsync(Memory<byte> buffer, CancellationToken cancellation)
         {
             var count = await connection.ReadAsync(buffer, cancellation);
-            var other = buffer.Span[..count] switch
+            var otherProtocol = buffer.Span[..count] switch
             {
                 // An HTTP/2 frame begins with three bytes of length and its type. A server's first frame is shorter than 64 KiB (RFC 9113,
                 // section 4.2), so its first byte is 0. A GOAWAY frame of 8 bytes is how Kestrel refuses HTTP/2 on an HTTP/1.1 port.
@@ -68,9 +69,9 @@ internal sealed class ProtocolCheck
                 [0, 0, 8, (byte)FrameType.GoAway, ..] => Http1Only,
                 _ => null,
             };
-            if (other is not null)
+            if (otherProtocol is not null)
             {
-                check._other = other;
+                check._otherProtocol = otherProtocol;
                 throw new IOException("the server does not speak HTTP/2");
             }
 

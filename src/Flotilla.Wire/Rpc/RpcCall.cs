@@ -29,8 +29,8 @@ public sealed class RpcCall : IDisposable
     }
 
     /// <summary>
-    /// Cancelled when the caller gives up, the connection is lost or the deadline passes. Its timer starts at the first use, which most
-    /// calls never make. That use is not thread-safe.
+    /// Cancelled when the caller gives up, the connection is lost or the deadline passes. Most calls never need this token, so the
+    /// deadline's timer is only created when this property is first read. That first read is not thread-safe.
     /// </summary>
     public CancellationToken Cancellation => _cancellation ??= StartDeadlineTimer();
 

@@ -20,16 +20,16 @@ public sealed class RpcChannel : IDisposable
     private static readonly MediaTypeHeaderValue GrpcType = new("application/grpc");
     private readonly RpcChannelOptions _options;
     private readonly HttpMessageInvoker _calls;
-    private readonly string _base;
-    private readonly ProtocolCheck _protocol = new();
+    private readonly string _baseUrl;
+    private readonly ProtocolCheck _protocolCheck = new();
 
     /// <summary>Creates a channel to <paramref name="address"/>. It connects at the first call.</summary>
     public RpcChannel(HostPort address, RpcChannelOptions? options = null)
     {
         Address = address;
         _options = options ?? new RpcChannelOptions();
-        _base = $"http://{address}";
-        _calls = new HttpMessageInvoker(Machine.Current.HttpHandler(Settings(), _options.ConnectTimeout));
+        _baseUrl = $"http://{address}";
+        _calls = new HttpMessageInvoker(Machine.Current.HttpHandler(CreateHandler(), _options.ConnectTimeout));
     }
 
     /// <summary>The server's address.</summary>
@@ -65,19 +65,19 @@ public sealed class RpcChannel : IDisposable
     {
         ArgumentNullException.ThrowIfNull(parser);
         ArgumentNullException.ThrowIfNull(metadata);
-        using var limit = LimitOf(timeout, cancellation);
+        using var timeLimit = TimeLimitOf(timeout, cancellation);
         try
         {
-            using var response = await SendAsync(_calls, path, Body(request), metadata, timeout, limit.Token);
-            var reader = Reader(await response.Content.ReadAsStreamAsync(limit.Token));
-            if (!await reader.WaitAsync(limit.Token) || !reader.TryRead(out var bytes))
+            using var response = await SendAsync(_calls, path, BodyOf(request), metadata, timeout, timeLimit.Token);
+            var reader = ReaderOf(await response.Content.ReadAsStreamAsync(timeLimit.Token));
+            if (!await reader.WaitAsync(timeLimit.Token) || !reader.TryRead(out var bytes))
             {
                 ThrowUnlessOk(StatusOf(response));
                 throw RpcException.Protocol(RpcCode.Internal, "the answer has no message");
             }
 
             var message = RpcMessageReader.Parse(parser, bytes);
-            if (await reader.WaitAsync(limit.Token))
+            if (await reader.WaitAsync(timeLimit.Token))
             {
                 throw RpcException.Protocol(RpcCode.Internal, "the answer has more than one message");
             }
@@ -87,7 +87,7 @@ public sealed class RpcChannel : IDisposable
         }
         catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e))
         {
-            throw ToRpcException(e, limit, cancellation);
+            throw ToRpcException(e, timeLimit, cancellation);
         }
     }
 
@@ -103,7 +103,7 @@ public sealed class RpcChannel : IDisposable
         [EnumeratorCancellation] CancellationToken cancellation = default)
         where TResponse : class, IMessage<TResponse>
     {
-        using var limit = LimitOf(timeout, cancellation);
+        using var timeLimit = TimeLimitOf(timeout, cancellation);
         HttpResponseMessage? response = null;
         try
         {
@@ -117,15 +117,15 @@ public sealed class RpcChannel : IDisposable
                 {
                     if (reader is null)
                     {
-                        response = await SendAsync(_calls, path, Body(request), [], timeout, limit.Token);
-                        reader = Reader(await response.Content.ReadAsStreamAsync(limit.Token));
+                        response = await SendAsync(_calls, path, BodyOf(request), [], timeout, timeLimit.Token);
+                        reader = ReaderOf(await response.Content.ReadAsStreamAsync(timeLimit.Token));
                     }
 
-                    hasMessage = await reader.WaitAsync(limit.Token);
+                    hasMessage = await reader.WaitAsync(timeLimit.Token);
                 }
                 catch (Exception e) when (e is not RpcException && RpcException.IsTransport(e))
                 {
-                    throw ToRpcException(e, limit, cancellation);
+                    throw ToRpcException(e, timeLimit, cancellation);
                 }
 
                 if (!hasMessage)
@@ -178,26 +178,27 @@ public sealed class RpcChannel : IDisposable
         }
     }
 
-    private static TimeLimit LimitOf(TimeSpan? timeout, CancellationToken cancellation) =>
+    private static TimeLimit TimeLimitOf(TimeSpan? timeout, CancellationToken cancellation) =>
         new(timeout ?? Timeout.InfiniteTimeSpan, Machine.Current, cancellation);
 
-    private static ByteArrayContent Body(IMessage request)
+    private static ByteArrayContent BodyOf(IMessage request)
     {
         var content = new ByteArrayContent(RpcFraming.ToArray(request));
         content.Headers.ContentType = GrpcType;
         return content;
     }
 
-    private RpcException ToRpcException(Exception error, CancellationTokenSource limit, CancellationToken caller)
+    private RpcException ToRpcException(Exception error, CancellationTokenSource timeLimit, CancellationToken caller)
     {
         if (caller.IsCancellationRequested)
         {
             return RpcException.CancelledByCaller(error);
         }
 
-        var failure = limit.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
-        // A server of another protocol has certainly not executed the call, which is more useful to report than an unknown outcome.
-        var otherProtocol = failure.MayBeDone ? _protocol.Other : null;
+        var failure = timeLimit.IsCancellationRequested ? RpcException.Deadline() : RpcException.FromTransport(error, Address.ToString());
+
+        // A server that speaks another protocol has certainly not executed the call. Report that instead of an unknown outcome.
+        var otherProtocol = failure.MayBeDone ? _protocolCheck.Other : null;
         return otherProtocol switch
         {
             null => failure,
@@ -209,14 +210,14 @@ public sealed class RpcChannel : IDisposable
         };
     }
 
-    private RpcMessageReader Reader(Stream stream) =>
+    private RpcMessageReader ReaderOf(Stream stream) =>
         new(PipeReader.Create(stream, new StreamPipeReaderOptions(bufferSize: 16 << 10)), _options.MaxMessageBytes, Address.ToString());
 
     private async Task<HttpResponseMessage> SendAsync(
         HttpMessageInvoker invoker, string path, HttpContent content, IReadOnlyList<KeyValuePair<string, string>> metadata,
         TimeSpan? timeout, CancellationToken cancellation)
     {
-        var request = new HttpRequestMessage(HttpMethod.Post, _base + path)
+        var request = new HttpRequestMessage(HttpMethod.Post, _baseUrl + path)
         {
             Version = HttpVersion.Version20,
             VersionPolicy = HttpVersionPolicy.RequestVersionExact,
@@ -253,7 +254,7 @@ public sealed class RpcChannel : IDisposable
         return response;
     }
 
-    private SocketsHttpHandler Settings() => new()
+    private SocketsHttpHandler CreateHandler() => new()
     {
         UseProxy = false,
         UseCookies = false,
@@ -265,9 +266,9 @@ public sealed class RpcChannel : IDisposable
         KeepAlivePingDelay = _options.PingAfter,
         KeepAlivePingTimeout = _options.PingTimeout,
 
-        // Also between calls: a call with a short deadline would end before a ping could show that the connection is dead.
+        // Ping also between calls, because a call with a short deadline would end before a ping could show that the connection is dead.
         KeepAlivePingPolicy = HttpKeepAlivePingPolicy.Always,
         ConnectCallback = TlsDial.ForHttp(_options.Credentials, SslApplicationProtocol.Http2, _options.ConnectTimeout),
-        PlaintextStreamFilter = (context, _) => new(_protocol.Watch(context.PlaintextStream)),
+        PlaintextStreamFilter = (context, _) => new(_protocolCheck.Watch(context.PlaintextStream)),
     };
 }

@@ -169,7 +169,7 @@ internal abstract class RpcDuplexEnd : IAsyncDisposable
     {
     }
 
-    /// <summary>The other direction has ended cleanly.</summary>
+    /// <summary>Notifies this end that the other end has finished sending, and that all its messages were read.</summary>
     public abstract void ReadToEnd();
 
     public abstract void Abort();

@@ -35,6 +35,7 @@ public sealed class RpcException : Exception
     /// <summary>The HTTP/2 error of a server that only speaks HTTP/1.1, sent before it reads any request (RFC 9113, section 7).</summary>
     internal const long Http11Required = 0xd;
 
+    private const long Http2ProtocolError = 0x1;
     private const string WrongPortMessage =
         "serves HTTP/1.1, not gRPC: it looks like the HTTP port of a node, and its RPC address is needed";
 
@@ -111,7 +112,8 @@ public sealed class RpcException : Exception
                     return new(RpcFailure.Refused, new RpcStatus(RpcCode.Unavailable, $"cannot connect to {target}: {e.Message}"), error);
                 case HttpProtocolException { ErrorCode: Http11Required }:
                     return WrongPort(target, error);
-                case HttpProtocolException { ErrorCode: 1 } when e.Message.Contains("ping", StringComparison.OrdinalIgnoreCase):
+                case HttpProtocolException { ErrorCode: Http2ProtocolError }
+                    when e.Message.Contains("ping", StringComparison.OrdinalIgnoreCase):
                     // The framework has no exception type for an unanswered ping. Only the message tells it from other protocol errors.
                     return new(RpcFailure.TimedOut, new RpcStatus(RpcCode.Unavailable, $"{target} did not answer pings"), error);
                 default:
@@ -126,12 +128,12 @@ public sealed class RpcException : Exception
                 or HttpRequestError.SecureConnectionError,
         };
         var message = neverConnected
-            ? $"cannot connect to {target}: {Deepest(error).Message}"
-            : $"the connection to {target} was lost: {Deepest(error).Message}";
+            ? $"cannot connect to {target}: {InnermostCause(error).Message}"
+            : $"the connection to {target} was lost: {InnermostCause(error).Message}";
         return new(neverConnected ? RpcFailure.Unreachable : RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, message), error);
     }
 
-    private static Exception Deepest(Exception error)
+    private static Exception InnermostCause(Exception error)
     {
         while (error.InnerException is { } inner)
         {

@@ -64,12 +64,14 @@ public sealed class RpcListener : IAsyncDisposable
         var limit = new ConnectionLimit("rpc", 1, maxConnections, log);
         var application = new Application { Services = services };
         var streams = new StreamListener((path, stream) => application.Services.ServeAsync(path, stream), credentials, loops, log);
-        var strays = new StrayRequests(services.Http1Answer, loops);
+        var http1Requests = new StrayRequests(services.Http1Answer, loops);
         var port = new HttpPort(address, limit, loops, RpcKestrel.Configure, loggers)
         {
             IsHttp2 = true,
             Tls = credentials is null ? null : new TlsConnections(credentials, SslApplicationProtocol.Http2, log),
-            Take = accepted => streams.TryTake(accepted) || strays.TryTake(accepted),
+
+            // Streams of other nodes, and HTTP/1.1 requests that were sent here by mistake, are taken over before Kestrel sees them.
+            Take = accepted => streams.TryTake(accepted) || http1Requests.TryTake(accepted),
         };
         return new RpcListener(await Machine.Current.ServeAsync(port, application, cancellation), application, streams, limit);
     }
@@ -86,7 +88,7 @@ public sealed class RpcListener : IAsyncDisposable
     /// <summary>Stops at once and closes all connections.</summary>
     public async ValueTask DisposeAsync() => await StopAsync(new CancellationToken(canceled: true));
 
-    /// <summary>Passes each request to the services. Each stream keeps its context, because Kestrel reuses streams.</summary>
+    /// <summary>Passes each request to the services. Kestrel pools its stream objects, so the context of each is reused too.</summary>
     private sealed class Application : IHttpApplication<DefaultHttpContext>
     {
         private volatile RpcServices? _services;
@@ -111,7 +113,8 @@ public sealed class RpcListener : IAsyncDisposable
 
         public Task ProcessRequestAsync(DefaultHttpContext context)
         {
-            if (context.Features.Get<OpenConnection>()?.TryBegin() == false)
+            // If the connection has just been closed, the request is not executed, because nobody would get the answer.
+            if (context.Features.Get<OpenConnection>() is { } connection && !connection.TryBegin())
             {
                 context.Abort();
                 return Task.CompletedTask;

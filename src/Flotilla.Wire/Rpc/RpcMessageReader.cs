@@ -15,13 +15,17 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     private bool _holdsBuffer; // _buffer was read from the pipe, and has not been given back with AdvanceTo yet.
     private bool _completed;
 
-    /// <summary>Before the first wait: whether the whole stream has arrived, so that no read will wait.</summary>
+    /// <summary>
+    /// Takes the bytes that have arrived so far, and returns whether they are the whole stream, so that no read will have to wait. Call
+    /// this only before the first wait.
+    /// </summary>
     public bool HasAll()
     {
         try
         {
             _holdsBuffer = input.TryRead(out var result);
-            (_buffer, _completed) = (result.Buffer, result.IsCompleted);
+            _buffer = result.Buffer;
+            _completed = result.IsCompleted;
             return _completed;
         }
         catch (Exception e) when (RpcException.IsTransport(e))
@@ -36,10 +40,15 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
     /// <summary>
     /// Waits for the length of the next message, which need not be complete yet. Null: the other side has ended the stream cleanly.
     /// </summary>
-    public async ValueTask<int?> WaitForLengthAsync(CancellationToken cancellation) =>
-        await FillAsync(needsWholeMessage: false, cancellation) && RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length)
-            ? length
-            : null;
+    public async ValueTask<int?> WaitForLengthAsync(CancellationToken cancellation)
+    {
+        if (!await FillAsync(needsWholeMessage: false, cancellation))
+        {
+            return null;
+        }
+
+        return RpcFraming.TryPeek(_buffer, maxMessageBytes, out var length) ? length : null;
+    }
 
     // Reads from the pipe until the buffer has the next message, or only its length prefix. Returns false at the end of the stream.
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
@@ -112,9 +121,12 @@ internal sealed class RpcMessageReader(PipeReader input, int maxMessageBytes, st
         }
 
         var message = Parse(parser, bytes);
-        return await WaitAsync(cancellation)
-            ? throw RpcException.Protocol(RpcCode.Internal, "the call takes one message and has more")
-            : message;
+        if (await WaitAsync(cancellation))
+        {
+            throw RpcException.Protocol(RpcCode.Internal, "the call takes one message and has more");
+        }
+
+        return message;
     }
 
     /// <summary>Decodes a message.</summary>

@@ -43,7 +43,7 @@ internal sealed class RpcUnaryMethod<TRequest, TResponse>(
     where TRequest : class, IMessage<TRequest>
     where TResponse : class, IMessage<TResponse>
 {
-    private const int FlushAbove = 32 << 10;
+    private const int FlushAboveBytes = 32 << 10;
 
     public override async Task<RpcStatus> InvokeAsync(HttpContext context, RpcCall call)
     {
@@ -61,7 +61,8 @@ internal sealed class RpcUnaryMethod<TRequest, TResponse>(
 
         // Without a flush, message and trailers are sent together when the response completes. A long message is sent earlier.
         var message = reply.Message ?? throw new InvalidOperationException($"the handler of {call.Path} answered Ok without a message");
-        if (RpcFraming.Write(context.Response.BodyWriter, message) > FlushAbove)
+        var writtenBytes = RpcFraming.Write(context.Response.BodyWriter, message);
+        if (writtenBytes > FlushAboveBytes)
         {
             await context.Response.BodyWriter.FlushAsync(call.Cancellation);
         }
@@ -111,7 +112,7 @@ public sealed class RpcStreamWriter<T>
         var result = await _output.FlushAsync(_cancellation);
         if (result.IsCompleted)
         {
-            // The caller is gone. The token may learn that a moment later.
+            // The caller is gone. The cancellation token may only be cancelled a moment later, so it can't be relied on here.
             throw RpcException.CancelledByCaller();
         }
     }
@@ -162,7 +163,7 @@ internal sealed class RpcDuplexMethod(Func<RpcDuplex, Task<RpcStatus>> handler, 
         public override ValueTask CompleteWritingAsync() =>
             throw new InvalidOperationException("the accepting end completes by returning from its handler");
 
-        // The dialling end sends no more, but this end may.
+        // The client has sent its last message. There is nothing to do, because this side may still send.
         public override void ReadToEnd()
         {
         }

@@ -144,30 +144,15 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         if (request.Headers.TryGetValue("grpc-encoding", out var encoding) && encoding != "identity" && !string.IsNullOrEmpty(encoding))
         {
             context.Response.Headers["grpc-accept-encoding"] = "identity";
-            var words = $"grpc-encoding {encoding} is not understood; only identity is";
-            Finish(context, RpcStatus.WithCode(RpcCode.Unimplemented, "not_implemented", words));
+            var message = $"grpc-encoding {encoding} is not understood; only identity is";
+            Finish(context, RpcStatus.WithCode(RpcCode.Unimplemented, "not_implemented", message));
             return;
         }
 
         var path = request.Path.Value ?? "";
         if (!_methods.TryGetValue(path, out var method))
         {
-            var unknown = RpcStatus.WithCode(RpcCode.Unimplemented, "not_implemented", $"there is no method {path}");
-            var refusal = RefusalOf(path, context);
-
-            // If the node is still starting, wait for its full set of services, and let those handle the call.
-            if (refusal is null && Later is { } later)
-            {
-                await ((Task)later).Until(context.RequestAborted).Quietly();
-                if (later.IsCompletedSuccessfully)
-                {
-                    await (await later).InvokeAsync(context);
-                }
-
-                return;
-            }
-
-            Finish(context, refusal ?? unknown);
+            await HandleUnknownMethodAsync(context, path);
             return;
         }
 
@@ -204,6 +189,29 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
         }
 
         await InvokeAsync(context, method, timeout);
+    }
+
+    private async Task HandleUnknownMethodAsync(HttpContext context, string path)
+    {
+        if (RefusalOf(path, context) is { } refusal)
+        {
+            Finish(context, refusal);
+            return;
+        }
+
+        if (Later is not { } starting)
+        {
+            Finish(context, RpcStatus.WithCode(RpcCode.Unimplemented, "not_implemented", $"there is no method {path}"));
+            return;
+        }
+
+        // The node is still starting. Wait for its full set of services, unless the caller gives up first, and pass the call on to them.
+        await ((Task)starting).Until(context.RequestAborted).Quietly();
+        if (starting.IsCompletedSuccessfully)
+        {
+            var allServices = await starting;
+            await allServices.InvokeAsync(context);
+        }
     }
 
     /// <summary>Adds a route for each method to an ASP.NET Core router. The router answers calls of unknown methods.</summary>
@@ -258,7 +266,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
             // The caller has closed the connection, so it can't receive a status.
             return;
         }
-        catch (Exception e) when (e is OperationCanceledException or IOException && call.IsPastDeadline)
+        catch (Exception e) when (e is (OperationCanceledException or IOException) && call.IsPastDeadline)
         {
             status = new RpcStatus(RpcCode.DeadlineExceeded, "the deadline of the call has passed");
         }
@@ -277,7 +285,8 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
     private RpcServices Add(string path, RpcMethod method)
     {
         ArgumentNullException.ThrowIfNull(path);
-        if (path.Length < 4 || path[0] != '/' || path.IndexOf('/', 1) < 2)
+        var hasServiceAndMethod = path.Length >= "/S/M".Length && path[0] == '/' && path.IndexOf('/', 1) > 1;
+        if (!hasServiceAndMethod)
         {
             throw new ArgumentException($"'{path}' is not of the form /package.Service/Method", nameof(path));
         }

@@ -80,7 +80,8 @@ public readonly record struct RpcStatus(RpcCode Code, string? Message, IReadOnly
             }
             else if (name.StartsWith("flotilla-", StringComparison.OrdinalIgnoreCase))
             {
-                (trailers ??= []).Add(new(name.ToLowerInvariant(), RpcText.PercentDecode(value)));
+                trailers ??= [];
+                trailers.Add(new(name.ToLowerInvariant(), RpcText.PercentDecode(value)));
             }
         }
 

@@ -46,7 +46,7 @@ public static class RpcText
         var bytes = new ArrayBufferWriter<byte>(text.Length);
         for (var i = 0; i < text.Length; i++)
         {
-            if (text[i] == '%' && i + 2 < text.Length && char.IsAsciiHexDigit(text[i + 1]) && char.IsAsciiHexDigit(text[i + 2]))
+            if (StartsWithEscape(text.AsSpan(i)))
             {
                 bytes.GetSpan(1)[0] = byte.Parse(text.AsSpan(i + 1, 2), NumberStyles.HexNumber, CultureInfo.InvariantCulture);
                 bytes.Advance(1);
@@ -64,15 +64,21 @@ public static class RpcText
     /// <summary>Writes <c>grpc-timeout</c>: at most eight digits and a unit, rounded up, never 0.</summary>
     public static string FormatTimeout(TimeSpan timeout)
     {
-        const long Limit = 99_999_999;
+        const long MaxEightDigits = 99_999_999;
         var ms = Math.Max(1, (long)Math.Ceiling(timeout.TotalMilliseconds));
-        if (ms <= Limit)
+        if (ms <= MaxEightDigits)
         {
             return $"{ms}m";
         }
 
         var seconds = (ms + 999) / 1000;
-        return seconds <= Limit ? $"{seconds}S" : $"{Math.Min(Limit, (seconds + 3599) / 3600)}H";
+        if (seconds <= MaxEightDigits)
+        {
+            return $"{seconds}S";
+        }
+
+        var hours = (seconds + 3599) / 3600;
+        return $"{Math.Min(MaxEightDigits, hours)}H";
     }
 
     /// <summary>Reads <c>grpc-timeout</c>. False if the protocol does not allow the text.</summary>
@@ -98,4 +104,7 @@ public static class RpcText
         timeout = new TimeSpan(ticks ?? 0);
         return ticks is not null;
     }
+
+    private static bool StartsWithEscape(ReadOnlySpan<char> text) =>
+        text is ['%', var high, var low, ..] && char.IsAsciiHexDigit(high) && char.IsAsciiHexDigit(low);
 }

@@ -8,11 +8,11 @@ namespace Flotilla.Wire.Rpc;
 /// <summary>
 /// Answers HTTP/1.1 requests that reach the gRPC port by mistake, with an error that names the right address. Thread-safe.
 /// </summary>
-/// <param name="answer">Returns the text of the answer; null sends none.</param>
+/// <param name="answer">Returns the text of the answer. If this function is null, all requests are left to Kestrel.</param>
 /// <param name="loops">Serve the sockets.</param>
 internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
 {
-    /// <summary>How many are answered here at once. Others go to the server, whose answer is less helpful.</summary>
+    /// <summary>How many requests are answered here at once. Further requests go to Kestrel, whose answer is less helpful.</summary>
     private const int MaxOpen = 64;
 
     private const int PeekBytes = 4;
@@ -25,9 +25,14 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
     /// </summary>
     public bool TryTake(TcpSocket accepted)
     {
+        if (answer is null || Volatile.Read(ref _open) >= MaxOpen)
+        {
+            return false;
+        }
+
         Span<byte> firstBytes = stackalloc byte[PeekBytes];
-        if (answer is null || Volatile.Read(ref _open) >= MaxOpen || accepted.Receive(firstBytes, peeks: true, out _) < PeekBytes
-            || !IsMethod(firstBytes))
+        var peekedBytes = accepted.Receive(firstBytes, peeks: true, out _);
+        if (peekedBytes < PeekBytes || !BeginsWithHttpMethod(firstBytes))
         {
             return false;
         }
@@ -36,7 +41,7 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
         return true;
     }
 
-    private static bool IsMethod(ReadOnlySpan<byte> firstBytes) =>
+    private static bool BeginsWithHttpMethod(ReadOnlySpan<byte> firstBytes) =>
         firstBytes.SequenceEqual("GET "u8) || firstBytes.SequenceEqual("PUT "u8) || firstBytes.SequenceEqual("POST"u8)
         || firstBytes.SequenceEqual("DELE"u8) || firstBytes.SequenceEqual("HEAD"u8) || firstBytes.SequenceEqual("OPTI"u8);
 
@@ -54,8 +59,8 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
             socket.EndWriting();
 
             // Reads the rest: closing a socket with unread bytes resets the connection, and the answer would be lost.
-            var rest = new byte[4 << 10];
-            while (await socket.ReadAsync(rest) > 0)
+            var discarded = new byte[4 << 10];
+            while (await socket.ReadAsync(discarded) > 0)
             {
             }
         }

@@ -4,7 +4,8 @@ namespace Flotilla.Wire.Peers.Reports;
 
 /// <summary>
 /// A latency histogram of requests, in microseconds. Each power of two is divided into four buckets, so a percentile is at most 25 %
-/// too high. Immutable.
+/// too high. Buckets 0 to 7 hold the durations 0 to 7. Buckets 8 to 11 begin at 8, 10, 12 and 14, buckets 12 to 15 at 16, 20, 24 and 28,
+/// and so on. Immutable.
 /// </summary>
 /// <param name="First">The lowest bucket that is not empty.</param>
 /// <param name="Counts">The buckets from there on.</param>
@@ -30,7 +31,8 @@ public sealed record CallTimes(int First, IReadOnlyList<uint> Counts)
         // The two bits behind the leading one divide each doubling into four.
         var exponent = BitOperations.Log2((ulong)microseconds);
         var quarter = (int)((microseconds >> (exponent - 2)) & 3);
-        return Math.Min(Buckets - 1, (4 * (exponent - 1)) + quarter);
+        var firstBucketOfPower = 4 * (exponent - 1);
+        return Math.Min(Buckets - 1, firstBucketOfPower + quarter);
     }
 
     /// <summary>Where a bucket ends, in microseconds.</summary>
@@ -42,15 +44,23 @@ public sealed record CallTimes(int First, IReadOnlyList<uint> Counts)
         }
 
         var quarter = bucket % 4;
-        var width = 1L << ((bucket / 4) - 1);
-        return (4 + quarter + 1) * width; // A power of two begins at four widths.
+        var exponent = (bucket / 4) + 1;
+        var powerOfTwo = 1L << exponent;
+        var bucketWidth = powerOfTwo / 4;
+        return powerOfTwo + ((quarter + 1) * bucketWidth);
     }
 
     /// <summary>Creates a histogram from the counts of all buckets, and leaves out the empty buckets at both ends.</summary>
     public static CallTimes Of(ReadOnlySpan<uint> buckets)
     {
         var first = buckets.IndexOfAnyExcept(0u);
-        return first < 0 ? None : new CallTimes(first, buckets[first..(buckets.LastIndexOfAnyExcept(0u) + 1)].ToArray());
+        if (first < 0)
+        {
+            return None;
+        }
+
+        var last = buckets.LastIndexOfAnyExcept(0u);
+        return new CallTimes(first, buckets[first..(last + 1)].ToArray());
     }
 
     /// <summary>Merges several histograms.</summary>
@@ -73,11 +83,11 @@ public sealed record CallTimes(int First, IReadOnlyList<uint> Counts)
     /// <param name="share">Above 0, at most 1.</param>
     public long Percentile(double share)
     {
-        var wanted = Math.Max(1, (long)Math.Ceiling(Count * share));
+        var requestsLeft = Math.Max(1, (long)Math.Ceiling(Count * share));
         for (var i = 0; i < Counts.Count; i++)
         {
-            wanted -= Counts[i];
-            if (wanted <= 0)
+            requestsLeft -= Counts[i];
+            if (requestsLeft <= 0)
             {
                 return EndOf(First + i);
             }

@@ -170,7 +170,8 @@ internal static class ReportCodec
             return CallTimes.None;
         }
 
-        Check.That(proto.First + (ulong)proto.Counts.Count is > 0 and <= CallTimes.Buckets, "the times of a report have too many buckets");
+        var endBucket = proto.First + (ulong)proto.Counts.Count;
+        Check.That(endBucket is > 0 and <= CallTimes.Buckets, "the times of a report have too many buckets");
         return new CallTimes((int)proto.First, [.. proto.Counts]);
     }
 
@@ -220,9 +221,15 @@ internal static class ReportCodec
         WaitsFor = (uint)(transactions.WaitsFor ?? 0),
     };
 
-    private static TransactionsDocument FromProto(Proto.TransactionCounts proto) => new(
-        Clamped(proto.Committed), Clamped(proto.Conflicts), int.CreateSaturating(proto.Open),
-        proto.Open > 0 ? Clamped(proto.OldestMs) : null, proto.Open > 0 ? ShardOf(proto.WaitsFor).Value : null);
+    private static TransactionsDocument FromProto(Proto.TransactionCounts proto)
+    {
+        // The age of the oldest transaction, and the shard that it waits for, only mean something while a transaction is open.
+        var hasOpen = proto.Open > 0;
+        long? oldestMs = hasOpen ? Clamped(proto.OldestMs) : null;
+        int? waitsForShard = hasOpen ? ShardOf(proto.WaitsFor).Value : null;
+        return new TransactionsDocument(
+            Clamped(proto.Committed), Clamped(proto.Conflicts), int.CreateSaturating(proto.Open), oldestMs, waitsForShard);
+    }
 
     private static Proto.DatabaseSize ToProto(DatabaseSize database) => new()
     {

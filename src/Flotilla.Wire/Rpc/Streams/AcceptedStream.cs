@@ -13,11 +13,11 @@ internal sealed class AcceptedStream : StreamConnection
     private const int LingerMs = 1000;
     private const int HandshakeMs = 5000;
 
-    private static readonly byte[] Headers = HeaderBlock.Write([new(":status", "200"), new("content-type", "application/grpc")]);
+    private static readonly byte[] ResponseHeaders = HeaderBlock.Write([new(":status", "200"), new("content-type", "application/grpc")]);
 
     private readonly Func<string, RpcDuplex, Task<RpcStatus>> _serve;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly ITimer _timeout;
+    private readonly ITimer _handshakeTimeout;
     private byte[]? _trailers;
 
     private AcceptedStream(string target, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
@@ -26,7 +26,7 @@ internal sealed class AcceptedStream : StreamConnection
         _serve = serve;
 
         // A client that connects and then stays silent must not hold on to its connection.
-        _timeout = Machine.Current.After(TimeSpan.FromMilliseconds(HandshakeMs), Abort);
+        _handshakeTimeout = Machine.Current.After(TimeSpan.FromMilliseconds(HandshakeMs), Abort);
     }
 
     /// <summary>Completes when the connection has ended.</summary>
@@ -46,19 +46,19 @@ internal sealed class AcceptedStream : StreamConnection
     public static AcceptedStream? TryBegin(
         TcpSocket socket, TlsConnections? tls, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
     {
-        var from = socket.Remote;
-        var stream = new AcceptedStream(from.ToString(), loop, serve);
-        if (!stream.Take(socket))
+        var remote = socket.Remote;
+        var stream = new AcceptedStream(remote.ToString(), loop, serve);
+        if (!stream.TryUseSocket(socket))
         {
             return null;
         }
 
         // Run on the thread pool, because the handshake may read certificate files.
-        _ = Machine.Current.Pool.Run(() => stream.RunAsync(tls, from));
+        _ = Machine.Current.Pool.Run(() => stream.RunAsync(tls, remote));
         return stream;
     }
 
-    /// <summary>The dialling end sends no more, but this end may.</summary>
+    /// <summary>Called when the client has sent its last message. Does nothing, because this side may still send.</summary>
     public override void ReadToEnd()
     {
     }
@@ -66,18 +66,18 @@ internal sealed class AcceptedStream : StreamConnection
     /// <inheritdoc/>
     protected override void OnHeaders(List<KeyValuePair<string, string>> headers, bool endStream)
     {
-        _timeout.Dispose();
-        Open([], FirstSettings(), Headers);
+        _handshakeTimeout.Dispose();
+        SendOpeningFrames([], FirstSettings(), ResponseHeaders);
         _ = ServeAsync(headers.Find(static header => header.Key == ":path").Value ?? "");
     }
 
-    private async Task RunAsync(TlsConnections? tls, IPEndPoint? from)
+    private async Task RunAsync(TlsConnections? tls, IPEndPoint? remote)
     {
         try
         {
             if (tls is not null)
             {
-                await EncryptAsync(stream => tls.ShakeHandsAsync(stream, from, Abort, Closed));
+                await EncryptAsync(stream => tls.ShakeHandsAsync(stream, remote, Abort, Closed));
             }
 
             if (await SkipAsync(Preface.Length))
@@ -91,13 +91,14 @@ internal sealed class AcceptedStream : StreamConnection
         }
 
         Close();
-        await _timeout.DisposeAsync();
+        await _handshakeTimeout.DisposeAsync();
         _ended.TrySetResult();
     }
 
     private async Task ServeAsync(string path)
     {
-        await Task.Yield(); // A handler may wait for a lock or a file before it reads.
+        // Leave the event loop, because the handler may block on a lock or a file before its first read.
+        await Task.Yield();
         var status = await _serve(path, Duplex);
         _trailers = HeaderBlock.Write(status.ToHeaders());
         await CompleteWritingAsync();

@@ -56,8 +56,8 @@ internal sealed class DialledStream : StreamConnection
     /// Whether a connection begins with a TLS handshake for such a stream. The client's first message names the application protocol (ALPN)
     /// unencrypted, so a search for that name is enough.
     /// </summary>
-    public static bool BeginsTls(ReadOnlySpan<byte> begin) =>
-        !begin.IsEmpty && begin[0] == TlsConnections.FirstByte && begin.IndexOf(Protocol.Protocol.Span) >= 0;
+    public static bool BeginsTls(ReadOnlySpan<byte> firstBytes) =>
+        firstBytes is [TlsConnections.FirstByte, ..] && firstBytes.IndexOf(Protocol.Protocol.Span) >= 0;
 
     /// <summary>Connects, and returns when the server has accepted the stream: see <see cref="RpcChannel.OpenDuplexAsync"/>.</summary>
     public static async Task<RpcDuplex> OpenAsync(
@@ -82,7 +82,9 @@ internal sealed class DialledStream : StreamConnection
         }
     }
 
-    /// <summary>The end of the answer ends the call, even if there is more to send (RFC 9113, section 8.1).</summary>
+    /// <summary>
+    /// Called when the server has sent its last message. That ends the call, even if this side has more to send (RFC 9113, section 8.1).
+    /// </summary>
     public override void ReadToEnd() => Abort();
 
     /// <inheritdoc/>
@@ -129,7 +131,7 @@ internal sealed class DialledStream : StreamConnection
                 return;
             }
 
-            Open(Preface, FirstSettings((OneStreamSetting, 1)), _headers);
+            SendOpeningFrames(Preface, FirstSettings((OneStreamSetting, 1)), _headers);
         }
         catch (Exception e)
         {
@@ -146,7 +148,7 @@ internal sealed class DialledStream : StreamConnection
     /// <summary>Connects, with TLS if there are credentials. False: the stream was aborted before.</summary>
     private async Task<bool> ConnectAsync()
     {
-        if (!Take(await DialAsync()))
+        if (!TryUseSocket(await DialAsync()))
         {
             return false;
         }
@@ -156,7 +158,7 @@ internal sealed class DialledStream : StreamConnection
             return true;
         }
 
-        var set = credentials.Set;
+        var credentialsAtHandshake = credentials.Set;
         var handshake = new ClientHandshake(_address, credentials, Protocol, SslApplicationProtocol.Http2);
         try
         {
@@ -164,22 +166,28 @@ internal sealed class DialledStream : StreamConnection
             {
                 await tls.AuthenticateAsClientAsync(handshake.Options, CancellationToken.None);
                 var peerCert = tls.RemoteCertificate as X509Certificate2;
-                _ = TrustMonitor.FollowAsync(credentials, set, peerCert?.RawData, Abort, Closed);
-                return peerCert is null ? new ConnectionSecurity { IsTls = true }
-                    : new ConnectionSecurity(credentials, DateOfMaking.Of(peerCert)) { IsTls = true, Identity = Identity.Of(peerCert) };
+
+                // Aborts the stream later, should the server's certificate no longer be trusted after the credentials were reloaded.
+                _ = TrustMonitor.FollowAsync(credentials, credentialsAtHandshake, peerCert?.RawData, Abort, Closed);
+                if (peerCert is null)
+                {
+                    return new ConnectionSecurity { IsTls = true };
+                }
+
+                return new ConnectionSecurity(credentials, DateOfMaking.Of(peerCert)) { IsTls = true, Identity = Identity.Of(peerCert) };
             });
             return true;
         }
         catch (Exception e) when (e is IOException or SocketException or AuthenticationException)
         {
-            Forget();
+            CloseSocket();
             if (!credentials.AlsoPlain || !handshake.MayBePlain)
             {
                 throw handshake.Explain(e);
             }
 
             // The server may not use TLS, and plaintext is allowed, so connect again without TLS.
-            return Take(await DialAsync());
+            return TryUseSocket(await DialAsync());
         }
     }
 

@@ -44,16 +44,17 @@ internal readonly record struct FrameHead(int Length, FrameType Type, byte Flags
     public const byte Priority = 0x20;
 
     /// <summary>Reads a head from the beginning of <paramref name="from"/>.</summary>
-    public static FrameHead Read(ReadOnlySpan<byte> from) => new(
-        (from[0] << 16) | (from[1] << 8) | from[2],
-        (FrameType)from[3],
-        from[4],
-        (int)(BinaryPrimitives.ReadUInt32BigEndian(from[5..]) & int.MaxValue));
+    public static FrameHead Read(ReadOnlySpan<byte> from)
+    {
+        var length = (from[0] << 16) | (from[1] << 8) | from[2];
+        var stream = (int)(BinaryPrimitives.ReadUInt32BigEndian(from[5..]) & int.MaxValue); // The highest bit is reserved.
+        return new FrameHead(length, (FrameType)from[3], Flags: from[4], stream);
+    }
 
     /// <summary>Writes the head to the beginning of <paramref name="to"/>.</summary>
     public void Write(Span<byte> to)
     {
-        BinaryPrimitives.WriteUInt32BigEndian(to, ((uint)Length << 8) | (uint)Type);
+        BinaryPrimitives.WriteUInt32BigEndian(to, ((uint)Length << 8) | (uint)Type); // Three bytes of length, and one for the type.
         to[4] = Flags;
         BinaryPrimitives.WriteInt32BigEndian(to[5..], Stream);
     }

@@ -3,8 +3,8 @@ using System.Text;
 namespace Flotilla.Wire.Rpc.Streams;
 
 /// <summary>
-/// Encodes the headers of a stream between nodes, as HPACK without a dynamic table (RFC 7541, section 6.2.2). It can read what
-/// Kestrel sends to a peer whose table has size 0. That never includes Huffman code.
+/// Encodes the headers of a stream between nodes, as HPACK without a dynamic table (RFC 7541, section 6.2.2). The decoder handles only what
+/// Kestrel sends to a peer that has announced a table of size 0. Kestrel never uses Huffman coding, so the decoder rejects it.
 /// </summary>
 internal static class HeaderBlock
 {
@@ -12,6 +12,8 @@ internal static class HeaderBlock
     private const byte IncrementalIndexing = 0x40;
     private const byte TableSizeUpdate = 0x20;
     private const byte Huffman = 0x80;
+    private const byte MoreBytesFollow = 0x80;
+    private const byte LowSevenBits = 0x7F;
 
     // Entries 8 to 14 of the static table are the status (RFC 7541, appendix A). Its other names are not needed here.
     private const int FirstStatus = 8;
@@ -65,28 +67,33 @@ internal static class HeaderBlock
 
     private static string NameAt(int index) => IsStatus(index) ? ":status" : "";
 
-    // Writes the length as an integer with a prefix of 7 bits (RFC 7541, section 5.1), and then the bytes.
     private static void WriteText(MemoryStream block, string text)
     {
         var bytes = Encoding.Latin1.GetBytes(text);
-        var rest = bytes.Length;
-        if (rest < 127)
-        {
-            block.WriteByte((byte)rest);
-        }
-        else
-        {
-            // A full prefix means that the remainder follows, 7 bits per byte. The high bit says that another byte follows.
-            block.WriteByte(127);
-            for (rest -= 127; rest >= 128; rest >>= 7)
-            {
-                block.WriteByte((byte)(rest | 128));
-            }
-
-            block.WriteByte((byte)rest);
-        }
-
+        WriteLength(block, bytes.Length);
         block.Write(bytes);
+    }
+
+    // Writes an integer with a prefix of 7 bits (RFC 7541, section 5.1).
+    private static void WriteLength(MemoryStream block, int length)
+    {
+        const int prefixMax = 127;
+        if (length < prefixMax)
+        {
+            block.WriteByte((byte)length);
+            return;
+        }
+
+        // A full prefix means that the remainder follows, 7 bits per byte.
+        block.WriteByte(prefixMax);
+        var remainder = length - prefixMax;
+        while (remainder > LowSevenBits)
+        {
+            block.WriteByte((byte)(remainder | MoreBytesFollow));
+            remainder >>= 7;
+        }
+
+        block.WriteByte((byte)remainder);
     }
 
     private static string ReadText(ref ReadOnlySpan<byte> block)
@@ -96,10 +103,10 @@ internal static class HeaderBlock
             throw RpcException.Protocol(RpcCode.Internal, "a header in Huffman's code came on a stream between nodes");
         }
 
-        var length = ReadNumber(ref block, 7);
+        var length = ReadNumber(ref block, bits: 7);
         if (length > block.Length)
         {
-            throw Broken();
+            throw Malformed();
         }
 
         var text = Encoding.Latin1.GetString(block[..length]);
@@ -112,7 +119,7 @@ internal static class HeaderBlock
     {
         if (block.IsEmpty)
         {
-            throw Broken();
+            throw Malformed();
         }
 
         var prefixMax = (1 << bits) - 1;
@@ -128,15 +135,16 @@ internal static class HeaderBlock
         {
             var next = block[0];
             block = block[1..];
-            number += (next & 127) << shift;
-            if (next < 128)
+            number += (next & LowSevenBits) << shift;
+            if ((next & MoreBytesFollow) == 0)
             {
                 return number;
             }
         }
 
-        throw Broken();
+        throw Malformed();
     }
 
-    private static RpcException Broken() => RpcException.Protocol(RpcCode.Internal, "the headers of a stream between nodes can't be read");
+    private static RpcException Malformed() =>
+        RpcException.Protocol(RpcCode.Internal, "the headers of a stream between nodes can't be read");
 }

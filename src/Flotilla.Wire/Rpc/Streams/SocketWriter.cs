@@ -5,8 +5,9 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Wire.Rpc.Streams;
 
 /// <summary>
-/// Sends frames from any thread, and never blocks it. If the kernel does not accept all bytes at once, the loop sends the
-/// rest. Thread-safe.
+/// Sends HTTP/2 frames from any thread, and never blocks that thread. If the kernel does not accept all bytes at once, the socket's event
+/// loop sends the rest later. With TLS, frames are first collected as plaintext, and TLS hands the encrypted bytes back to
+/// <see cref="Send"/>. Thread-safe.
 /// </summary>
 /// <param name="socket">The connection.</param>
 internal sealed class SocketWriter(LoopSocket socket)
@@ -25,7 +26,8 @@ internal sealed class SocketWriter(LoopSocket socket)
     {
         lock (_gate)
         {
-            (_tls, _toEncrypt) = (tls, new WaitingBytes());
+            _tls = tls;
+            _toEncrypt = new WaitingBytes();
         }
     }
 
@@ -137,7 +139,7 @@ internal sealed class SocketWriter(LoopSocket socket)
 
         public ArraySegment<byte> All => new(_bytes, _start, Length);
 
-        /// <summary>Adds bytes, which the caller writes.</summary>
+        /// <summary>Appends space for this many bytes, and returns it for the caller to fill.</summary>
         public Span<byte> Add(int bytes)
         {
             if (_bytes.Length - _end < bytes)
@@ -146,7 +148,9 @@ internal sealed class SocketWriter(LoopSocket socket)
                 var waiting = Length;
                 var target = waiting + bytes > _bytes.Length ? new byte[Math.Max(2 * _bytes.Length, waiting + bytes)] : _bytes;
                 _bytes.AsSpan(_start, waiting).CopyTo(target);
-                (_bytes, _start, _end) = (target, 0, waiting);
+                _bytes = target;
+                _start = 0;
+                _end = waiting;
             }
 
             _end += bytes;

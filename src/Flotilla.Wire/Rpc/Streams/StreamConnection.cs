@@ -31,6 +31,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
     /// <summary>The first bytes of every HTTP/2 connection (RFC 9113, section 3.4).</summary>
     protected static ReadOnlySpan<byte> Preface => "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8;
 
+    private const int WholeConnection = 0; // The stream number of frames that concern the connection itself.
+    private const int PriorityBytes = 5;
     private const int SpareBytes = 2 << 20;
     private const int DefaultWindow = 65535;
     private const int SettingBytes = 6; // An id of 2 bytes and a value of 4.
@@ -93,7 +95,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     /// <param name="before">Settings to put in front.</param>
     protected byte[] FirstSettings(params ReadOnlySpan<(ushort Id, int Value)> before)
     {
-        ReadOnlySpan<(ushort, int)> all = [.. before, (TableSizeSetting, 0), (PushSetting, 0), (WindowSetting, WindowBytes)];
+        ReadOnlySpan<(ushort, int)> all = [.. before, (TableSizeSetting, 0), (PushSetting, 0), (WindowSetting, ReceiveWindowBytes)];
         var settings = new byte[SettingBytes * all.Length];
         var at = 0;
         foreach (var (id, value) in all)
@@ -106,10 +108,10 @@ internal abstract class StreamConnection : RpcDuplexEnd
         return settings;
     }
 
-    private int WindowBytes => _maxMessageBytes + RpcFraming.PrefixBytes + SpareBytes;
+    private int ReceiveWindowBytes => _maxMessageBytes + RpcFraming.PrefixBytes + SpareBytes;
 
     /// <summary>Takes over a connected socket. False: the stream was aborted before, and the socket is closed.</summary>
-    protected bool Take(TcpSocket connected)
+    protected bool TryUseSocket(TcpSocket connected)
     {
         LoopSocket socket;
         try
@@ -123,7 +125,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
             throw;
         }
 
-        (_in, _out) = (socket, new SocketWriter(socket));
+        _in = socket;
+        _out = new SocketWriter(socket);
         lock (_gate)
         {
             _socket = socket;
@@ -137,15 +140,15 @@ internal abstract class StreamConnection : RpcDuplexEnd
         return false;
     }
 
-    /// <summary>Closes the socket, so that another one can be taken.</summary>
-    protected void Forget() => _socket?.Dispose();
+    /// <summary>Closes only the socket. The stream can still use another socket afterwards.</summary>
+    protected void CloseSocket() => _socket?.Dispose();
 
     /// <summary>Begins TLS. The handshake runs on the thread pool. Everything that follows is encrypted.</summary>
     /// <param name="handshake">One side's part of the handshake; returns what it found out about the other side.</param>
     protected async Task EncryptAsync(Func<SslStream, Task<ConnectionSecurity>> handshake)
     {
         var tls = new SslStream(new SocketStream(_socket!, _out));
-        _socket!.IsAside = true;
+        _socket!.IsAside = true; // Reads continue on the thread pool, so that the slow handshake does not block the event loop.
         _security = await handshake(tls);
         _socket.IsAside = false;
         _in = tls;
@@ -157,11 +160,11 @@ internal abstract class StreamConnection : RpcDuplexEnd
         await _in.ReadAtLeastAsync(new byte[bytes], bytes, throwOnEndOfStream: false) == bytes;
 
     /// <summary>Sends the settings and the headers that open this direction. Data may follow.</summary>
-    protected void Open(ReadOnlySpan<byte> preface, byte[] settings, byte[] headers)
+    protected void SendOpeningFrames(ReadOnlySpan<byte> preface, byte[] settings, byte[] headers)
     {
         _out.Begin(preface);
-        _out.Write(FrameType.Settings, 0, 0, settings, more: true);
-        _out.Write(FrameType.WindowUpdate, 0, 0, BigEndian(WindowBytes - DefaultWindow), more: true);
+        _out.Write(FrameType.Settings, flags: 0, WholeConnection, settings, more: true);
+        _out.Write(FrameType.WindowUpdate, flags: 0, WholeConnection, BigEndian(ReceiveWindowBytes - DefaultWindow), more: true);
         _out.Write(FrameType.Headers, FrameHead.EndHeaders, StreamNumber, headers);
         _ = SendAsync();
     }
@@ -188,7 +191,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     protected void Close()
     {
         Abort();
-        Forget();
+        CloseSocket();
     }
 
     /// <summary>Headers have arrived. They open or end the other direction.</summary>
@@ -210,16 +213,16 @@ internal abstract class StreamConnection : RpcDuplexEnd
     /// <inheritdoc/>
     public override void Took(long bytes)
     {
-        // Not guarded: there is only one reader.
+        // The reader has consumed bytes, so the other side may send as many more. No lock is needed, because there is only one reader.
         _bytesSinceWindowUpdate += bytes;
         if (_bytesSinceWindowUpdate >= SpareBytes / 2)
         {
-            var opened = BigEndian((int)_bytesSinceWindowUpdate);
+            var increment = BigEndian((int)_bytesSinceWindowUpdate);
             _bytesSinceWindowUpdate = 0;
             try
             {
-                _out.Write(FrameType.WindowUpdate, 0, 0, opened);
-                _out.Write(FrameType.WindowUpdate, 0, StreamNumber, opened);
+                _out.Write(FrameType.WindowUpdate, flags: 0, WholeConnection, increment);
+                _out.Write(FrameType.WindowUpdate, flags: 0, StreamNumber, increment);
             }
             catch (Exception e) when (e is IOException or ObjectDisposedException)
             {
@@ -310,7 +313,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
     private void OnFrame(FrameHead head, ReadOnlySpan<byte> payload)
     {
-        if (head.Type is FrameType.Data or FrameType.Headers && (head.Flags & FrameHead.Padded) != 0)
+        var mayBePadded = head.Type is FrameType.Data or FrameType.Headers;
+        if (mayBePadded && (head.Flags & FrameHead.Padded) != 0)
         {
             var padding = payload[0];
             payload = payload.Length > padding ? payload[1..^padding] : throw MalformedFrame();
@@ -328,18 +332,18 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
                 break;
             case FrameType.Headers when (head.Flags & FrameHead.EndHeaders) != 0:
-                var block = (head.Flags & FrameHead.Priority) != 0 ? payload[5..] : payload;
+                var block = (head.Flags & FrameHead.Priority) != 0 ? payload[PriorityBytes..] : payload;
                 OnHeaders(HeaderBlock.Read(block), (head.Flags & FrameHead.EndStream) != 0);
                 break;
             case FrameType.Settings when (head.Flags & FrameHead.Ack) == 0:
                 OnSettings(payload);
-                _out.Write(FrameType.Settings, FrameHead.Ack, 0, []);
+                _out.Write(FrameType.Settings, FrameHead.Ack, WholeConnection, []);
                 break;
             case FrameType.Ping when (head.Flags & FrameHead.Ack) == 0:
-                _out.Write(FrameType.Ping, FrameHead.Ack, 0, payload.ToArray());
+                _out.Write(FrameType.Ping, FrameHead.Ack, WholeConnection, payload.ToArray());
                 break;
             case FrameType.WindowUpdate:
-                OpenWindow(head.Stream, BinaryPrimitives.ReadInt32BigEndian(payload));
+                GrowSendWindow(head.Stream, BinaryPrimitives.ReadInt32BigEndian(payload));
                 break;
             case FrameType.ResetStream when !_hasEnded: // Kestrel sends one after the status to say that it reads no more.
                 throw ClosedError($"{Target} reset the stream");
@@ -369,16 +373,16 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 var initialSize = BinaryPrimitives.ReadInt32BigEndian(settings[2..]);
                 var difference = initialSize - _initialStreamWindow;
                 _initialStreamWindow = initialSize;
-                OpenWindow(StreamNumber, difference);
+                GrowSendWindow(StreamNumber, difference);
             }
         }
     }
 
-    private void OpenWindow(int stream, long bytes)
+    private void GrowSendWindow(int stream, long bytes)
     {
         lock (_gate)
         {
-            ref var window = ref stream == 0 ? ref _connectionWindow : ref _streamWindow; // Stream 0 is the whole connection.
+            ref var window = ref stream == WholeConnection ? ref _connectionWindow : ref _streamWindow;
             window += bytes;
             if (!_waitsForWindow || _connectionWindow <= 0 || _streamWindow <= 0)
             {
@@ -394,19 +398,20 @@ internal abstract class StreamConnection : RpcDuplexEnd
     /// <summary>
     /// Reserves up to this many bytes of the windows. Returns 0 if one of them is full; <c>_windowOpened</c> is then released later.
     /// </summary>
-    private int TakeWindow(long wanted)
+    private int ReserveSendWindow(long wanted)
     {
         lock (_gate)
         {
-            var space = (int)Math.Min(Math.Min(wanted, FrameHead.MaxLength), Math.Min(_streamWindow, _connectionWindow));
-            _waitsForWindow = space <= 0;
-            if (space > 0)
+            var window = Math.Min(_streamWindow, _connectionWindow);
+            var frameBytes = (int)Math.Min(Math.Min(wanted, FrameHead.MaxLength), window);
+            _waitsForWindow = frameBytes <= 0;
+            if (frameBytes > 0)
             {
-                _streamWindow -= space;
-                _connectionWindow -= space;
+                _streamWindow -= frameBytes;
+                _connectionWindow -= frameBytes;
             }
 
-            return Math.Max(space, 0);
+            return Math.Max(frameBytes, 0);
         }
     }
 
@@ -438,10 +443,11 @@ internal abstract class StreamConnection : RpcDuplexEnd
                     break;
                 }
 
-                for (var rest = result.Buffer; !rest.IsEmpty;)
+                var unsent = result.Buffer;
+                while (!unsent.IsEmpty)
                 {
-                    var space = TakeWindow(rest.Length);
-                    if (space == 0)
+                    var frameBytes = ReserveSendWindow(unsent.Length);
+                    if (frameBytes == 0)
                     {
                         await _windowOpened.WaitAsync();
                         if (_isAborted)
@@ -452,9 +458,10 @@ internal abstract class StreamConnection : RpcDuplexEnd
                         continue;
                     }
 
-                    var frame = rest.Slice(0, space);
-                    rest = rest.Slice(space);
-                    if (_out.Write(new FrameHead(space, FrameType.Data, 0, StreamNumber), frame, more: !rest.IsEmpty) is { } drained)
+                    var frame = unsent.Slice(0, frameBytes);
+                    unsent = unsent.Slice(frameBytes);
+                    var head = new FrameHead(frameBytes, FrameType.Data, Flags: 0, StreamNumber);
+                    if (_out.Write(head, frame, more: !unsent.IsEmpty) is { } drained)
                     {
                         await drained;
                     }

@@ -31,7 +31,8 @@ internal sealed class StreamListener(
     public bool TryTake(TcpSocket accepted)
     {
         Span<byte> firstBytes = stackalloc byte[MaxPeekBytes];
-        firstBytes = firstBytes[..Math.Max(0, accepted.Receive(firstBytes, peeks: true, out _))];
+        var peekedBytes = accepted.Receive(firstBytes, peeks: true, out _);
+        firstBytes = firstBytes[..Math.Max(0, peekedBytes)];
         var isTls = _tls is not null && DialledStream.BeginsTls(firstBytes);
         if (!isTls && !firstBytes.StartsWith(DialledStream.Sign))
         {
@@ -66,6 +67,8 @@ internal sealed class StreamListener(
         }
 
         var ended = Waits.All(open.Select(static stream => stream.Ended));
+
+        // Wait until the streams have ended by themselves, or until the cancellation. Then close those that are left.
         await ended.Until(cancellation).Quietly();
         foreach (var stream in open)
         {

@@ -10,9 +10,15 @@ internal static class ClockReadings
     public static long UtcMs(this TimeProvider time) => time.GetUtcNow().ToUnixTimeMilliseconds();
 
     /// <summary>
-    /// A number from 0 to below 1 that spreads pauses. It is a hash of the time (Fibonacci hashing), so it differs between clients, and
-    /// repeats on a clock that a test moves.
+    /// A pseudorandom number from 0 to below 1, for spreading retry delays. It is a hash of the current time (Fibonacci hashing), so it
+    /// differs between clients, but is reproducible with a test's fake clock.
     /// </summary>
-    public static double Jitter(this TimeProvider time) =>
-        (unchecked((ulong)time.GetTimestamp() * 0x9E3779B97F4A7C15) >> 11) / (double)(1L << 53);
+    public static double Jitter(this TimeProvider time)
+    {
+        const ulong goldenRatio = 0x9E3779B97F4A7C15;
+        const int bitsOfDouble = 53;
+        var hash = unchecked((ulong)time.GetTimestamp() * goldenRatio);
+        var topBits = hash >> (64 - bitsOfDouble);
+        return topBits / (double)(1L << bitsOfDouble);
+    }
 }

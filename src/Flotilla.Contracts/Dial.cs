@@ -11,28 +11,28 @@ namespace Flotilla.Contracts;
 /// </summary>
 internal static class Dial
 {
-    private static readonly TimeSpan NextAfter = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan NextAttemptDelay = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>Connects.</summary>
-    /// <param name="to">Whom to reach.</param>
-    /// <param name="timeout">For all of it: resolving the name, and each address.</param>
-    /// <param name="cancellation">Gives up.</param>
+    /// <summary>Connects asynchronously.</summary>
+    /// <param name="to">The host and port.</param>
+    /// <param name="timeout">The total time for resolving the name and trying its addresses.</param>
+    /// <param name="cancellation">Cancels the call.</param>
     /// <param name="time">Measures the time limit; null for this machine's clock.</param>
     /// <exception cref="SocketException">
-    /// Nobody was reached; the message says which addresses were tried, and what each said. The code is
+    /// No address was reached; the message lists the error of each one. The code is
     /// <see cref="SocketError.ConnectionRefused"/> only if every usable address refused, and <see cref="SocketError.TimedOut"/> if
-    /// one was silent.
+    /// an address did not answer.
     /// </exception>
     public static async ValueTask<Socket> ConnectAsync(
         HostPort to, TimeSpan timeout, CancellationToken cancellation, TimeProvider? time = null)
     {
-        using var life = new TimeLimit(timeout, time ?? TimeProvider.System, cancellation);
+        using var deadline = new TimeLimit(timeout, time ?? TimeProvider.System, cancellation);
         try
         {
             var addresses = IPAddress.TryParse(to.Host, out var literal)
                 ? [literal]
-                : await Dns.GetHostAddressesAsync(to.Host, life.Token).ConfigureAwait(false);
-            return await ConnectAsync(new Attempts(to, addresses, timeout), life).ConfigureAwait(false);
+                : await Dns.GetHostAddressesAsync(to.Host, deadline.Token).ConfigureAwait(false);
+            return await ConnectAsync(new Attempts(to, addresses, timeout), deadline).ConfigureAwait(false);
         }
         catch (SocketException) when (cancellation.IsCancellationRequested)
         {
@@ -44,7 +44,7 @@ internal static class Dial
         }
         catch (OperationCanceledException) when (!cancellation.IsCancellationRequested)
         {
-            throw new SocketException((int)SocketError.TimedOut, $"the name {to.Host} was not resolved within {Text(timeout)}");
+            throw new SocketException((int)SocketError.TimedOut, $"the name {to.Host} was not resolved within {SecondsText(timeout)}");
         }
     }
 
@@ -72,34 +72,36 @@ internal static class Dial
     internal static IEnumerable<IPAddress> InTurns(IEnumerable<IPAddress> addresses) =>
         addresses.GroupBy(static address => address.AddressFamily)
             .SelectMany(static family => family.Select(static (address, index) => (address, index)))
-            .OrderBy(static one => one.index).Select(static one => one.address);
+            .OrderBy(static ranked => ranked.index)
+            .Select(static ranked => ranked.address);
 
-    internal static async ValueTask<Socket> ConnectAsync(Attempts attempts, CancellationTokenSource life)
+    internal static async ValueTask<Socket> ConnectAsync(Attempts attempts, CancellationTokenSource deadline)
     {
         var running = new List<Task<Socket?>>();
         Socket? connected = null;
-        while (connected is null && !life.IsCancellationRequested && (attempts.HasNext || running.Count > 0))
+        while (connected is null && !deadline.IsCancellationRequested && (attempts.HasNext || running.Count > 0))
         {
             if (attempts.HasNext)
             {
-                running.Add(attempts.TryNextAsync(life.Token));
+                running.Add(attempts.TryNextAsync(deadline.Token));
             }
 
-            Task ended = Task.WhenAny(running);
-            await ended.WaitAsync(attempts.HasNext ? NextAfter : Timeout.InfiniteTimeSpan, CancellationToken.None)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            // Wait until an attempt ends, or until it is time to start the next one.
+            Task anyEnded = Task.WhenAny(running);
+            var maxWait = attempts.HasNext ? NextAttemptDelay : Timeout.InfiniteTimeSpan;
+            await anyEnded.WaitAsync(maxWait, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             foreach (var attempt in running.FindAll(static attempt => attempt.IsCompleted))
             {
                 running.Remove(attempt);
-                connected = FirstOf(connected, await attempt.ConfigureAwait(false));
+                connected = KeepFirst(connected, await attempt.ConfigureAwait(false));
             }
         }
 
-        // Those that are still under way end at once.
-        await life.CancelAsync().ConfigureAwait(false);
+        // Cancel the attempts that are still running. One of them may have connected just now, so collect their results too.
+        await deadline.CancelAsync().ConfigureAwait(false);
         foreach (var attempt in running)
         {
-            connected = FirstOf(connected, await attempt.ConfigureAwait(false));
+            connected = KeepFirst(connected, await attempt.ConfigureAwait(false));
         }
 
         return connected ?? throw attempts.Failure();
@@ -112,8 +114,8 @@ internal static class Dial
         Socket? connected = null;
         while (connected is null && (attempts.HasNext || running.Count > 0))
         {
-            var left = attempts.WaitTimeout - Stopwatch.GetElapsedTime(began);
-            if (left <= TimeSpan.Zero)
+            var timeLeft = attempts.WaitTimeout - Stopwatch.GetElapsedTime(began);
+            if (timeLeft <= TimeSpan.Zero)
             {
                 break;
             }
@@ -125,13 +127,15 @@ internal static class Dial
 
             if (running.Count > 0)
             {
-                var ended = running.ToList();
+                // Select leaves in each list only the sockets whose attempt has ended. A socket becomes writable when it connects.
+                var writable = running.ToList();
                 var failed = running.ToList(); // Windows does not report a failed attempt as writable.
-                Socket.Select(null, ended, failed, attempts.HasNext && left > NextAfter ? NextAfter : left);
-                foreach (var socket in ended.Union(failed))
+                var maxWait = attempts.HasNext && timeLeft > NextAttemptDelay ? NextAttemptDelay : timeLeft;
+                Socket.Select(checkRead: null, writable, failed, maxWait);
+                foreach (var socket in writable.Union(failed))
                 {
                     running.Remove(socket);
-                    connected = FirstOf(connected, attempts.Judge(socket));
+                    connected = KeepFirst(connected, attempts.SocketIfConnected(socket));
                 }
             }
         }
@@ -141,7 +145,7 @@ internal static class Dial
     }
 
     // Keeps the socket that connected first, and closes the other one.
-    private static Socket? FirstOf(Socket? first, Socket? second)
+    private static Socket? KeepFirst(Socket? first, Socket? second)
     {
         if (first is not null)
         {
@@ -157,28 +161,28 @@ internal static class Dial
     private static SocketException NoAddress(HostPort to, SocketException e) =>
         new((int)e.SocketErrorCode, $"the name {to.Host} has no address on this machine ({e.Message})");
 
-    private static string Text(TimeSpan timeout) => FormattableString.Invariant($"{timeout.TotalSeconds:0.###} s");
+    private static string SecondsText(TimeSpan timeout) => FormattableString.Invariant($"{timeout.TotalSeconds:0.###} s");
 
-    /// <summary>The addresses of one name, and what came of each. For one caller.</summary>
+    /// <summary>The connection attempts of one call: the addresses that are still to be tried, and the errors so far.</summary>
     internal sealed class Attempts(HostPort to, IReadOnlyCollection<IPAddress> addresses, TimeSpan timeout)
     {
-        private readonly Queue<IPAddress> _left = new(InTurns(addresses));
+        private readonly Queue<IPAddress> _untried = new(InTurns(addresses));
 
-        private readonly Dictionary<IPAddress, SocketError> _failed = [];
-        private readonly Dictionary<Socket, IPAddress> _dialled = [];
+        private readonly Dictionary<IPAddress, SocketError> _errors = [];
+        private readonly Dictionary<Socket, IPAddress> _addressOfSocket = [];
 
-        public bool HasNext => _left.Count > 0;
+        public bool HasNext => _untried.Count > 0;
 
         public TimeSpan WaitTimeout => timeout;
 
         /// <summary>Connects to the next address. Returns null if the attempt failed or was cancelled.</summary>
         public async Task<Socket?> TryNextAsync(CancellationToken cancellation)
         {
-            var address = _left.Dequeue();
+            var address = _untried.Dequeue();
             Socket? socket = null;
             try
             {
-                socket = New(address);
+                socket = NewSocket(address);
                 await socket.ConnectAsync(new IPEndPoint(address, to.Port), cancellation).ConfigureAwait(false);
                 return socket;
             }
@@ -189,17 +193,18 @@ internal static class Dial
         }
 
         /// <summary>
-        /// Starts to connect to the next address; null if that fails immediately. Call <see cref="Judge"/> once the socket is writable.
+        /// Starts to connect to the next address; null if that fails immediately. Once the socket is writable, call
+        /// <see cref="SocketIfConnected"/>.
         /// </summary>
         public Socket? TryNext()
         {
-            var address = _left.Dequeue();
+            var address = _untried.Dequeue();
             Socket? socket = null;
             try
             {
-                socket = New(address);
+                socket = NewSocket(address);
                 socket.Blocking = false;
-                _dialled[socket] = address;
+                _addressOfSocket[socket] = address;
                 socket.Connect(new IPEndPoint(address, to.Port));
                 return socket;
             }
@@ -211,39 +216,52 @@ internal static class Dial
         }
 
         /// <summary>Returns the socket if it has connected, and null if the attempt failed.</summary>
-        public Socket? Judge(Socket socket) =>
+        public Socket? SocketIfConnected(Socket socket) =>
             socket.GetSocketOption(SocketOptionLevel.Socket, SocketOptionName.Error) is int error and not 0
-                ? Fail(socket, _dialled[socket], new SocketException(error).SocketErrorCode)
+                ? Fail(socket, _addressOfSocket[socket], new SocketException(error).SocketErrorCode)
                 : socket;
 
         /// <summary>Closes a socket whose attempt has timed out.</summary>
-        public void GiveUp(Socket socket) => Fail(socket, _dialled[socket], SocketError.TimedOut);
+        public void GiveUp(Socket socket) => Fail(socket, _addressOfSocket[socket], SocketError.TimedOut);
 
         /// <summary>Returns the exception that explains why no address could be reached.</summary>
         public SocketException Failure()
         {
-            if (_failed.Count == 0)
+            if (_errors.Count == 0)
             {
                 // The time was over before any address was tried, as on an overloaded machine.
-                return new SocketException((int)SocketError.TimedOut, Why(SocketError.TimedOut));
+                return new SocketException((int)SocketError.TimedOut, Describe(SocketError.TimedOut));
             }
 
-            // Choose the error that says most. A refusal counts only if no address had another error, and an address that this machine
-            // can't use says nothing about the process.
-            var others = _failed.Values.Where(static error => error is not (SocketError.ConnectionRefused
-                or SocketError.AddressNotAvailable or SocketError.AddressFamilyNotSupported or SocketError.NetworkUnreachable)).ToList();
-            var code = others switch
-            {
-                _ when others.Contains(SocketError.TimedOut) => SocketError.TimedOut,
-                [var first, ..] => first,
-                _ when _failed.ContainsValue(SocketError.ConnectionRefused) => SocketError.ConnectionRefused,
-                _ => _failed.Values.First(),
-            };
-            var what = _failed.Select(one => IPAddress.TryParse(to.Host, out _) ? Why(one.Value) : $"{one.Key}: {Why(one.Value)}");
-            return new SocketException((int)code, string.Join(", ", what));
+            var isLiteralAddress = IPAddress.TryParse(to.Host, out _);
+            var reasons = _errors.Select(error => isLiteralAddress ? Describe(error.Value) : $"{error.Key}: {Describe(error.Value)}");
+            return new SocketException((int)MostInformativeError(), string.Join(", ", reasons));
         }
 
-        private static Socket New(IPAddress address)
+        // This machine can't use the address, which says nothing about the process at the other end.
+        private static bool IsUnusableAddress(SocketError error) =>
+            error is SocketError.AddressNotAvailable or SocketError.AddressFamilyNotSupported or SocketError.NetworkUnreachable;
+
+        // A refusal suggests that the process is down, so it is reported only if all usable addresses have refused.
+        private SocketError MostInformativeError()
+        {
+            if (_errors.ContainsValue(SocketError.TimedOut))
+            {
+                return SocketError.TimedOut;
+            }
+
+            foreach (var error in _errors.Values)
+            {
+                if (error != SocketError.ConnectionRefused && !IsUnusableAddress(error))
+                {
+                    return error;
+                }
+            }
+
+            return _errors.ContainsValue(SocketError.ConnectionRefused) ? SocketError.ConnectionRefused : _errors.Values.First();
+        }
+
+        private static Socket NewSocket(IPAddress address)
         {
             var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
             KeepAlive.Set(socket);
@@ -270,21 +288,22 @@ internal static class Dial
             }
         }
 
+        // Closes the socket and records the error. Returns null, which is the result of a failed attempt.
         private Socket? Fail(Socket? socket, IPAddress address, SocketError error)
         {
             socket?.Dispose();
-            lock (_failed)
+            lock (_errors)
             {
-                _failed[address] = error;
+                _errors[address] = error;
             }
 
             return null;
         }
 
-        private string Why(SocketError error) => error switch
+        private string Describe(SocketError error) => error switch
         {
             SocketError.ConnectionRefused => "nothing listens there",
-            SocketError.TimedOut => $"no answer within {Text(timeout)}",
+            SocketError.TimedOut => $"no answer within {SecondsText(timeout)}",
             _ => new SocketException((int)error).Message,
         };
     }

@@ -10,8 +10,13 @@ internal static class DirectHttp
 {
     /// <summary>
     /// A client with time limits for connecting and for each answer. With credentials it uses TLS, although URLs begin with
-    /// <c>http://</c>, and sends the token with each request. <paramref name="time"/> measures only the limit for connecting.
+    /// <c>http://</c>, and sends the token with each request.
     /// </summary>
+    /// <param name="connect">The timeout for opening a connection.</param>
+    /// <param name="answer">The timeout for each request.</param>
+    /// <param name="credentials">The certificates and the token; null for neither TLS nor a token.</param>
+    /// <param name="time">The clock for the connect timeout; null for the system's clock.</param>
+    /// <param name="through">Wraps or replaces the socket handler, as the simulator does; null to use that handler directly.</param>
     public static HttpClient Client(
         TimeSpan connect, TimeSpan answer, Credentials? credentials = null, TimeProvider? time = null,
         Func<SocketsHttpHandler, HttpMessageHandler>? through = null)
@@ -22,15 +27,18 @@ internal static class DirectHttp
             UseProxy = false,
             AllowAutoRedirect = false,
 
-            // These clients ask rarely. An old connection may lead nowhere, and a new one costs little.
+            // These clients send few requests. An idle connection may have broken unnoticed, and a new one costs little.
             PooledConnectionIdleTimeout = TimeSpan.FromSeconds(5),
         };
-        var connections = new EarlyResets(through?.Invoke(settings) ?? settings);
+        var connections = new ResetTranslatingHandler(through?.Invoke(settings) ?? settings);
         return new HttpClient(credentials is null ? connections : new AuthenticatingHandler(credentials, connections)) { Timeout = answer };
     }
 
-    /// <summary>If a connection is reset as soon as it is open, .NET throws the socket's own exception, which no caller expects.</summary>
-    private sealed class EarlyResets(HttpMessageHandler next) : DelegatingHandler(next)
+    /// <summary>
+    /// If a connection is reset as soon as it is open, .NET throws a <see cref="SocketException"/>. This handler turns it into the
+    /// <see cref="HttpRequestException"/> that callers expect.
+    /// </summary>
+    private sealed class ResetTranslatingHandler(HttpMessageHandler next) : DelegatingHandler(next)
     {
         protected override async Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken)
         {

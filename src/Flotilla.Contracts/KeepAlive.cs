@@ -14,7 +14,7 @@ internal static class KeepAlive
     private const int Tcp = 6; // IPPROTO_TCP
     private const int UserTimeout = 18; // TCP_USER_TIMEOUT
     private const int IdleSeconds = 15;
-    private const int BetweenSeconds = 5;
+    private const int ProbeIntervalSeconds = 5;
     private const int Probes = 3;
 
     /// <summary>Enables keepalive on a connection, or on all connections that a listening socket accepts.</summary>
@@ -24,7 +24,7 @@ internal static class KeepAlive
         try
         {
             socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveTime, IdleSeconds);
-            socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, BetweenSeconds);
+            socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveInterval, ProbeIntervalSeconds);
             socket.SetSocketOption(SocketOptionLevel.Tcp, SocketOptionName.TcpKeepAliveRetryCount, Probes);
         }
         catch (SocketException e) when (e.SocketErrorCode == SocketError.ProtocolOption)

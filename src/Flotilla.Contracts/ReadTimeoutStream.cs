@@ -4,7 +4,7 @@ namespace Flotilla.Contracts;
 /// A stream for a response of unknown length. A read fails if nothing arrives in time, because the peer may have crashed or stalled without
 /// closing the connection. For one reader at a time.
 /// </summary>
-/// <param name="from">The answer. It is disposed of with this stream.</param>
+/// <param name="from">The response's stream, which is disposed together with this one.</param>
 /// <param name="timeout">How long one read may wait.</param>
 /// <param name="time">The clock; null for this machine's.</param>
 internal sealed class ReadTimeoutStream(Stream from, TimeSpan timeout, TimeProvider? time = null) : Stream
@@ -34,17 +34,17 @@ internal sealed class ReadTimeoutStream(Stream from, TimeSpan timeout, TimeProvi
     /// <exception cref="IOException">Nothing has arrived in time, or the connection broke.</exception>
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        using var life = new TimeLimit(timeout, time ?? TimeProvider.System, cancellationToken);
+        using var deadline = new TimeLimit(timeout, time ?? TimeProvider.System, cancellationToken);
         try
         {
-            return await from.ReadAsync(buffer, life.Token).ConfigureAwait(false);
+            return await from.ReadAsync(buffer, deadline.Token).ConfigureAwait(false);
         }
-        catch (Exception silent) when (silent is OperationCanceledException || (silent is ObjectDisposedException && !_isDisposed))
+        catch (Exception e) when (e is OperationCanceledException || (e is ObjectDisposedException && !_isDisposed))
         {
-            // A timeout closes the connection. After a pause of the process it can coincide with a read that succeeds, and then the
-            // next read finds the connection disposed of.
+            // Both exceptions mean a timeout, unless the caller has cancelled. A timeout closes the connection. After a pause of the
+            // process, the timeout may fire while a read still succeeds, and then it is the next read that finds the connection disposed.
             cancellationToken.ThrowIfCancellationRequested();
-            throw new IOException(FormattableString.Invariant($"nothing arrived for {timeout.TotalSeconds:0.###} s"), silent);
+            throw new IOException(FormattableString.Invariant($"nothing arrived for {timeout.TotalSeconds:0.###} s"), e);
         }
     }
 

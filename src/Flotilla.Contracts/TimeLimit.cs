@@ -5,11 +5,11 @@ internal sealed class TimeLimit : CancellationTokenSource
 {
     private readonly CancellationTokenRegistration _link;
 
-    /// <summary>Begins to count.</summary>
+    /// <summary>Starts the timer.</summary>
     public TimeLimit(TimeSpan limit, TimeProvider time, CancellationToken cancel)
         : base(limit, time) => _link = cancel.UnsafeRegister(static source => ((TimeLimit)source!).Cancel(), this);
 
-    /// <summary>Counts again from now, unless the time is over.</summary>
+    /// <summary>Restarts the timer from now. Does nothing if the token is already cancelled.</summary>
     public void Restart(TimeSpan limit) => CancelAfter(limit);
 
     /// <inheritdoc/>

@@ -15,21 +15,21 @@ public abstract class Executor : PipeScheduler, INotifyCompletion, IDisposable
     /// <summary>Runs an action that must not throw.</summary>
     public void Post(Action action) => Schedule(static action => ((Action)action!)(), action);
 
-    /// <summary>Runs an action.</summary>
+    /// <summary>Runs an action on this executor. The returned task completes when the action has run.</summary>
     public async Task Run(Action work)
     {
         await this;
         work();
     }
 
-    /// <summary>Begins a task.</summary>
+    /// <summary>Starts an asynchronous function on this executor, and waits for it.</summary>
     public async Task Run(Func<Task> work)
     {
         await this;
         await work();
     }
 
-    /// <summary>Begins a task with a result.</summary>
+    /// <summary>Starts an asynchronous function on this executor, and returns its result.</summary>
     public async Task<T> Run<T>(Func<Task<T>> work)
     {
         await this;
@@ -54,7 +54,7 @@ public abstract class Executor : PipeScheduler, INotifyCompletion, IDisposable
         GC.SuppressFinalize(this);
     }
 
-    /// <summary>See <see cref="Dispose"/>.</summary>
+    /// <summary>Called by <see cref="Dispose"/>. An executor that has its own thread stops that thread here.</summary>
     protected virtual void End()
     {
     }

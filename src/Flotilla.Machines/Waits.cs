@@ -5,6 +5,7 @@ namespace Flotilla.Machines;
 /// <summary>
 /// Helpers for awaiting tasks. The framework's equivalents use the system's timers. They also continue on the system's thread pool if the
 /// task was created with <see cref="TaskCreationOptions.RunContinuationsAsynchronously"/>, which would escape the simulator.
+/// These helpers use the timers of <see cref="Machine.Current"/>, and let it choose where the waiting code continues.
 /// </summary>
 public static class Waits
 {
@@ -40,11 +41,12 @@ public static class Waits
     /// <summary>The results of the tasks, in the order in which they end.</summary>
     public static async IAsyncEnumerable<T> Each<T>(IEnumerable<Task<T>> tasks)
     {
-        for (var left = tasks.ToList(); left.Count > 0;)
+        var pending = tasks.ToList();
+        while (pending.Count > 0)
         {
-            await Any(left);
-            var ended = left.Find(static task => task.IsCompleted)!;
-            left.Remove(ended);
+            await Any(pending);
+            var ended = pending.Find(static task => task.IsCompleted)!;
+            pending.Remove(ended);
             yield return await ended;
         }
     }

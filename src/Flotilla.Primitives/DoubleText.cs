@@ -11,13 +11,23 @@ public static class DoubleText
     public static string Of(double number)
     {
         var sign = double.IsNegative(number) ? "-" : "";
-        return Math.Abs(number) switch
+        var magnitude = Math.Abs(number);
+        if (double.IsNaN(magnitude))
         {
-            double.NaN => "nan",
-            double.PositiveInfinity => sign + "inf",
-            <= LargestInteger and var size when double.IsInteger(size) => sign + ((long)size).ToString(CultureInfo.InvariantCulture),
-            var size => sign + Arranged(size.ToString("R", CultureInfo.InvariantCulture)),
-        };
+            return "nan";
+        }
+
+        if (double.IsInfinity(magnitude))
+        {
+            return sign + "inf";
+        }
+
+        if (magnitude <= LargestInteger && double.IsInteger(magnitude))
+        {
+            return sign + ((long)magnitude).ToString(CultureInfo.InvariantCulture);
+        }
+
+        return sign + Arranged(magnitude.ToString("R", CultureInfo.InvariantCulture));
     }
 
     /// <summary>Converts .NET's shortest round-trip text of a positive number to the notation of Redis.</summary>
@@ -28,10 +38,10 @@ public static class DoubleText
         var mantissa = parts[0];
         var exponent = parts.Length > 1 ? int.Parse(parts[1], CultureInfo.InvariantCulture) : 0;
         var point = mantissa.IndexOf('.', StringComparison.Ordinal);
-        var decimals = point >= 0 ? mantissa.Length - point - 1 : 0;
+        var mantissaDecimals = point >= 0 ? mantissa.Length - point - 1 : 0;
         var digitsWithZeros = mantissa.Replace(".", "", StringComparison.Ordinal).TrimStart('0');
         var digits = digitsWithZeros.TrimEnd('0');
-        var digitsBeforePoint = digitsWithZeros.Length - decimals + exponent;
+        var digitsBeforePoint = digitsWithZeros.Length - mantissaDecimals + exponent;
 
         // An integer with fewer than 8 trailing zeros is written in full. A negative count means that there are decimals.
         var trailingZeros = digitsBeforePoint - digits.Length;
@@ -40,13 +50,15 @@ public static class DoubleText
             return digits.PadRight(digitsBeforePoint, '0');
         }
 
-        // So is a fraction with fewer than 7 decimals, or with a small exponent.
+        // A fraction is written in full if it has fewer than 7 decimals, or a small exponent.
+        var decimalPlaces = -trailingZeros;
         var scientificExponent = digitsBeforePoint - 1;
-        if (trailingZeros < 0 && (trailingZeros > -7 || Math.Abs(scientificExponent) < 4))
+        if (decimalPlaces > 0 && (decimalPlaces < 7 || Math.Abs(scientificExponent) < 4))
         {
-            return digitsBeforePoint > 0 ? digits.Insert(digitsBeforePoint, ".") : "0." + digits.PadLeft(-trailingZeros, '0');
+            return digitsBeforePoint > 0 ? digits.Insert(digitsBeforePoint, ".") : "0." + digits.PadLeft(decimalPlaces, '0');
         }
 
+        // Any other number gets an exponent, such as 1.2e+20.
         var significand = digits.Length > 1 ? digits.Insert(1, ".") : digits;
         return string.Create(CultureInfo.InvariantCulture, $"{significand}e{scientificExponent:+0;-0}");
     }

@@ -3,9 +3,9 @@ using System.Numerics;
 namespace Flotilla.Primitives;
 
 /// <summary>
-/// The encoding of the elements that the formats of logs, images, messages and gossip share. <c>varint</c> is unsigned LEB128 of at
-/// most 64 bits in its shortest form, <c>bytes</c> a varint length and that many bytes. Writers take a span with enough space and the
-/// position to write at, and return the position after what they wrote.
+/// The basic encodings that the formats of logs, snapshots, messages and gossip share. A <c>varint</c> is an unsigned LEB128 number of at
+/// most 64 bits, in its shortest form. A <c>bytes</c> field is a varint length, followed by that many bytes. The write methods take a span
+/// with enough space and the position to write at, and return the position after what they wrote.
 /// </summary>
 public static class Encoded
 {
@@ -13,7 +13,11 @@ public static class Encoded
     public const int MaxVarintBytes = 10;
 
     /// <summary>The length of a number as a varint.</summary>
-    public static int VarintSize(ulong value) => (70 - BitOperations.LeadingZeroCount(value | 1)) / 7;
+    public static int VarintSize(ulong value)
+    {
+        var significantBits = 64 - BitOperations.LeadingZeroCount(value | 1); // Zero needs one bit too.
+        return (significantBits + 6) / 7; // Each byte holds 7 bits; round up.
+    }
 
     /// <summary>The encoded size of this many bytes, including their length prefix.</summary>
     public static int BytesSize(int length) => checked(VarintSize((uint)length) + length);

@@ -40,8 +40,9 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
             throw Truncated();
         }
 
+        var value = BinaryPrimitives.ReadUInt64LittleEndian(_span[At..]);
         At += sizeof(ulong);
-        return BinaryPrimitives.ReadUInt64LittleEndian(_span[(At - sizeof(ulong))..]);
+        return value;
     }
 
     /// <summary>Reads what <see cref="EncodedWriter.UInt128"/> wrote.</summary>
@@ -50,20 +51,21 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
     /// <summary>Reads a varint, which must not exceed <paramref name="max"/>.</summary>
     public ulong Varint(ulong max)
     {
-        var rest = _span[At..];
+        var unread = _span[At..];
         ulong value = 0;
-        for (var i = 0; i < rest.Length; i++)
+        for (var i = 0; i < unread.Length; i++)
         {
-            var b = rest[i];
-            var exceeds64Bits = i == Encoded.MaxVarintBytes - 1 && b > 1;
-            var isNotShortestForm = b == 0 && i > 0;
+            var current = unread[i];
+            var exceeds64Bits = i == Encoded.MaxVarintBytes - 1 && current > 1;
+            var isNotShortestForm = current == 0 && i > 0;
             if (exceeds64Bits || isNotShortestForm)
             {
                 throw TMalformed.At("a number is too long", At);
             }
 
-            value |= (ulong)(b & 0x7F) << (7 * i);
-            if (b < 0x80)
+            // Each byte holds 7 bits, the lowest first. Its top bit is set if more bytes follow.
+            value |= (ulong)(current & 0x7F) << (7 * i);
+            if (current < 0x80)
             {
                 if (value > max)
                 {
@@ -82,9 +84,9 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
     /// <summary>Reads a varint, which must be within these bounds.</summary>
     public int Int32(int min, int max)
     {
-        var at = At;
+        var start = At;
         var value = (int)Varint((uint)max);
-        return value >= min ? value : throw TMalformed.At($"the number {value} is too small", at);
+        return value >= min ? value : throw TMalformed.At($"the number {value} is too small", start);
     }
 
     /// <summary>A length and that many bytes, as a slice of the input.</summary>
@@ -98,8 +100,9 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
             throw Truncated();
         }
 
+        var start = At;
         At += length;
-        return _memory.Slice(At - length, length);
+        return _memory.Slice(start, length);
     }
 
     /// <summary>Throws unless <paramref name="holds"/>.</summary>

@@ -13,7 +13,12 @@ public static class IntegerText
     {
         number = 0;
         var digits = text.StartsWith("-"u8) ? text[1..] : text;
-        var canonical = digits.Length > 0 && (digits[0] is >= (byte)'1' and <= (byte)'9' || text.SequenceEqual("0"u8));
-        return canonical && Utf8Parser.TryParse(text, out number, out var consumed) && consumed == text.Length;
+        var startsWithNonZeroDigit = digits is [>= (byte)'1' and <= (byte)'9', ..];
+        if (!startsWithNonZeroDigit && !text.SequenceEqual("0"u8))
+        {
+            return false;
+        }
+
+        return Utf8Parser.TryParse(text, out number, out var consumed) && consumed == text.Length;
     }
 }

@@ -13,7 +13,7 @@ namespace Flotilla.Primitives;
 /// <param name="SetBackByMs">How far it was set back then.</param>
 public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long SetBackByMs)
 {
-    /// <summary>A wall clock that changes by more than this was set. The log time follows smaller changes.</summary>
+    /// <summary>A system clock that jumps by more than this counts as stepped. The log time simply follows smaller changes.</summary>
     public const long StepMs = 2000;
 
     /// <summary>A retry that is at most this much later than its end time is never executed twice, however the clocks are set.</summary>
@@ -24,12 +24,16 @@ public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long 
 
     /// <summary>How much longer the stored results of idempotency keys must live after the shard was set back.</summary>
     /// <remarks>
-    /// A client with a correct clock retries until the corrected time reaches its end time. If the shard was further ahead than a key's
-    /// life, it has refused all end times of such clients. The others came from a clock that was wrong too.
+    /// A client with a correct clock retries until the corrected wall time reaches the key's end time, so the result must usually live
+    /// longer by the whole step. The exception is a shard that was ahead by more than the longest life of a key. That shard has refused the
+    /// keys of all such clients as expired, so its stored results belong to clients whose clocks were wrong too.
     /// </remarks>
     public static long KeyExtensionMs(long setBackByMs) => setBackByMs <= LongestKeyLifeMs ? setBackByMs : LateRetryMs;
 
-    /// <summary>Adds to a time, and keeps the result positive. Times that are not positive (0 means never) and the maximum stay.</summary>
+    /// <summary>
+    /// Adds to a time, and clamps the result to the range from 1 to <see cref="long.MaxValue"/>. Special values are returned unchanged:
+    /// times that are not positive (0 means never), and <see cref="long.MaxValue"/>.
+    /// </summary>
     public static long Shift(long timeMs, long byMs)
     {
         if (byMs == 0 || timeMs is <= 0 or long.MaxValue)
@@ -46,14 +50,18 @@ public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long 
     /// <summary>The log time for a wall time.</summary>
     public long ToLog(long wallMs) => Shift(wallMs, OffsetMs);
 
-    /// <summary>The conversion after the offset has changed at a log time.</summary>
+    /// <summary>Returns the state after the offset has changed at the given log time.</summary>
     public ShardTime WithOffset(long offsetMs, long logTimeMs)
     {
         var next = this with { OffsetMs = offsetMs };
-        return offsetMs <= OffsetMs ? next : next.SetBackFrom(ReachedMs(logTimeMs), logTimeMs);
+        var isSetBack = offsetMs > OffsetMs; // The wall time is the log time minus the offset.
+        return isSetBack ? next.SetBackFrom(ReachedMs(logTimeMs), logTimeMs) : next;
     }
 
-    /// <summary>The conversion after the shard was set back from a wall time, or has got slots of a shard that had reached it.</summary>
+    /// <summary>
+    /// Records that the shard was set back from <paramref name="wallMs"/>. Also used when the shard receives slots from another shard that
+    /// had already reached that wall time.
+    /// </summary>
     public ShardTime SetBackFrom(long wallMs, long logTimeMs) =>
         this with { SetBackFromMs = wallMs, SetBackByMs = wallMs - ToWall(logTimeMs) };
 
@@ -70,8 +78,18 @@ public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long 
     public long WallTimeForKey(long untilMs, long lifeMs, long logTimeMs)
     {
         var wallMs = ToWall(logTimeMs);
-        var earliestMs = SetBackFromMs - LateRetryMs;
-        return WasJustSetBack(wallMs) && untilMs > earliestMs && earliestMs - wallMs <= lifeMs ? SetBackFromMs : wallMs;
+        if (!WasJustSetBack(wallMs))
+        {
+            return wallMs;
+        }
+
+        // Only end times after this one need protection against a second execution (see LateRetryMs).
+        var protectedAfterMs = SetBackFromMs - LateRetryMs;
+        var isProtected = untilMs > protectedAfterMs;
+
+        // After a larger step, such an end time lies too far in the future to be accepted anyway.
+        var isWithinKeyLife = protectedAfterMs - wallMs <= lifeMs;
+        return isProtected && isWithinKeyLife ? SetBackFromMs : wallMs;
     }
 
     /// <summary>
@@ -81,11 +99,16 @@ public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long 
     public long ElapsedSince(long storedWallMs, long logTimeMs)
     {
         var elapsedMs = ToWall(logTimeMs) - storedWallMs;
-        return Math.Max(0, elapsedMs < -StepMs ? elapsedMs + SetBackByMs : elapsedMs);
+        var wasStoredBeforeSetBack = elapsedMs < -StepMs;
+        return Math.Max(0, wasStoredBeforeSetBack ? elapsedMs + SetBackByMs : elapsedMs);
     }
 
     /// <summary>
     /// Whether the shard was set back less than <see cref="LateRetryMs"/> ago, and has not yet caught up with its earlier wall time.
     /// </summary>
-    private bool WasJustSetBack(long wallMs) => wallMs < SetBackFromMs && wallMs < SetBackFromMs - SetBackByMs + LateRetryMs;
+    private bool WasJustSetBack(long wallMs)
+    {
+        var setBackToMs = SetBackFromMs - SetBackByMs;
+        return wallMs < SetBackFromMs && wallMs < setBackToMs + LateRetryMs;
+    }
 }

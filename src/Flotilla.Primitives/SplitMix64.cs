@@ -19,8 +19,18 @@ public struct SplitMix64(ulong seed)
     }
 
     /// <summary>A number in [0, <paramref name="bound"/>). <paramref name="bound"/> must be positive.</summary>
-    public long Below(long bound) => (long)((UInt128)Next() * (ulong)bound >> 64);
+    public long Below(long bound)
+    {
+        // Next() / 2^64 is a fraction below 1, so the upper half of the product is that fraction of the bound.
+        var product = (UInt128)Next() * (ulong)bound;
+        return (long)(product >> 64);
+    }
 
     /// <summary>True with probability <paramref name="probability"/> (0 to 1).</summary>
-    public bool Chance(double probability) => (Next() >> 11) * (1.0 / (1UL << 53)) < probability;
+    public bool Chance(double probability)
+    {
+        // The top 53 bits, as many as a double holds exactly, become a fraction in [0, 1).
+        var fraction = (Next() >> 11) * (1.0 / (1UL << 53));
+        return fraction < probability;
+    }
 }

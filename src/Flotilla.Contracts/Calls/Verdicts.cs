@@ -62,10 +62,15 @@ public enum Said : byte
     /// <summary>The shard has never owned the key's slot.</summary>
     NeverHadSlot,
 
-    /// <summary>The shard uses the other kind of replication (log or registers). The attempt was not and will not be executed.</summary>
+    /// <summary>
+    /// The attempt was made for a shard with a Raft log, but the shard is in <c>quorum</c> or <c>async</c> mode, or the other way round.
+    /// The attempt was not and will not be executed.
+    /// </summary>
     OtherMode,
 
-    /// <summary>The session or the register epoch to which the write belongs has ended.</summary>
+    /// <summary>
+    /// The write's identifier has expired: its session has ended, or its register epoch (a period in <c>quorum</c> or <c>async</c> mode).
+    /// </summary>
     NameExpired,
 
     /// <summary>The idempotency key has expired, and this attempt was not executed.</summary>
@@ -116,11 +121,11 @@ public enum Verdict : byte
 /// <list type="number">
 /// <item>While every attempt was refused before it could be in a log, a refusal applies to the whole write.</item>
 /// <item>Once an attempt has ended without a reply, the write is <em>in doubt</em>. The refusal of a later attempt says nothing
-/// about the earlier one. Only two kinds of replies count then: the result, which the shard keeps under the write's name, and the
+/// about the earlier one. Only two kinds of replies count then: the result, which the shard keeps under the write's identifier, and the
 /// statement that no attempt was or will be executed.</item>
-/// <item>Retries are safe. A write's name is its identifier for deduplication (<see cref="Naming"/>). The shard executes each name once,
-/// and repeats the same result until the sender has acknowledged it, which the sender does only after it has answered the client. The shard
-/// refuses attempts that arrive after that.</item>
+/// <item>Retries are safe. The shard executes each identifier (<see cref="Naming"/>) only once, and repeats the same result until
+/// the sender has acknowledged it. The sender does that only after it has answered the client. The shard refuses attempts that arrive after
+/// the acknowledgment.</item>
 /// </list>
 /// </remarks>
 public static class Verdicts
@@ -131,22 +136,27 @@ public static class Verdicts
     /// <param name="inDoubt">True if an earlier attempt may have been executed.</param>
     public static Verdict Of(Naming naming, Said said, bool inDoubt) => (naming, said) switch
     {
+        // The first row that matches applies.
         (Naming.Housekeeping, Said.OtherMode) => Verdict.Answer, // Without a log there are no sessions to open or close.
-        (Naming.Read or Naming.Housekeeping or Naming.Drawing, Said.Nothing) => Verdict.Again,
+        (Naming.Read or Naming.Housekeeping or Naming.Drawing, Said.Nothing) => Verdict.Again, // These are safe to repeat.
         (_, Said.Result) => Verdict.Answer,
 
+        // A write got no reply. Without an identifier, a retry could execute it twice, so the client is told that the outcome is unknown.
         (Naming.Plain, Said.Nothing) => Verdict.Answer,
         (_, Said.Nothing) => Verdict.InDoubt,
 
+        // No attempt with this identifier was or will be executed. The sender starts again, unless only the client may replace the key.
         (Naming.Own or Naming.Drawing or Naming.Register or Naming.SameWrite, Said.OtherMode) => Verdict.Anew,
         (Naming.Own, Said.KeySettled) => Verdict.Anew,
         (Naming.Given, Said.KeySettled) => Verdict.Answer,
 
+        // This attempt was refused, but an earlier one may have been executed (rule 2). After an expiry the shard can no longer tell.
         (Naming.Own or Naming.Given or Naming.SameWrite, Said.NameExpired) when inDoubt => Verdict.Lost,
         (Naming.Own or Naming.Given, Said.KeyExpired) when inDoubt => Verdict.Lost,
         (Naming.Own, Said.NeverHadSlot) when inDoubt => Verdict.Close,
         (_, _) when inDoubt => Verdict.Again,
 
+        // No attempt is in doubt, so the refusal applies to the whole write (rule 1).
         (Naming.Own, Said.NameExpired or Said.KeyExpired or Said.SlotGone or Said.NeverHadSlot) => Verdict.Anew,
         (_, Said.NotNow or Said.SlotGone or Said.NeverHadSlot or Said.OtherMode) => Verdict.Again,
         _ => Verdict.Answer,

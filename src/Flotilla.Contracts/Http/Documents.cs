@@ -60,11 +60,13 @@ public sealed record KeyDocument(string? Key, string? KeyBase64);
 public sealed record TogetherResponse(IReadOnlyList<RecordDocument> Items, IReadOnlyList<KeyDocument> Missing);
 
 /// <summary>
-/// An error response (RFC 9457 problem details) with Flotilla's stable error <paramref name="Code"/>. For <c>key_expired</c>, it has either
-/// the shard's time in <paramref name="LogTimeMs"/> (milliseconds since the Unix epoch), or the <paramref name="Stretch"/> of the log for
-/// which to generate new idempotency keys. For <c>not_joined</c>, <paramref name="Node"/> is the node that has not joined. If one shard
-/// rejected a cluster change, <paramref name="Shards"/> has the state of the change in each shard, because the other shards continue with
-/// it.
+/// An error response (RFC 9457 problem details) with Flotilla's stable error <paramref name="Code"/>.
+/// <para>For <c>key_expired</c>, the response helps the client to generate new idempotency keys. It has either the shard's time in
+/// <paramref name="LogTimeMs"/> (milliseconds since the Unix epoch), or in <paramref name="Stretch"/> the current period of the shard's
+/// log, for which the new keys must be made.</para>
+/// <para>For <c>not_joined</c>, <paramref name="Node"/> is the node that has not joined.</para>
+/// <para>If one shard rejected a cluster change, the other shards still continue with the change. <paramref name="Shards"/> then has its
+/// state in each shard.</para>
 /// </summary>
 public sealed record Problem(
     string Type, string Title, int Status, string? Detail, string Code, LeaderHint? Leader = null, string? Version = null,
@@ -212,9 +214,15 @@ public sealed record StatusProblem(string Level, string Text, string? Command = 
     public int? Shard { get; init; }
 
     /// <summary>Returns the text and the commands on one line.</summary>
-    public override string ToString() => Command is null ? Text
-        : Check is null ? $"{Text.TrimEnd('.')}: {Command}"
-        : $"{Text} Look first: {Check}  Last resort: {Command}";
+    public override string ToString()
+    {
+        if (Command is null)
+        {
+            return Text;
+        }
+
+        return Check is null ? $"{Text.TrimEnd('.')}: {Command}" : $"{Text} Look first: {Check}  Last resort: {Command}";
+    }
 }
 
 /// <summary>

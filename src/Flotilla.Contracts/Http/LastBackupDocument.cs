@@ -20,8 +20,8 @@ public sealed record LastBackupDocument(long? AtMs, long? AgeMs, long? Bytes)
 }
 
 /// <summary>
-/// The most recent backups that were started on a cluster. A cluster cloned from disk images has the same backup series, but lacks the IDs
-/// of later backups, which tells the two apart.
+/// The most recent backups that were started on a cluster. This list tells a cluster from its clones: a cluster that was cloned from disk
+/// images has the same <see cref="LastBackupDocument.Series"/>, but lacks the IDs of the backups that were started after the cloning.
 /// </summary>
 /// <param name="Backups">The backups, oldest first.</param>
 /// <param name="SinceMs">When the last backup without an id was recorded, in milliseconds since the Unix epoch; 0 for never.</param>
@@ -31,26 +31,27 @@ public sealed record BegunBackupsDocument(IReadOnlyList<BegunBackupDocument> Bac
     public const int MaxBackups = 50;
 
     /// <summary>
-    /// Returns a copy in which a backup has been added, or has been assigned its folder. If the list then exceeds <c>MaxBackups</c>, the
-    /// oldest backup of the folder with the most backups is dropped.
+    /// Returns a copy with the given backup. A new ID is added; for a known ID, only the folder is set. If the list then exceeds
+    /// <c>MaxBackups</c>, the oldest backup of the folder with the most backups is dropped.
     /// </summary>
     public BegunBackupsDocument With(string id, string? folder)
     {
         var backups = Backups.ToList();
-        var known = backups.FindIndex(backup => backup.Id == id);
-        if (known < 0)
+        var index = backups.FindIndex(backup => backup.Id == id);
+        if (index < 0)
         {
             backups.Add(new(id, folder));
         }
         else if (folder is not null)
         {
-            backups[known] = new(id, folder);
+            backups[index] = new(id, folder);
         }
 
         if (backups.Count > MaxBackups)
         {
             var byFolder = backups.GroupBy(static backup => backup.Folder, StringComparer.Ordinal);
-            backups.Remove(byFolder.MaxBy(static group => group.Count())!.First());
+            var largestFolder = byFolder.MaxBy(static group => group.Count())!;
+            backups.Remove(largestFolder.First());
         }
 
         return this with { Backups = backups };

@@ -29,5 +29,9 @@ public sealed record TransferDocument(string To, long Bytes, long BytesTotal, lo
     };
 
     /// <summary>Returns a human-readable description of the progress.</summary>
-    public override string ToString() => $"{To} has {DoneText}, {(SecondsLeft is null ? "and waits" : $"{RateText}, {LeftText} left")}";
+    public override string ToString()
+    {
+        var outlook = SecondsLeft is null ? "and waits" : $"{RateText}, {LeftText} left";
+        return $"{To} has {DoneText}, {outlook}";
+    }
 }

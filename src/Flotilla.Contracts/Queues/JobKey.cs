@@ -6,7 +6,7 @@ namespace Flotilla.Contracts.Queues;
 
 /// <summary>
 /// The end of a job's key: <c>STATE/TIME-SERIAL-ATTEMPTS</c>. A job changes its state by moving to another key. The fields have fixed
-/// widths, so keys sort by time, and a worker's move never makes a record larger.
+/// widths, so keys sort by time, and the key does not grow when a worker moves the job.
 /// </summary>
 /// <param name="State">The job's state.</param>
 /// <param name="AtMs">A time of the queue's shard, in Unix milliseconds; see <see cref="JobDocument.AtMs"/>.</param>
@@ -22,6 +22,11 @@ internal readonly record struct JobKey(JobState State, long AtMs, string Serial,
 
     private const int TimeLength = 13;
     private const int AttemptsLength = 3;
+
+    // Positions in the text TIME-SERIAL-ATTEMPTS. Each "+ 1" skips a hyphen.
+    private const int SerialStart = TimeLength + 1;
+    private const int AttemptsStart = SerialStart + SerialLength + 1;
+    private const int FieldsLength = AttemptsStart + AttemptsLength;
 
     private static readonly SearchValues<char> HexDigits = SearchValues.Create("0123456789abcdef");
 
@@ -48,22 +53,30 @@ internal readonly record struct JobKey(JobState State, long AtMs, string Serial,
     public static JobKey? Parse(ReadOnlySpan<char> text)
     {
         var slash = text.IndexOf('/');
+        if (slash < 0 || StateOf(text[..slash]) is not { } state)
+        {
+            return null;
+        }
+
         var fields = text[(slash + 1)..];
-        if (slash < 0 || StateOf(text[..slash]) is not { } state || fields.Length != TimeLength + 1 + SerialLength + 1 + AttemptsLength)
+        if (fields.Length != FieldsLength || fields[SerialStart - 1] != '-' || fields[AttemptsStart - 1] != '-')
         {
             return null;
         }
 
-        var serial = fields.Slice(TimeLength + 1, SerialLength);
-        if (fields[TimeLength] != '-' || fields[^(AttemptsLength + 1)] != '-' || serial.ContainsAnyExcept(HexDigits))
+        var serial = fields.Slice(SerialStart, SerialLength);
+        if (serial.ContainsAnyExcept(HexDigits))
         {
             return null;
         }
 
-        return long.TryParse(fields[..TimeLength], NumberStyles.None, CultureInfo.InvariantCulture, out var atMs)
-            && int.TryParse(fields[^AttemptsLength..], NumberStyles.None, CultureInfo.InvariantCulture, out var attempts)
-                ? new JobKey(state, atMs, serial.ToString(), attempts)
-                : null;
+        if (!long.TryParse(fields[..TimeLength], NumberStyles.None, CultureInfo.InvariantCulture, out var atMs)
+            || !int.TryParse(fields[AttemptsStart..], NumberStyles.None, CultureInfo.InvariantCulture, out var attempts))
+        {
+            return null;
+        }
+
+        return new JobKey(state, atMs, serial.ToString(), attempts);
     }
 
     /// <inheritdoc/>

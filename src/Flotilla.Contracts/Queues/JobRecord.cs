@@ -82,14 +82,20 @@ internal sealed record JobRecord(long EnqueuedAtMs, ReadOnlyMemory<byte> Payload
         var reader = new Utf8JsonReader(value.Span, Reading);
         var job = new JobRecord(EnqueuedAtMs: 0, Payload: default);
         var format = 0;
-        reader.Read();
+        reader.Read(); // The opening brace.
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             var name = reader.GetString();
+
+            // Move to the property's value. If that is an object or an array, Skip moves on to its end; otherwise Skip does nothing.
             reader.Read();
-            var start = (int)reader.TokenStartIndex;
+            var valueStart = (int)reader.TokenStartIndex;
             reader.Skip();
-            format = name is "format" ? reader.GetInt32() : format;
+            if (name is "format")
+            {
+                format = reader.GetInt32();
+            }
+
             job = name switch
             {
                 "enqueuedAtMs" => job with { EnqueuedAtMs = reader.GetInt64() },
@@ -97,7 +103,7 @@ internal sealed record JobRecord(long EnqueuedAtMs, ReadOnlyMemory<byte> Payload
                 "traceParent" => job with { TraceParent = reader.GetString() },
                 "traceState" => job with { TraceState = reader.GetString() },
                 "error" => job with { Error = reader.GetString() },
-                "payload" => job with { Payload = value[start..(int)reader.BytesConsumed] },
+                "payload" => job with { Payload = value[valueStart..(int)reader.BytesConsumed] },
                 _ => job,
             };
         }

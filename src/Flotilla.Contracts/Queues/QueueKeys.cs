@@ -6,7 +6,7 @@ namespace Flotilla.Contracts.Queues;
 
 /// <summary>
 /// The keys of one job queue (docs/internals/queues.md). Enqueuers, workers and nodes all build them here. They begin with
-/// <c>PREFIXqueue/{NAME}/</c>, so they share one slot.
+/// <c>PREFIXqueue/{NAME}/</c>, where the braces are a hash tag, so all keys of a queue share one slot.
 /// </summary>
 internal sealed record QueueKeys
 {
@@ -30,7 +30,12 @@ internal sealed record QueueKeys
             throw new ArgumentException(wrongPrefix, nameof(prefix));
         }
 
-        Name = NameRefusal(name) is { } wrongName ? throw new ArgumentException(wrongName, nameof(name)) : name;
+        if (NameRefusal(name) is { } wrongName)
+        {
+            throw new ArgumentException(wrongName, nameof(name));
+        }
+
+        Name = name;
         Prefix = WithSlash(prefix);
         Folder = $"{RootOf(prefix)}{name}}}/";
     }
@@ -68,22 +73,41 @@ internal sealed record QueueKeys
     public static string? NameIn(ReadOnlySpan<char> afterRoot)
     {
         var end = afterRoot.IndexOf("}/", StringComparison.Ordinal);
-        var name = afterRoot[..Math.Max(0, end)].ToString();
+        if (end < 0)
+        {
+            return null;
+        }
+
+        var name = afterRoot[..end].ToString();
         return NameRefusal(name) is null ? name : null;
     }
 
     /// <summary>The application's prefix in a key of any queue; null for all other keys.</summary>
     public static string? PrefixIn(string key)
     {
-        var end = key.IndexOf(Root, StringComparison.Ordinal);
-        var prefix = key[..Math.Max(0, end)];
-        var isOfQueue = end >= 0 && NameIn(key.AsSpan(end + Root.Length)) is not null;
-        return isOfQueue && PrefixRefusal(prefix) is null && WithSlash(prefix) == prefix ? prefix : null;
+        var rootStart = key.IndexOf(Root, StringComparison.Ordinal);
+        if (rootStart < 0 || NameIn(key.AsSpan(rootStart + Root.Length)) is null)
+        {
+            return null;
+        }
+
+        // The constructor would have appended a missing slash, so a prefix that lacks it belongs to no queue.
+        var prefix = key[..rootStart];
+        var isValidPrefix = PrefixRefusal(prefix) is null && WithSlash(prefix) == prefix;
+        return isValidPrefix ? prefix : null;
     }
 
     /// <summary>The queue to which a key belongs; null for none.</summary>
-    public static QueueKeys? OfKey(string key) =>
-        PrefixIn(key) is { } prefix ? new QueueKeys(prefix, NameIn(key.AsSpan(RootOf(prefix).Length))!) : null;
+    public static QueueKeys? OfKey(string key)
+    {
+        if (PrefixIn(key) is not { } prefix)
+        {
+            return null;
+        }
+
+        var afterRoot = key.AsSpan(RootOf(prefix).Length);
+        return new QueueKeys(prefix, NameIn(afterRoot)!);
+    }
 
     /// <summary>A quick test on the bytes of a key: if it fails, <see cref="OfKey"/> would return null.</summary>
     public static bool MayBelongToQueue(ReadOnlySpan<byte> key) => key.IndexOf(RootBytes) >= 0;
@@ -104,12 +128,16 @@ internal sealed record QueueKeys
     /// <summary>Whether one of the cluster's quotas could evict any of the queue's records.</summary>
     public bool IsEvictable(IReadOnlyList<(string Prefix, bool Evicts)> quotas)
     {
-        // Of the quotas around the queue, only the one with the longest prefix counts.
-        var around = quotas.Where(quota => Folder.StartsWith(quota.Prefix, StringComparison.Ordinal));
+        // Of the quotas that cover the whole queue, only the one with the longest prefix applies. If there is none, Evicts is false.
+        var covering = quotas.Where(quota => Folder.StartsWith(quota.Prefix, StringComparison.Ordinal));
+        var innermost = covering.OrderBy(static quota => quota.Prefix.Length).LastOrDefault();
+
+        // A quota may also cover only some of the queue's keys.
         var inside = quotas.Where(quota => quota.Prefix.StartsWith(Folder, StringComparison.Ordinal));
-        return around.OrderBy(static quota => quota.Prefix.Length).LastOrDefault().Evicts || inside.Any(static quota => quota.Evicts);
+        return innermost.Evicts || inside.Any(static quota => quota.Evicts);
     }
 
-    // WithPrefix in Flotilla.Extensions has the same rule, so "shop" and "shop/" name the same queues everywhere.
+    // Appends a slash to a prefix that ends with a letter or digit. WithPrefix in Flotilla.Extensions has the same rule, so
+    // "shop" and "shop/" name the same queues everywhere.
     private static string WithSlash(string prefix) => prefix is [.., var last] && char.IsLetterOrDigit(last) ? prefix + "/" : prefix;
 }

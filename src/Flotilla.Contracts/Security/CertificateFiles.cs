@@ -3,18 +3,24 @@ namespace Flotilla.Contracts.Security;
 /// <summary>A file and its content.</summary>
 internal sealed record CertificateFile(string Path, string Text);
 
-/// <summary>The content of a process's files. Two are equal if nothing has changed, whatever has replaced the files.</summary>
+/// <summary>The content of a process's certificate files. Comparing two instances shows whether any content has changed.</summary>
 /// <param name="Authorities">The trusted CAs; null for those of this machine.</param>
-/// <param name="Certificate">The own certificate; null for none.</param>
+/// <param name="Certificate">This process's certificate; null for none.</param>
 /// <param name="Key">Its private key; null if it is in the same file.</param>
 internal sealed record CertificateFiles(CertificateFile? Authorities, CertificateFile? Certificate, CertificateFile? Key)
 {
     /// <summary>Reads the files.</summary>
     /// <exception cref="CredentialsException">A file can't be read, or others can read the private key.</exception>
-    public static CertificateFiles Read(string? authorities, string? certificate, string? key) =>
-        (key ?? certificate) is { } secret && SecretFile.Refusal(secret, "private key") is { } refusal
-            ? throw new CredentialsException(refusal)
-            : new CertificateFiles(Read(authorities), Read(certificate), Read(key));
+    public static CertificateFiles Read(string? authorities, string? certificate, string? key)
+    {
+        var privateKeyPath = key ?? certificate;
+        if (privateKeyPath is not null && SecretFile.Refusal(privateKeyPath, "private key") is { } refusal)
+        {
+            throw new CredentialsException(refusal);
+        }
+
+        return new CertificateFiles(Read(authorities), Read(certificate), Read(key));
+    }
 
     private static CertificateFile? Read(string? path)
     {

@@ -4,9 +4,9 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Flotilla.Contracts.Security;
 
-/// <summary>The certificates of some files, as they were at one moment. Immutable.</summary>
-/// <param name="Authorities">The CAs that the other side's certificate must come from; null for those of this machine.</param>
-/// <param name="Own">What this process shows; null for nothing.</param>
+/// <summary>An immutable snapshot of a process's certificate and trusted CAs. Replacing the files leads to a new set.</summary>
+/// <param name="Authorities">The CAs that may sign a peer's certificate; null for the CAs that the operating system trusts.</param>
+/// <param name="Own">This process's own certificate, with its key and chain; null if it has none.</param>
 internal sealed record CertificateSet(X509Certificate2Collection? Authorities, SslStreamCertificateContext? Own)
 {
     private readonly TaskCompletionSource _superseded = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -20,7 +20,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     /// <summary>The identity in this process's certificate; null if there is none.</summary>
     public Identity? Identity { get; } = Own is null ? null : Security.Identity.Of(Own.TargetCertificate);
 
-    /// <summary>When the own certificate expires; null without one.</summary>
+    /// <summary>When this process's certificate expires; null without one.</summary>
     public DateTimeOffset? Expires => Own?.TargetCertificate.NotAfter;
 
     /// <summary>When the last of the CAs expires; null for those of this machine.</summary>
@@ -44,7 +44,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
         return policy;
     }
 
-    /// <summary>Why the processes of the cluster would refuse the own certificate; null if they would not.</summary>
+    /// <summary>Why peers with the same CAs would refuse this process's certificate; null if they would not.</summary>
     public string? OwnRefusal()
     {
         if (Authorities is null || Own?.TargetCertificate is not { } own || StillTrusts(own.RawData))
@@ -52,13 +52,13 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
             return null;
         }
 
-        return RefusalOf(own, null);
+        return RefusalOf(own, chain: null);
     }
 
     /// <summary>Signals that newer files have replaced these certificates.</summary>
     public void Supersede() => _superseded.TrySetResult();
 
-    /// <summary>Whether a client may still show a certificate that was trusted when its connection began.</summary>
+    /// <summary>Whether this set trusts a certificate. Used to check an open connection again after the CAs have changed.</summary>
     /// <param name="certificate">The certificate, in DER format.</param>
     public bool StillTrusts(byte[] certificate)
     {
@@ -66,7 +66,8 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
         using var chain = new X509Chain();
         chain.ChainPolicy = Policy() ?? new X509ChainPolicy { RevocationMode = X509RevocationMode.NoCheck };
 
-        // The CAs between the root and the certificate came with the handshake. Processes of a cluster have the same ones.
+        // The peer sent its intermediate CAs in the handshake, and they were not kept. All processes of a cluster have the same
+        // intermediate CAs, so use this process's own.
         if (Own is { } own)
         {
             chain.ChainPolicy.ExtraStore.AddRange(own.IntermediateCertificates.ToArray());
@@ -77,7 +78,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
 
     /// <summary>Why a certificate is not trusted, to follow "it is refused: ".</summary>
     /// <param name="certificate">The certificate of the other side.</param>
-    /// <param name="chain">What was found out about it.</param>
+    /// <param name="chain">The result of its validation, if there is one.</param>
     public string RefusalOf(X509Certificate2 certificate, X509Chain? chain) => certificate switch
     {
         _ when certificate.NotAfter < DateTime.Now => $"it expired on {certificate.NotAfter:yyyy-MM-dd HH:mm}",
@@ -87,27 +88,29 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
             + (chain?.ChainStatus is [var status, ..] ? $" ({status.StatusInformation.TrimEnd('.', ' ')})" : ""),
     };
 
-    /// <summary>Uses the content of the files.</summary>
+    /// <summary>Parses the files.</summary>
     /// <exception cref="CredentialsException">A file is not what it should be, or the certificate and the key are no pair.</exception>
     public static CertificateSet Of(CertificateFiles files)
     {
-        var trusted = files.Authorities is { } authorities ? Parse(authorities, Certificates) : null;
+        var trusted = files.Authorities is { } authorities ? Parse(authorities, ParsePem) : null;
         if (files.Certificate is not { } certificate)
         {
             return new CertificateSet(trusted, null);
         }
 
-        var chain = Parse(certificate, Certificates);
-        var own = Parse(files.Key ?? certificate, text => ForTls(WithKey(chain[0], text)));
+        var chain = Parse(certificate, ParsePem);
+        var keyFile = files.Key ?? certificate;
+        var own = Parse(keyFile, text => MakeKeyUsableForTls(WithKey(chain[0], text)));
         chain.RemoveAt(0); // The first certificate of the file is this process's own. The rest are intermediate CAs.
 
         // Naming the trusted CAs in the handshake makes browsers and keychains offer only certificates of these CAs.
-        var named = trusted is null || OperatingSystem.IsWindows() ? null
+        var announcedAuthorities = trusted is null || OperatingSystem.IsWindows()
+            ? null
             : SslCertificateTrust.CreateForX509Collection(trusted, sendTrustInHandshake: true);
-        return new CertificateSet(trusted, SslStreamCertificateContext.Create(own, chain, offline: true, named));
+        return new CertificateSet(trusted, SslStreamCertificateContext.Create(own, chain, offline: true, announcedAuthorities));
     }
 
-    private static X509Certificate2Collection Certificates(string pem)
+    private static X509Certificate2Collection ParsePem(string pem)
     {
         var found = new X509Certificate2Collection();
         found.ImportFromPem(pem);
@@ -115,7 +118,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     }
 
     // The TLS of Windows runs in another process, which can't use a key in this one's memory. An import gives the key to the system.
-    private static X509Certificate2 ForTls(X509Certificate2 certificate)
+    private static X509Certificate2 MakeKeyUsableForTls(X509Certificate2 certificate)
     {
         if (!OperatingSystem.IsWindows())
         {

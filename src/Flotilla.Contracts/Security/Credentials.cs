@@ -16,23 +16,25 @@ public sealed class Credentials
     private const int PollIntervalMs = 1000;
 
     private readonly Lock _gate = new();
-    private readonly string? _authorities;
-    private readonly string? _certificate;
-    private readonly string? _key;
+    private readonly string? _authoritiesPath;
+    private readonly string? _certificatePath;
+    private readonly string? _keyPath;
     private readonly TokenSource? _token;
-    private CertificateFiles _files;
-    private CertificateFile? _trusted;
+    private CertificateFiles _lastReadFiles;
+    private CertificateFile? _authoritiesInUse;
     private CertificateSet _set;
     private long _checkedAt;
-    private string? _mismatch;
+    private string? _problemOfLastReadFiles;
     private volatile string? _problem;
 
     private Credentials(string? authorities, string? certificate, string? key, TokenSource? token)
     {
-        (_authorities, _certificate, _key) = (authorities, certificate, key);
-        _files = CertificateFiles.Read(authorities, certificate, key);
-        _set = CertificateSet.Of(_files);
-        _trusted = _files.Authorities;
+        _authoritiesPath = authorities;
+        _certificatePath = certificate;
+        _keyPath = key;
+        _lastReadFiles = CertificateFiles.Read(authorities, certificate, key);
+        _set = CertificateSet.Of(_lastReadFiles);
+        _authoritiesInUse = _lastReadFiles.Authorities;
         _token = token;
     }
 
@@ -74,11 +76,11 @@ public sealed class Credentials
     /// <summary>Gets the expiry time of the certificate in use; null if there is no certificate.</summary>
     public DateTimeOffset? Expires => Volatile.Read(ref _set).Expires;
 
-    /// <summary>The certificates of a second ago at most. Costs nothing, so that each request can ask.</summary>
+    /// <summary>Like <see cref="Set"/>, but reads the files at most once a second, so it is cheap enough for each request.</summary>
     internal CertificateSet Recent =>
         Environment.TickCount64 - Volatile.Read(ref _checkedAt) < PollIntervalMs ? Volatile.Read(ref _set) : Set;
 
-    /// <summary>The present certificates. Never throws: while the files can't be used, the earlier ones stay.</summary>
+    /// <summary>Reads the files, and returns the certificates. Never throws: if the files are unusable, the earlier set stays.</summary>
     internal CertificateSet Set
     {
         get
@@ -113,7 +115,7 @@ public sealed class Credentials
     public Credentials WithToken(Func<string> token)
     {
         ArgumentNullException.ThrowIfNull(token);
-        return new Credentials(_authorities, _certificate, _key, TokenSource.Of(token));
+        return new Credentials(_authoritiesPath, _certificatePath, _keyPath, TokenSource.Of(token));
     }
 
     /// <summary>A token for connections without TLS. See <see cref="IsPlain"/>.</summary>
@@ -124,9 +126,15 @@ public sealed class Credentials
     /// <param name="credentials">The certificates; null for none.</param>
     /// <param name="token">A file with a token.</param>
     /// <exception cref="CredentialsException">A file can't be used.</exception>
-    internal static Credentials WithToken(Credentials? credentials, string token) =>
-        credentials is null ? FromToken(token)
-            : new(credentials._authorities, credentials._certificate, credentials._key, TokenSource.OfFile(token));
+    internal static Credentials WithToken(Credentials? credentials, string token)
+    {
+        if (credentials is null)
+        {
+            return FromToken(token);
+        }
+
+        return new(credentials._authoritiesPath, credentials._certificatePath, credentials._keyPath, TokenSource.OfFile(token));
+    }
 
     /// <summary>
     /// Loads the credentials of a node or router from a directory that contains <c>ca.crt</c>, <c>node.crt</c> and <c>node.key</c>.
@@ -141,7 +149,7 @@ public sealed class Credentials
         };
 
     /// <summary>Describes the problem if a new certificate would change the identity of a node or router; otherwise null.</summary>
-    private static string? OtherName(CertificateSet before, CertificateSet next) =>
+    private static string? IdentityChange(CertificateSet before, CertificateSet next) =>
         before.Identity is { Kind: not IdentityKind.User } own && next.Identity != own
             ? $"it names {next.Identity?.ToString() ?? "nobody"}, and this is {own}"
             : null;
@@ -151,15 +159,16 @@ public sealed class Credentials
         string? problem;
         try
         {
-            // The content is compared, not the time: Kubernetes replaces a folder behind a link, and copies may keep the time.
-            var files = CertificateFiles.Read(_authorities, _certificate, _key);
-            if (files != _files || _mismatch is not null)
+            // Compare contents, not modification times: Kubernetes replaces a folder behind a link, and a copy may keep its old time.
+            // Files that had a problem are tried again even if unchanged, since a certificate may have become valid meanwhile.
+            var files = CertificateFiles.Read(_authoritiesPath, _certificatePath, _keyPath);
+            if (files != _lastReadFiles || _problemOfLastReadFiles is not null)
             {
-                _files = files;
-                _mismatch = Use(files);
+                _lastReadFiles = files;
+                _problemOfLastReadFiles = SwitchTo(files);
             }
 
-            problem = _mismatch;
+            problem = _problemOfLastReadFiles;
         }
         catch (Exception e)
         {
@@ -176,29 +185,28 @@ public sealed class Credentials
 
     /// <summary>
     /// Switches to new files. Returns why they can't be used, such as a new certificate whose key is not written yet; else null.
-    /// <para>Whoever deploys the files may also mix up machines, or bring a new CA's certificates before its <c>ca.crt</c>. Others would
-    /// refuse this process then, so it keeps its earlier certificate, if that is still good. The list of trusted CAs is replaced even in
-    /// that case, so that a CA that was removed is not trusted any longer.</para>
+    /// <para>Peers may be about to refuse the new certificate: it may be meant for another machine, or come from a new CA that is not yet
+    /// in <c>ca.crt</c>. This process then keeps its earlier certificate, if that is still valid. The list of trusted CAs is replaced even
+    /// in that case, so that a CA that was removed is not trusted any longer.</para>
     /// </summary>
-    private string? Use(CertificateFiles files)
+    private string? SwitchTo(CertificateFiles files)
     {
         try
         {
             var next = CertificateSet.Of(files);
             string? problem = null;
-            var flaw = OtherName(_set, next) ?? next.OwnRefusal();
-            var withEarlierCertificate = flaw is null ? null : new CertificateSet(next.Authorities, _set.Own);
-            if (withEarlierCertificate is not null && withEarlierCertificate.OwnRefusal() is null)
+            var flaw = IdentityChange(_set, next) ?? next.OwnRefusal();
+            if (flaw is not null && TryWithEarlierCertificate(next) is { } fallback)
             {
-                next = withEarlierCertificate;
+                next = fallback;
                 problem = $"{files.Certificate?.Path} can't be used: {flaw}";
-                if (files.Authorities == _trusted)
+                if (files.Authorities == _authoritiesInUse)
                 {
                     return problem; // The CAs are unchanged too, so there is nothing to replace.
                 }
             }
 
-            _trusted = files.Authorities;
+            _authoritiesInUse = files.Authorities;
             _set.Supersede();
             Volatile.Write(ref _set, next);
             return problem;
@@ -207,5 +215,12 @@ public sealed class Credentials
         {
             return e.Message;
         }
+    }
+
+    /// <summary>Combines the new CAs with the certificate in use. Returns null if these CAs would refuse that certificate.</summary>
+    private CertificateSet? TryWithEarlierCertificate(CertificateSet next)
+    {
+        var combined = new CertificateSet(next.Authorities, _set.Own);
+        return combined.OwnRefusal() is null ? combined : null;
     }
 }

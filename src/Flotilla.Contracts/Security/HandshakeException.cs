@@ -2,7 +2,7 @@ using System.Security.Authentication;
 
 namespace Flotilla.Contracts.Security;
 
-/// <summary>TLS with another process did not begin, so nothing was sent to it.</summary>
+/// <summary>A TLS handshake with another process has failed or was not attempted, so no request was sent.</summary>
 /// <param name="message">Which process, and why.</param>
 /// <param name="isFinal">See <see cref="IsFinal"/>.</param>
 internal sealed class HandshakeException(string message, bool isFinal) : AuthenticationException(message)

@@ -24,14 +24,14 @@ public enum IdentityKind
 /// <param name="Name">The name of the user, node or router.</param>
 public readonly record struct Identity(IdentityKind Kind, string Name)
 {
-    private const string AlternativeNames = "2.5.29.17";
-    private static readonly Asn1Tag Uri = new(TagClass.ContextSpecific, 6); // RFC 5280, section 4.2.1.6
+    private const string AlternativeNamesOid = "2.5.29.17";
+    private static readonly Asn1Tag UriTag = new(TagClass.ContextSpecific, 6); // RFC 5280, section 4.2.1.6
 
     /// <summary>Returns the identity in a certificate, or null if it has none. This method does not validate the certificate.</summary>
     public static Identity? Of(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
-        if (certificate.Extensions[AlternativeNames] is not { } extension)
+        if (certificate.Extensions[AlternativeNamesOid] is not { } extension)
         {
             return null;
         }
@@ -39,11 +39,11 @@ public readonly record struct Identity(IdentityKind Kind, string Name)
         var names = new AsnReader(extension.RawData, AsnEncodingRules.DER).ReadSequence();
         while (names.HasData)
         {
-            if (names.PeekTag() != Uri)
+            if (names.PeekTag() != UriTag)
             {
-                names.ReadEncodedValue();
+                names.ReadEncodedValue(); // Skips another kind of name, such as a host name.
             }
-            else if (TryParse(names.ReadCharacterString(UniversalTagNumber.IA5String, Uri), out var identity))
+            else if (TryParse(names.ReadCharacterString(UniversalTagNumber.IA5String, UriTag), out var identity))
             {
                 return identity;
             }
@@ -59,22 +59,32 @@ public readonly record struct Identity(IdentityKind Kind, string Name)
     {
         ArgumentNullException.ThrowIfNull(text);
         var colon = text.IndexOf(':', StringComparison.Ordinal);
-        IdentityKind? kind = colon < 0 || colon == text.Length - 1 ? null : text[..colon] switch
+        identity = default;
+        var hasName = colon >= 0 && colon < text.Length - 1;
+        if (!hasName || KindOf(text[..colon]) is not { } kind)
         {
-            "user" => IdentityKind.User,
-            "node" => IdentityKind.Node,
-            "router" => IdentityKind.Router,
-            _ => null,
-        };
-        identity = kind is { } known ? new Identity(known, System.Uri.UnescapeDataString(text[(colon + 1)..])) : default;
-        return kind is not null;
+            return false;
+        }
+
+        identity = new Identity(kind, Uri.UnescapeDataString(text[(colon + 1)..]));
+        return true;
     }
 
     /// <summary>Returns the identity as a URI, such as <c>user:ann</c>.</summary>
-    public override string ToString() => $"{Kind switch
+    public override string ToString() => $"{SchemeOf(Kind)}:{Uri.EscapeDataString(Name)}";
+
+    private static IdentityKind? KindOf(string scheme) => scheme switch
+    {
+        "user" => IdentityKind.User,
+        "node" => IdentityKind.Node,
+        "router" => IdentityKind.Router,
+        _ => null,
+    };
+
+    private static string SchemeOf(IdentityKind kind) => kind switch
     {
         IdentityKind.Node => "node",
         IdentityKind.Router => "router",
         _ => "user",
-    }}:{System.Uri.EscapeDataString(Name)}";
+    };
 }

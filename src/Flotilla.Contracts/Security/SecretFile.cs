@@ -1,13 +1,13 @@
 namespace Flotilla.Contracts.Security;
 
-/// <summary>Who may read a file with a secret.</summary>
+/// <summary>Checks that other users of the machine cannot access a file that holds a secret.</summary>
 internal static class SecretFile
 {
     private const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite;
 
     /// <summary>
-    /// Why a file is no safe place for a secret, with the remedy; null if it is one. Only its owner may read it. A file of root may
-    /// also be readable for its group: Kubernetes mounts secrets in this way for processes that are not root. PostgreSQL has the same
+    /// Why a file is no safe place for a secret, with the remedy; null if it is one. Only its owner may read it. A file that root owns
+    /// may also be readable for its group: Kubernetes mounts secrets in this way for processes that are not root. PostgreSQL has the same
     /// rule.
     /// </summary>
     /// <param name="path">The file. Links are followed.</param>
@@ -19,9 +19,9 @@ internal static class SecretFile
             return null;
         }
 
-        var isOfRoot = OperatingSystem.IsLinux() && FileStatus.Of(path) is { Owner: 0 };
-        var refused = Others | UnixFileMode.GroupWrite | (isOfRoot ? UnixFileMode.None : UnixFileMode.GroupRead);
-        return (File.GetUnixFileMode(path) & refused) == UnixFileMode.None
+        var isOwnedByRoot = OperatingSystem.IsLinux() && FileStatus.Of(path) is { Owner: 0 };
+        var forbiddenBits = Others | UnixFileMode.GroupWrite | (isOwnedByRoot ? UnixFileMode.None : UnixFileMode.GroupRead);
+        return (File.GetUnixFileMode(path) & forbiddenBits) == UnixFileMode.None
             ? null
             : $"Other users of this machine can read the {what} {path}: chmod 600 {path} (for a secret of Kubernetes: defaultMode: 0400)";
     }

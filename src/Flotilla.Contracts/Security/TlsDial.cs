@@ -7,15 +7,15 @@ namespace Flotilla.Contracts.Security;
 /// <summary>Connects to a process, with TLS if there are credentials.</summary>
 internal static class TlsDial
 {
-    /// <summary>Connects.</summary>
-    /// <param name="to">Whom to reach.</param>
+    /// <summary>Opens a connection, and runs the TLS handshake if the credentials call for one.</summary>
+    /// <param name="to">The server's address.</param>
     /// <param name="credentials">Null for a plain connection.</param>
     /// <param name="protocol">The protocol to speak.</param>
-    /// <param name="timeout">The time for the connection, and then for the handshake.</param>
-    /// <param name="cancellation">Gives up.</param>
+    /// <param name="timeout">The limit for connecting. The handshake then gets the same time again.</param>
+    /// <param name="cancellation">Cancels the call.</param>
     /// <param name="time">Measures the time limits; null for this machine's clock.</param>
     /// <returns>The socket, and the TLS stream over it; null for a plain connection.</returns>
-    /// <exception cref="SocketException">Nobody was reached, as in <see cref="Dial"/>.</exception>
+    /// <exception cref="SocketException">No address was reached, as in <see cref="Dial"/>.</exception>
     /// <exception cref="HandshakeException">The other side has no TLS, or its certificate is refused.</exception>
     public static async ValueTask<(Socket Socket, SslStream? Tls)> ConnectAsync(
         HostPort to, Credentials? credentials, SslApplicationProtocol protocol, TimeSpan timeout, CancellationToken cancellation,
@@ -30,10 +30,10 @@ internal static class TlsDial
 
         var handshake = new ClientHandshake(to, credentials, protocol);
         var tls = new SslStream(StreamOf(socket));
-        using var life = new TimeLimit(timeout, time ?? TimeProvider.System, cancellation);
+        using var deadline = new TimeLimit(timeout, time ?? TimeProvider.System, cancellation);
         try
         {
-            await tls.AuthenticateAsClientAsync(handshake.Options, life.Token).ConfigureAwait(false);
+            await tls.AuthenticateAsClientAsync(handshake.Options, deadline.Token).ConfigureAwait(false);
             return (socket, tls);
         }
         catch (Exception e) when (e is IOException or AuthenticationException or OperationCanceledException or ObjectDisposedException)
@@ -45,7 +45,8 @@ internal static class TlsDial
                 throw new SocketException((int)SocketError.TimedOut, $"no TLS handshake within {timeout.TotalSeconds:0.###} s");
             }
 
-            if (!credentials.AlsoPlain || !handshake.MayBePlain)
+            var mayFallBackToPlain = credentials.AlsoPlain && handshake.MayBePlain;
+            if (!mayFallBackToPlain)
             {
                 throw handshake.Explain(e);
             }
@@ -77,7 +78,8 @@ internal static class TlsDial
         }
     }
 
-    // A timeout that coincides with a successful connect, as after a pause of the process, closes the socket.
+    // Wraps a socket that has just connected. It may be closed already: after a pause of the process, the connect timeout can fire just
+    // as the connect succeeds. That case is reported like any other failure to connect.
     private static NetworkStream StreamOf(Socket socket)
     {
         try

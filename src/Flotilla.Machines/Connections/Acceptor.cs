@@ -6,15 +6,18 @@ namespace Flotilla.Machines.Connections;
 
 /// <summary>
 /// Accepts the connections of one address under a <see cref="ConnectionLimit"/>. A connection over the limit is closed before the next
-/// one is accepted, so a flood never holds more than one extra descriptor. If no descriptor is left, it waits a moment. Kestrel's own
-/// transport would try again at once and use a whole core.
+/// one is accepted, so a flood never holds more than one extra descriptor. If no file descriptor is left, the acceptor pauses.
+/// Kestrel's own transport would try again at once and use a whole core.
 /// </summary>
 /// <param name="address">The address. The constructor throws <see cref="SocketException"/> if it can't be used.</param>
 /// <param name="limit">Counts the connections of all addresses of one server.</param>
-/// <param name="take">Called first with each connection and its first bytes; returns true to take the connection over.</param>
+/// <param name="take">
+/// Sees each connection before the limit does, once its first bytes have arrived. Returns true to take the connection over, for example
+/// because it speaks another protocol.
+/// </param>
 public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<TcpSocket, bool>? take = null) : IDisposable
 {
-    private static readonly TimeSpan PauseWithoutFiles = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan PauseWithoutDescriptors = TimeSpan.FromMilliseconds(100);
 
     private readonly ListeningSocket _listening = Machine.Current.Listen(address, awaitsBytes: take is not null);
 
@@ -23,9 +26,16 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
 
     /// <summary>The addresses to listen on for a host, those of IPv4 first.</summary>
     /// <exception cref="SocketException">The name has no address.</exception>
-    public static async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation) =>
-        IPAddress.TryParse(host, out var literal) ? [literal]
-            : [.. (await Machine.Current.ResolveAsync(host, cancellation)).Distinct().OrderBy(static found => found.AddressFamily)];
+    public static async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation)
+    {
+        if (IPAddress.TryParse(host, out var literal))
+        {
+            return [literal];
+        }
+
+        var addresses = await Machine.Current.ResolveAsync(host, cancellation);
+        return [.. addresses.Distinct().OrderBy(static found => found.AddressFamily)];
+    }
 
     /// <summary>Waits for the next connection that the limit admits. Returns null once the acceptor has stopped listening.</summary>
     /// <param name="begin">Starts serving the connection, and adds it to the limit. If this throws, the connection is closed.</param>
@@ -43,7 +53,7 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
                     return null;
                 }
 
-                if (Use(accepted, begin) is { } connection)
+                if (TryAdmit(accepted, begin) is { } connection)
                 {
                     return connection;
                 }
@@ -51,7 +61,7 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
             catch (SocketException e) when (e.SocketErrorCode is SocketError.TooManyOpenSockets or SocketError.NoBufferSpaceAvailable)
             {
                 limit.CannotTake(e.Message);
-                await Machine.Current.Delay(PauseWithoutFiles, cancellation);
+                await Machine.Current.Delay(PauseWithoutDescriptors, cancellation);
             }
             catch (SocketException)
             {
@@ -63,8 +73,11 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
     /// <summary>Stops listening.</summary>
     public void Dispose() => _listening.Close();
 
-    /// <summary>Null if the connection is not for the caller. Never throws: no more connections would be accepted.</summary>
-    private T? Use<T>(TcpSocket accepted, Func<TcpSocket, T> begin)
+    /// <summary>
+    /// Starts serving a connection. Returns null if it was taken over, or was closed because it is over the limit or failed to start. Never
+    /// throws, because that would end the loop that accepts connections.
+    /// </summary>
+    private T? TryAdmit<T>(TcpSocket accepted, Func<TcpSocket, T> begin)
         where T : class
     {
         try

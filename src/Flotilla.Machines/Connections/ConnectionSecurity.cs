@@ -3,7 +3,7 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Machines.Connections;
 
-/// <summary>How a connection is secured. Each of its requests has this object as a feature.</summary>
+/// <summary>How a connection is secured. Each of its HTTP requests has this object among its ASP.NET Core features.</summary>
 /// <param name="credentials">Determines which certificates are revoked; null for none.</param>
 /// <param name="made">When the peer's certificate was issued.</param>
 public sealed class ConnectionSecurity(Credentials? credentials = null, DateTimeOffset made = default)
@@ -25,18 +25,19 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
         init => _certifiedIdentity = value;
     }
 
-    /// <summary>The other side has shown the certificate of this very process, or a newer one of the same name.</summary>
+    /// <summary>Whether the peer has presented this process's own certificate, or a newer one for the same identity.</summary>
     public bool IsOwn
     {
         get
         {
-            if (credentials?.Recent is not { Own: { } own } certificates || Identity is not { } peer)
+            var ownCertificates = credentials?.Recent;
+            if (ownCertificates?.Own is null || Identity is not { } peer)
             {
                 return false;
             }
 
-            var ownIssuedAt = DateOfMaking.Of(own.TargetCertificate);
-            return peer == certificates.Identity && made >= ownIssuedAt;
+            var ownIssuedAt = DateOfMaking.Of(ownCertificates.Own.TargetCertificate);
+            return peer == ownCertificates.Identity && made >= ownIssuedAt;
         }
     }
 

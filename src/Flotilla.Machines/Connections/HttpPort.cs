@@ -10,13 +10,13 @@ namespace Flotilla.Machines.Connections;
 /// <c>localhost</c> means both loopback addresses, and another name all addresses that it has. Port 0 means any free one.
 /// </param>
 /// <param name="Connections">Counts the connections of all these addresses.</param>
-/// <param name="Loops">Serve the sockets.</param>
+/// <param name="Loops">The event loops that serve the sockets.</param>
 /// <param name="Limits">Sets the server's limits.</param>
 /// <param name="Loggers">Where the server logs.</param>
 public sealed record HttpPort(
     HostPort Address, ConnectionLimit Connections, EventLoops Loops, Action<KestrelServerLimits> Limits, ILoggerFactory Loggers)
 {
-    /// <summary>HTTP/2 instead of HTTP/1.1; without TLS with prior knowledge (RFC 9113, section 3.3).</summary>
+    /// <summary>Serves HTTP/2 instead of HTTP/1.1. Without TLS, clients must know that in advance (RFC 9113, section 3.3).</summary>
     public bool IsHttp2 { get; init; }
 
     /// <summary>Serves TLS; null for none.</summary>
@@ -26,7 +26,8 @@ public sealed record HttpPort(
     public Func<TcpSocket, bool>? Take { get; init; }
 
     /// <summary>
-    /// Cancelled before the shutdown, when responses begin to close their connections. The shutdown waits for connections made after that.
+    /// Cancelled when the listener begins to drain, some time before it stops. From then on each response closes its connection. The
+    /// shutdown waits for the connections that are accepted during the drain.
     /// </summary>
     public CancellationToken Leaving { get; init; }
 }

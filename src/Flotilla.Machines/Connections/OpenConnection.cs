@@ -1,8 +1,8 @@
 namespace Flotilla.Machines.Connections;
 
 /// <summary>
-/// One connection of a <see cref="ConnectionLimit"/>, and a feature of each of its requests. It counts requests under way, so
-/// that an idle connection can be closed for a new one. Thread-safe.
+/// One connection that a <see cref="ConnectionLimit"/> counts. It tracks its requests in flight, so that a full listener can close an idle
+/// connection in favor of a new one. Each HTTP request finds this object among its ASP.NET Core features. Thread-safe.
 /// </summary>
 public sealed class OpenConnection
 {
@@ -26,8 +26,8 @@ public sealed class OpenConnection
     }
 
     /// <summary>
-    /// The connection was accepted over the listener's limit, and the listener is still full. Clients then only get an answer
-    /// that says so. Other nodes are served.
+    /// The connection was accepted over the listener's limit, and the listener is still full. On such a connection, a client
+    /// only gets an error which says that the listener is full, while another node is served as usual.
     /// </summary>
     public bool IsExtra
     {
@@ -62,7 +62,7 @@ public sealed class OpenConnection
         Interlocked.Decrement(ref _requests);
     }
 
-    /// <summary>Closes the connection if it had no request during this time.</summary>
+    /// <summary>Closes the connection if it had no request for <paramref name="idleMs"/>. Returns whether it was closed.</summary>
     internal bool CloseIfIdle(long idleMs)
     {
         if (Volatile.Read(ref _requests) != 0)
@@ -70,7 +70,8 @@ public sealed class OpenConnection
             return false;
         }
 
-        if (!_isReplaceableAtOnce && Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) < idleMs)
+        var mayClose = _isReplaceableAtOnce || Machine.Current.NowMs - Volatile.Read(ref _idleSinceMs) >= idleMs;
+        if (!mayClose)
         {
             return false;
         }

@@ -28,14 +28,14 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan GracePeriod = TimeSpan.FromSeconds(1);
 
-    /// <summary>Adds this to an address of a <see cref="LimitedTransport"/>.</summary>
+    /// <summary>Installs this as connection middleware on a Kestrel address, which must use <see cref="LimitedTransport"/>.</summary>
     public void Use(ListenOptions listen)
     {
         ArgumentNullException.ThrowIfNull(listen);
         listen.Use(next => context => ServeAsync(context, next));
     }
 
-    /// <summary>Begins TLS on a loop's socket, if its client does. Returns the stream to use until the connection is closed.</summary>
+    /// <summary>Runs a TLS handshake if the client begins one. Returns the stream to use: TLS, or else the socket itself.</summary>
     /// <param name="socket">The connection.</param>
     /// <param name="from">The client's address.</param>
     /// <param name="endAsUntrusted">Ends the connection when its certificate is no longer trusted.</param>
@@ -57,7 +57,8 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             using var timeout = socket.AbortAfter((int)HandshakeTimeout.TotalMilliseconds);
             var tls = new SslStream(socket);
             _ = closed.UnsafeRegister(_ => tls.Dispose(), null);
-            return (tls, await ShakeHandsAsync(tls, from, endAsUntrusted, closed));
+            var security = await ShakeHandsAsync(tls, from, endAsUntrusted, closed);
+            return (tls, security);
         }
         finally
         {
@@ -72,11 +73,12 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         try
         {
             // A client may connect long before it sends its first byte. A shutdown must not wait for that, so it aborts the socket.
-            await using var stopping = lifetime?.ConnectionClosedRequested.UnsafeRegister(_ => connection.Socket.Abort(), null) ?? default;
+            await using var abortOnShutdown =
+                lifetime?.ConnectionClosedRequested.UnsafeRegister(_ => connection.Socket.Abort(), null) ?? default;
             var (stream, security) = await AcceptAsync(
-                connection.Socket, context.RemoteEndPoint as IPEndPoint, EndAsUntrusted, context.ConnectionClosed);
+                connection.Socket, context.RemoteEndPoint as IPEndPoint, CloseGracefully, context.ConnectionClosed);
             context.Features.Set(security);
-            context.Features.Set<ITlsApplicationProtocolFeature>(stream is SslStream tls ? new Negotiated(tls) : null);
+            context.Features.Set<ITlsApplicationProtocolFeature>(stream is SslStream tls ? new NegotiatedProtocol(tls) : null);
             connection.Begin(stream);
         }
         catch (Exception e) when (e is AuthenticationException or IOException or ObjectDisposedException)
@@ -86,7 +88,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
 
         await next(context);
 
-        void EndAsUntrusted()
+        void CloseGracefully()
         {
             lifetime?.RequestClose();
 
@@ -102,8 +104,8 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     /// <exception cref="AuthenticationException">The handshake has failed, which is logged.</exception>
     internal async Task<ConnectionSecurity> ShakeHandsAsync(SslStream tls, IPEndPoint? from, Action end, CancellationToken closed)
     {
-        var set = credentials.Set;
-        var handshake = new ServerHandshake(set, protocol is { } name ? [name] : []);
+        var certificates = credentials.Set;
+        var handshake = new ServerHandshake(certificates, protocol is { } name ? [name] : []);
         try
         {
             await tls.AuthenticateAsServerAsync(handshake.Options, CancellationToken.None);
@@ -116,10 +118,11 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             throw;
         }
 
-        _ = TrustMonitor.FollowAsync(credentials, set, handshake.Trusted, EndAsUntrusted, closed);
+        // Runs in the background for as long as the connection is open.
+        _ = TrustMonitor.FollowAsync(credentials, certificates, handshake.Trusted, ReportAndEnd, closed);
         return ConnectionSecurity.Of(handshake, credentials, from?.Address);
 
-        void EndAsUntrusted()
+        void ReportAndEnd()
         {
             TrustHasEnded(log, from);
             credentials.Refused?.Invoke(
@@ -137,7 +140,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         EventId = 5012, Level = LogLevel.Information, Message = "The TLS handshake with {Client} failed, and nothing was done: {Reason}")]
     private static partial void HandshakeFailed(ILogger log, object? client, string reason);
 
-    private sealed class Negotiated(SslStream tls) : ITlsApplicationProtocolFeature
+    private sealed class NegotiatedProtocol(SslStream tls) : ITlsApplicationProtocolFeature
     {
         public ReadOnlyMemory<byte> ApplicationProtocol => tls.NegotiatedApplicationProtocol.Protocol;
     }

@@ -39,7 +39,7 @@ internal static class TrustMonitor
         }
         catch (CryptographicException)
         {
-            // What can't be checked is not trusted.
+            // A certificate that can't be checked counts as untrusted, so the connection ends.
         }
 
         end();

@@ -6,12 +6,14 @@ using Microsoft.Win32.SafeHandles;
 namespace Flotilla.Machines.Disk;
 
 /// <summary>
-/// A real directory. Its files must support syncs (<see cref="FileSync"/>). The directory itself must support them only on Linux, so only
-/// Linux is safe against power loss. Thread-safe; its files allow several readers and one writer.
+/// A directory of the real file system, which must be able to sync files (<see cref="FileSync"/>). On Linux it must also be able to sync
+/// the directory. Other systems may skip that sync, so a power loss may undo a creation or a rename there.
+/// Thread-safe; each file allows several readers and one writer.
 /// </summary>
 public sealed class FileDisk : IDirectory
 {
-    private static readonly EnumerationOptions Everything = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.None };
+    private static readonly EnumerationOptions AllFilesRecursively =
+        new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.None };
 
     private readonly string _root;
 
@@ -34,7 +36,7 @@ public sealed class FileDisk : IDirectory
 
     /// <inheritdoc/>
     public long UsedBytes => Directory.Exists(_root)
-        ? new FileSystemEnumerable<long>(_root, static (ref entry) => entry.IsDirectory ? 0 : entry.Length, Everything).Sum()
+        ? new FileSystemEnumerable<long>(_root, static (ref entry) => entry.IsDirectory ? 0 : entry.Length, AllFilesRecursively).Sum()
         : 0;
 
     /// <inheritdoc/>
@@ -105,7 +107,8 @@ public sealed class FileDisk : IDirectory
     /// <inheritdoc/>
     public string PathOf(string name) => Path.Combine(_root, name);
 
-    // .NET reports missing permissions with another exception type, but callers expect only IOException.
+    // Runs a file operation, and turns .NET's exception for missing permissions into the IOException that callers expect. An operation
+    // without a result returns a dummy "true".
     internal static TResult Guarded<TArgument, TResult>(TArgument argument, Func<TArgument, TResult> action)
     {
         try
@@ -139,19 +142,19 @@ internal sealed class FileDiskFile : IDiskFile
 
     public int Read(long offset, Span<byte> into)
     {
-        var read = 0;
-        while (read < into.Length)
+        var totalRead = 0;
+        while (totalRead < into.Length)
         {
-            var count = RandomAccess.Read(_handle, into[read..], offset + read);
+            var count = RandomAccess.Read(_handle, into[totalRead..], offset + totalRead);
             if (count == 0)
             {
                 break;
             }
 
-            read += count;
+            totalRead += count;
         }
 
-        return read;
+        return totalRead;
     }
 
     public void Write(long offset, ReadOnlySpan<byte> bytes)
@@ -162,6 +165,7 @@ internal sealed class FileDiskFile : IDiskFile
         }
         catch (ArgumentOutOfRangeException e)
         {
+            // .NET uses this exception for the system's error "file too large" (EFBIG).
             throw new IOException(
                 $"{_path} may not grow to {offset + bytes.Length} bytes: "
                 + "this process or its file system has a limit on the size of files (ulimit -f).",

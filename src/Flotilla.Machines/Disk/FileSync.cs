@@ -32,11 +32,13 @@ public static partial class FileSync
         file.Flush();
         var isSynced = TrySync(file.SafeFileHandle, name);
 
-        // .NET ignores the result of close. Closing a duplicate of the descriptor has the same effect on the file system.
+        // .NET ignores the result of close, so its errors would be lost. Closing a duplicate of the descriptor makes the file system
+        // report the same errors, and leaves the file open.
         if (!OperatingSystem.IsWindows())
         {
             var duplicate = Duplicate(file.SafeFileHandle);
-            if (duplicate < 0 || Libc.Close(duplicate) != 0)
+            var isClosed = duplicate >= 0 && Libc.Close(duplicate) == 0;
+            if (!isClosed)
             {
                 throw NativeMethods.Failure("close", name);
             }
@@ -55,11 +57,16 @@ public static partial class FileSync
             return false;
         }
 
-        var readOnlyCloseOnExec = OperatingSystem.IsLinux() ? 0x80000 : 0x1000000;
+        var readOnlyCloseOnExec = OperatingSystem.IsLinux() ? 0x80000 : 0x1000000; // O_RDONLY | O_CLOEXEC
         using var directory = new SafeFileHandle(Open(path, readOnlyCloseOnExec), ownsHandle: true);
         if (directory.IsInvalid)
         {
-            return Marshal.GetLastPInvokeError() == PermissionDenied ? false : throw NativeMethods.Failure("open", path);
+            if (Marshal.GetLastPInvokeError() == PermissionDenied)
+            {
+                return false;
+            }
+
+            throw NativeMethods.Failure("open", path);
         }
 
         return TryCall(OperatingSystem.IsLinux() ? Libc.FSync : FullSync, directory, "fsync", path);
@@ -104,14 +111,20 @@ public static partial class FileSync
             : TryCall(FullSync, file, "fsync", name);
     }
 
+    // Calls a sync function, and repeats it if a signal interrupts it. Returns false if the file system does not support syncs.
     private static bool TryCall(Func<SafeFileHandle, int> sync, SafeFileHandle file, string call, string name)
     {
         while (sync(file) != 0)
         {
             var error = Marshal.GetLastPInvokeError();
+            if (IsUnsupported(error))
+            {
+                return false;
+            }
+
             if (error != Interrupted)
             {
-                return IsUnsupported(error) ? false : throw NativeMethods.Failure(call, name);
+                throw NativeMethods.Failure(call, name);
             }
         }
 
@@ -131,7 +144,7 @@ public static partial class FileSync
             : error is InvalidArgument or wrongDeviceOfMacOS or noSuchControlOfMacOS or notSupportedOfMacOS;
     }
 
-    // On macOS, only F_FULLFSYNC empties the drive's own cache. Some network file systems have nothing but fsync.
+    // On macOS, only F_FULLFSYNC empties the drive's own cache. Some network file systems lack it, and get a plain fsync.
     private static int FullSync(SafeFileHandle file)
     {
         const int fullFSync = 51;

@@ -26,18 +26,18 @@ public interface IRecordDisk : IDiskView
     long MeasureFiles();
 
     /// <summary>
-    /// Makes some writes durable, all or none. After <see cref="NoSpace"/> it may be repeated. After any other failure of the disk, later
-    /// commits fail too, since a repeated sync may report success although data is lost.
+    /// Makes some writes durable, all or none. The commit may be repeated after an error that <see cref="NoSpace"/> recognizes. After any
+    /// other failure of the disk, later commits fail too, since a repeated sync may report success although data is lost.
     /// </summary>
     void Commit(Action<IDiskBatch> write);
 
     /// <summary>Takes a snapshot, which later commits do not change. Its values keep their disk space until the view is disposed.</summary>
-    /// <remarks>A commit that another thread has under way may show up in it later.</remarks>
+    /// <remarks>One exception: a commit that another thread has already begun may become visible in the snapshot later.</remarks>
     IDiskView TakeView();
 
     /// <summary>
-    /// Frees the space of deleted and replaced values between two keys; empty keys are no bounds. It may rewrite all files that have such
-    /// keys. If it fails, it has freed less.
+    /// Frees the space of deleted and replaced values in a key range. An empty key leaves that end of the range open. This may rewrite all
+    /// files that overlap the range. A failure is not reported; less space is freed then.
     /// </summary>
     void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation);
 }
@@ -68,7 +68,7 @@ public interface IDiskView : IDisposable
     void Read(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit);
 }
 
-/// <summary>The writes of one commit. The keys of puts and deletes must rise, or they throw <see cref="ArgumentException"/>.</summary>
+/// <summary>The writes of one commit. Puts and deletes must come in ascending key order, or they throw an exception.</summary>
 public interface IDiskBatch
 {
     /// <summary>Adds or replaces a value.</summary>
@@ -77,7 +77,7 @@ public interface IDiskBatch
     /// <summary>Deletes a value.</summary>
     void Delete(ReadOnlySpan<byte> key);
 
-    /// <summary>Deletes what earlier commits wrote from a key up to another, in O(1).</summary>
+    /// <summary>Deletes the values that earlier commits wrote in a key range, which excludes its end. Takes constant time.</summary>
     void DeleteRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end);
 }
 

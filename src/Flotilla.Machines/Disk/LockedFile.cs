@@ -38,7 +38,9 @@ public static class LockedFile
 
         try
         {
-            if (OperatingSystem.IsWindows() || NativeMethods.TryLock(file.SafeFileHandle, path))
+            // On Windows, opening the file with FileShare.None has already locked it.
+            var isLocked = OperatingSystem.IsWindows() || NativeMethods.TryLock(file.SafeFileHandle, path);
+            if (isLocked)
             {
                 return file;
             }
@@ -65,7 +67,12 @@ public static class LockedFile
         {
             // Open the path a second time. If it is still the locked file, our own lock makes the open or the second lock fail.
             using var probe = File.OpenHandle(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite | FileShare.Delete);
-            return !OperatingSystem.IsWindows() && !NativeMethods.TryLock(probe, path);
+            if (OperatingSystem.IsWindows())
+            {
+                return false; // On Windows, the lock would have made the open fail.
+            }
+
+            return !NativeMethods.TryLock(probe, path);
         }
         catch (Exception e) when (e is FileNotFoundException or DirectoryNotFoundException)
         {

@@ -4,8 +4,8 @@ using Microsoft.Win32.SafeHandles;
 namespace Flotilla.Machines.Disk;
 
 /// <summary>
-/// Linux calls that the framework does not offer: allocation in advance, and locks that report errors. macOS shares the locks and the
-/// umask.
+/// Linux calls that the framework does not offer: allocation in advance, and locks that report errors. The calls for locks and for the
+/// umask also work on macOS.
 /// </summary>
 internal static partial class NativeMethods
 {
@@ -18,7 +18,8 @@ internal static partial class NativeMethods
         const int keepSize = 1;
         const int operationNotSupported = 95;
         const int notImplemented = 38;
-        if (FAllocate(handle, keepSize, 0, bytes) != 0 && Marshal.GetLastPInvokeError() is not (operationNotSupported or notImplemented))
+        var result = FAllocate(handle, keepSize, 0, bytes);
+        if (result != 0 && Marshal.GetLastPInvokeError() is not (operationNotSupported or notImplemented))
         {
             throw Failure("fallocate", path);
         }
@@ -27,17 +28,22 @@ internal static partial class NativeMethods
     /// <summary>Locks an open file for this process. False if another process has the lock.</summary>
     public static bool TryLock(SafeFileHandle handle, string path)
     {
-        const int exclusiveAtOnce = 2 | 4;
+        const int exclusiveWithoutWaiting = 2 | 4; // LOCK_EX | LOCK_NB
         const int unlock = 8;
 
-        // The framework may have locked this handle already, and Linux's SMB client refuses a second lock.
+        // The framework may have locked this handle already, and Linux's SMB client refuses a second lock. So unlock it first.
         _ = FLock(handle, unlock);
-        if (FLock(handle, exclusiveAtOnce) == 0)
+        if (FLock(handle, exclusiveWithoutWaiting) == 0)
         {
             return true;
         }
 
-        return Marshal.GetLastPInvokeError() == LockedFile.HeldElsewhere ? false : throw new IOException(
+        if (Marshal.GetLastPInvokeError() == LockedFile.HeldElsewhere)
+        {
+            return false;
+        }
+
+        throw new IOException(
             $"{Failure("flock", path).Message} Without a lock two processes could write there at once, "
             + "so its file system must have locks, as local disks do.");
     }

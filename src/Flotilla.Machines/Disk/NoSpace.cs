@@ -8,7 +8,7 @@ public static class NoSpace
 {
     // Linux error numbers, which .NET passes on.
     private const int PermissionDenied = 13;
-    private const int TooManyOpenFilesOfAll = 23;
+    private const int TooManyOpenFilesInSystem = 23;
     private const int TooManyOpenFiles = 24;
     private const int QuotaExceeded = 122;
 
@@ -46,13 +46,14 @@ public static class NoSpace
         return KnownReasonOf(failure) ?? failure.Message;
     }
 
+    // Translates the error numbers of Windows and macOS into those of Linux. Other numbers stay as they are.
     private static int LinuxNumberOf(Exception failure) => failure.HResult switch
     {
         AccessDeniedOfWindows => PermissionDenied,
         DiskFullOfWindows or HandleDiskFullOfWindows => DiskFull,
         QuotaExceededOfWindows => QuotaExceeded,
         QuotaExceededOfMacOS when OperatingSystem.IsMacOS() => QuotaExceeded,
-        var same => same,
+        var number => number,
     };
 
     private static string? KnownReasonOf(Exception failure) => LinuxNumberOf(failure) switch
@@ -61,7 +62,7 @@ public static class NoSpace
         _ when failure is UnauthorizedAccessException || failure.InnerException is UnauthorizedAccessException =>
             $"{failure.Message.TrimEnd('.')} (check the owner and the permissions of the file and its folders)",
         PermissionDenied => $"{failure.Message.TrimEnd('.')} (check the owner and the permissions of the file and its folders)",
-        TooManyOpenFilesOfAll => "the machine may open no more files (sysctl fs.file-max)",
+        TooManyOpenFilesInSystem => "the machine may open no more files (sysctl fs.file-max)",
         TooManyOpenFiles => "the process may open no more files (ulimit -n)",
         FileTooLarge => "the process may make no file that large (ulimit -f)",
         DiskFull => "the file system has no space or no inodes left (df, df -i)",

@@ -15,9 +15,9 @@ public static class SpecialFile
     {
         if (OperatingSystem.IsLinux())
         {
-            const int formatMask = 0xF000;
-            const int regular = 0x8000;
-            return FileStatus.Of(path, followLinks) is { Mode: var mode } && (mode & formatMask) != regular;
+            const int fileTypeMask = 0xF000; // S_IFMT
+            const int regularFile = 0x8000; // S_IFREG
+            return FileStatus.Of(path, followLinks) is { Mode: var mode } && (mode & fileTypeMask) != regularFile;
         }
 
         var file = new FileInfo(path);
@@ -33,7 +33,7 @@ public static class SpecialFile
             return false;
         }
 
-        // macOS has no statx, and its stat differs between CPU architectures.
+        // macOS has no statx, and its stat differs between CPU architectures. So ask "test -f", which succeeds for a regular file.
         using var test = Process.Start("/bin/test", ["-f", file.FullName]);
         test.WaitForExit();
         return test.ExitCode != 0;

@@ -24,9 +24,10 @@ public static partial class WindowsFiles
             : new FileStream(new SafeFileHandle(handle, ownsHandle: false), FileAccess.Write, bufferSize: 0);
     }
 
-    /// <summary>Renames a file. Windows replaces no open file, so this waits a second for readers such as virus scanners.</summary>
+    /// <summary>Renames a file. Windows can't replace an open file, so this retries for a second, in case a virus scanner has it.</summary>
     internal static void Rename(string from, string to)
     {
+        // The last attempt follows the loop, so that its exception reaches the caller.
         for (var attempt = 1; attempt < RenameAttempts; attempt++)
         {
             try
@@ -55,9 +56,12 @@ public static partial class WindowsFiles
         }
 
         var error = Marshal.GetLastPInvokeError();
-        return error is invalidFunction or notSupported
-            ? false
-            : throw new IOException($"FlushFileBuffers of {name} failed: {Marshal.GetPInvokeErrorMessage(error)}", ErrorBase + error);
+        if (error is invalidFunction or notSupported)
+        {
+            return false;
+        }
+
+        throw new IOException($"FlushFileBuffers of {name} failed: {Marshal.GetPInvokeErrorMessage(error)}", ErrorBase + error);
     }
 
     /// <summary>The space of a folder's disk. <see cref="DriveInfo"/> knows only drive letters, and no shares or volumes.</summary>

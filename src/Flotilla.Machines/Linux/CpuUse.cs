@@ -9,7 +9,8 @@ internal static class CpuUse
     /// <param name="root">The directory that contains <c>proc</c>.</param>
     public static (long Busy, long All) Read(string root)
     {
-        var text = CpuQuota.Text(root, "proc/stat");
+        var text = CpuQuota.ReadText(root, "proc/stat");
+        // The first line is the word "cpu", followed by the ticks that all CPUs together have spent in each state.
         var words = text.Split('\n', 2)[0].Split(' ', StringSplitOptions.RemoveEmptyEntries);
         long[] ticks = [.. words.Skip(1).Select(static word => long.TryParse(word, CultureInfo.InvariantCulture, out var n) ? n : 0)];
         if (ticks is not [var user, var nice, var system, var idle, var diskWait, var irq, var softIrq, var stolen, ..])

@@ -15,30 +15,30 @@ internal sealed partial class Epoll : IPoller
     /// <summary>The number under which <see cref="Wake"/> is reported. The numbers of sockets are positive.</summary>
     private const long WakeNumber = 0;
 
-    // Large enough that one wait also reports a stream to another node while this many clients are ready.
+    // The events of one wait. The number is large, so that ready clients rarely crowd out a connection to another node.
     private const int MaxEvents = 4096;
 
     private const int CloseOnExec = 0x80000;
-    private const int Add = 1;
-    private const int Delete = 2;
-    private const int Interrupted = 4;
+    private const int Add = 1; // EPOLL_CTL_ADD
+    private const int Delete = 2; // EPOLL_CTL_DEL
+    private const int Interrupted = 4; // EINTR
     private const uint EdgeTriggered = 1u << 31;
 
-    // A struct epoll_event has 4 bytes of flags and 8 bytes of user data, which hold the socket's name (its number on the loop). Only
+    // A struct epoll_event has 4 bytes of flags and 8 bytes of user data, which hold the socket's number. Only
     // on x64 is there no padding between the two fields.
     private static readonly int SocketNumberOffset = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 4 : 8;
     private static readonly int EventBytes = SocketNumberOffset + sizeof(long);
 
-    private readonly SafeFileHandle _epoll = Opened(Create(CloseOnExec));
-    private readonly SafeFileHandle _wakeEvent = Opened(CreateEvent(0, CloseOnExec));
+    private readonly SafeFileHandle _epoll = HandleOrThrow(Create(CloseOnExec));
+    private readonly SafeFileHandle _wakeEvent = HandleOrThrow(CreateEvent(0, CloseOnExec));
     private readonly byte[] _events = new byte[MaxEvents * EventBytes];
 
-    // Each write to the eventfd triggers a new edge, so it never needs to be read.
+    // Wake writes to an eventfd that epoll watches too. Each write triggers a new edge, so the eventfd never needs to be read.
     public Epoll() => Change(Add, _wakeEvent, SocketEvents.Readable, WakeNumber);
 
     /// <inheritdoc/>
-    public void Watch(KernelSocket socket, long name) =>
-        Change(Add, socket.Socket.SafeHandle, SocketEvents.Readable | SocketEvents.Writable | SocketEvents.Ended, name);
+    public void Watch(KernelSocket socket, long socketNumber) =>
+        Change(Add, socket.Socket.SafeHandle, SocketEvents.Readable | SocketEvents.Writable | SocketEvents.Ended, socketNumber);
 
     /// <inheritdoc/>
     public void Forget(KernelSocket socket) => Change(Delete, socket.Socket.SafeHandle, default, default);
@@ -87,18 +87,19 @@ internal sealed partial class Epoll : IPoller
         _epoll.Dispose();
     }
 
-    private void Change(int operation, SafeHandle file, SocketEvents events, long name)
+    private void Change(int operation, SafeHandle file, SocketEvents events, long socketNumber)
     {
-        Span<byte> wanted = stackalloc byte[EventBytes];
-        _ = BitConverter.TryWriteBytes(wanted, (uint)events | EdgeTriggered);
-        _ = BitConverter.TryWriteBytes(wanted[SocketNumberOffset..], name);
-        if (Control(_epoll, operation, file, wanted) != 0)
+        Span<byte> epollEvent = stackalloc byte[EventBytes];
+        _ = BitConverter.TryWriteBytes(epollEvent, (uint)events | EdgeTriggered);
+        _ = BitConverter.TryWriteBytes(epollEvent[SocketNumberOffset..], socketNumber);
+        if (Control(_epoll, operation, file, epollEvent) != 0)
         {
             throw new Win32Exception();
         }
     }
 
-    private static SafeFileHandle Opened(int file) => file >= 0 ? new SafeFileHandle(file, ownsHandle: true) : throw new Win32Exception();
+    private static SafeFileHandle HandleOrThrow(int descriptor) =>
+        descriptor >= 0 ? new SafeFileHandle(descriptor, ownsHandle: true) : throw new Win32Exception();
 
     [LibraryImport("libc", EntryPoint = "epoll_create1", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
@@ -106,15 +107,15 @@ internal sealed partial class Epoll : IPoller
 
     [LibraryImport("libc", EntryPoint = "epoll_ctl", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial int Control(SafeHandle epoll, int operation, SafeHandle file, ReadOnlySpan<byte> wanted);
+    private static partial int Control(SafeHandle epoll, int operation, SafeHandle file, ReadOnlySpan<byte> epollEvent);
 
     [LibraryImport("libc", EntryPoint = "epoll_wait", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial int WaitFor(SafeHandle epoll, Span<byte> events, int most, int timeoutMs);
+    private static partial int WaitFor(SafeHandle epoll, Span<byte> events, int maxEvents, int timeoutMs);
 
     [LibraryImport("libc", EntryPoint = "eventfd", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
-    private static partial int CreateEvent(uint first, int flags);
+    private static partial int CreateEvent(uint initialValue, int flags);
 
     [LibraryImport("libc", EntryPoint = "write")]
     [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]

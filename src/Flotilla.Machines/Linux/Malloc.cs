@@ -14,7 +14,7 @@ internal static partial class Malloc
         }
         catch (EntryPointNotFoundException)
         {
-            // musl returns them at once.
+            // musl has no such function, and returns free pages by itself.
         }
     }
 

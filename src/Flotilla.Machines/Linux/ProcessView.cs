@@ -12,17 +12,18 @@ public sealed class ProcessView(int id, string root = "/")
     public int Id => id;
 
     /// <summary>The process's limit on open files; null if unknown.</summary>
-    public long? MaxOpenFiles =>
-        (long?)Rows($"proc/{id}/limits").Min(static row => row is ["Max", "open", "files", var soft, ..] ? Positive(soft) : null);
+    public long? MaxOpenFiles => (long?)Rows($"proc/{id}/limits")
+        .Min(static row => row is ["Max", "open", "files", var softLimit, ..] ? ParsePositive(softLimit) : null);
 
     /// <summary>The memory of the machine, or the lowest limit of the process's control groups if that is less; null if unknown.</summary>
     public long? MemoryBytes
     {
         get
         {
-            var groupLimits = Text(root, $"proc/{id}/cgroup").Split('\n').SelectMany(MemoryLimitsOf).Select(Positive);
-            var machine = Rows("proc/meminfo").Select(static row => row is ["MemTotal:", var size, "kB"] ? Positive(size) * 1024 : null);
-            return (long?)groupLimits.Append(MemoryHighBytes).Concat(machine).Min();
+            var groupLimits = GroupLines().SelectMany(MemoryLimitsOf).Select(ParsePositive);
+            var machineBytes = Rows("proc/meminfo")
+                .Select(static row => row is ["MemTotal:", var kilobytes, "kB"] ? ParsePositive(kilobytes) * 1024 : null);
+            return (long?)groupLimits.Append(MemoryHighBytes).Concat(machineBytes).Min(); // Min skips the nulls.
         }
     }
 
@@ -30,9 +31,8 @@ public sealed class ProcessView(int id, string root = "/")
     /// The lowest <c>memory.high</c> of the process's control groups, which systemd sets for <c>MemoryHigh=</c>; null if there is none. The
     /// kernel throttles a process that takes more, and .NET does not read this limit.
     /// </summary>
-    public long? MemoryHighBytes => (long?)Text(root, $"proc/{id}/cgroup").Split('\n')
-        .SelectMany(line => line.Split(':', 3) is [_, "", var group] ? Upwards(root, "sys/fs/cgroup", group) : [])
-        .Min(static folder => Positive(Text(folder, "memory.high")));
+    public long? MemoryHighBytes =>
+        (long?)GroupLines().SelectMany(Version2FoldersOf).Min(static folder => ParsePositive(ReadText(folder, "memory.high")));
 
     /// <summary>
     /// The process's open files, with <c>socket:[INODE]</c> for each socket. Empty if it has exited, or is another user's.
@@ -50,25 +50,42 @@ public sealed class ProcessView(int id, string root = "/")
         }
     }
 
-    /// <summary>The TCP ports on which some of its <see cref="OpenFiles"/> listen.</summary>
-    public IReadOnlyList<int> PortsOf(IReadOnlyList<string> files) =>
-    [
-        // In these tables, state 0A means listening, and the second column ends with the port in four hexadecimal digits.
-        .. Rows($"proc/{id}/net/tcp").Concat(Rows($"proc/{id}/net/tcp6"))
-            .Where(row => row is [_, _, _, "0A", _, _, _, _, _, var inode, ..]
+    /// <summary>The TCP ports on which the process listens.</summary>
+    /// <param name="files">The result of <see cref="OpenFiles"/>, which tells the sockets of this process from those of others.</param>
+    public IReadOnlyList<int> PortsOf(IReadOnlyList<string> files)
+    {
+        const string listening = "0A";
+        const int portHexDigits = 4;
+        var ports = new List<int>();
+        foreach (var row in Rows($"proc/{id}/net/tcp").Concat(Rows($"proc/{id}/net/tcp6")))
+        {
+            if (row is [_, var localAddress, _, listening, _, _, _, _, _, var inode, ..]
                 && files.Contains($"socket:[{inode}]", StringComparer.Ordinal))
-            .Select(static row => int.Parse(row[1].AsSpan()[^4..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture)),
-    ];
+            {
+                ports.Add(int.Parse(localAddress.AsSpan()[^portHexDigits..], NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture));
+            }
+        }
 
-    // The limits of the group in one line of /proc/PID/cgroup ("ID:CONTROLLERS:GROUP"), and of the groups above it.
+        return ports;
+    }
+
+    // The process's control groups. A line is "ID:CONTROLLERS:GROUP". In version 2 of control groups, CONTROLLERS is empty.
+    private string[] GroupLines() => ReadText(root, $"proc/{id}/cgroup").Split('\n');
+
+    // The folders of the group in this line and of its ancestors; none if the line is of version 1.
+    private IEnumerable<string> Version2FoldersOf(string line) =>
+        line.Split(':', 3) is [_, "", var group] ? GroupAndAncestors(root, "sys/fs/cgroup", group) : [];
+
+    // The memory limits of the group in this line and of its ancestors, as texts.
     private IEnumerable<string> MemoryLimitsOf(string line) => line.Split(':', 3) switch
     {
-        [_, "", var group] => Upwards(root, "sys/fs/cgroup", group).Select(static folder => Text(folder, "memory.max")),
+        [_, "", var group] => GroupAndAncestors(root, "sys/fs/cgroup", group).Select(static folder => ReadText(folder, "memory.max")),
         [_, "memory", var group] =>
-            Upwards(root, "sys/fs/cgroup/memory", group).Select(static folder => Text(folder, "memory.limit_in_bytes")),
+            GroupAndAncestors(root, "sys/fs/cgroup/memory", group).Select(static folder => ReadText(folder, "memory.limit_in_bytes")),
         _ => [],
     };
 
+    // The lines of a file, each split into its words.
     private IEnumerable<string[]> Rows(string file) =>
-        Text(root, file).Split('\n').Select(static line => line.Split(' ', StringSplitOptions.RemoveEmptyEntries));
+        ReadText(root, file).Split('\n').Select(static line => line.Split(' ', StringSplitOptions.RemoveEmptyEntries));
 }

@@ -5,8 +5,9 @@ namespace Flotilla.Machines.Linux;
 
 /// <summary>Keeps the program's files in the kernel's page cache, by rereading them whenever much data has passed through it.</summary>
 /// <remarks>
-/// Otherwise the records push out code that rarely runs. An event loop or the garbage collector that then needs this code waits for a busy
-/// disk, page by page. Locking the pages would need a privilege, and would count the unused ones as the process's memory.
+/// Otherwise the data files evict code that rarely runs from the page cache. An event loop or the garbage collector that then needs this
+/// code waits for a busy disk, page by page. Locking the pages in memory would need a privilege, and unused pages would then count as the
+/// process's memory.
 /// </remarks>
 /// <param name="bytesPerReading">The files are read again after the process has read and written this much on disks.</param>
 /// <param name="root">The directory that contains <c>proc</c>.</param>
@@ -18,14 +19,14 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
     private const int FieldsOfMapping = 6;
 
     private readonly byte[] _buffer = new byte[64 << 10];
-    private long _diskBytesAtReading;
+    private long _diskBytesAtLastReading;
 
     /// <summary>Starts rereading the files, for the lifetime of the process. Does nothing on systems other than Linux.</summary>
     public void Keep()
     {
         if (OperatingSystem.IsLinux())
         {
-            new Thread(Watch) { Name = "program-files", IsBackground = true }.Start();
+            new Thread(ReadPeriodically) { Name = "program-files", IsBackground = true }.Start();
         }
     }
 
@@ -33,16 +34,16 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
     public long ReadIfDue()
     {
         var diskBytes = DiskBytes();
-        if (diskBytes - _diskBytesAtReading < bytesPerReading)
+        if (diskBytes - _diskBytesAtLastReading < bytesPerReading)
         {
             return 0;
         }
 
-        _diskBytesAtReading = diskBytes;
-        return MappedFiles().Sum(Read);
+        _diskBytesAtLastReading = diskBytes;
+        return MappedFiles().Sum(ReadWholeFile);
     }
 
-    private void Watch()
+    private void ReadPeriodically()
     {
         while (true)
         {
@@ -58,26 +59,35 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
         }
     }
 
-    private long DiskBytes() => Text(root, "proc/self/io").Split('\n')
+    // The bytes that this process has read from and written to disks since it started.
+    private long DiskBytes() => ReadText(root, "proc/self/io").Split('\n')
         .Select(static line => line.Split(' '))
         .Sum(static row => row is ["read_bytes:" or "write_bytes:", var bytes] ? long.Parse(bytes, CultureInfo.InvariantCulture) : 0);
 
     // The files that are mapped read-only. A line has the address, permissions, offset, device, inode and path.
-    private IEnumerable<string> MappedFiles() => Text(root, "proc/self/maps").Split('\n')
+    private IEnumerable<string> MappedFiles() => ReadText(root, "proc/self/maps").Split('\n')
         .Select(static line => line.Split(' ', FieldsOfMapping, StringSplitOptions.RemoveEmptyEntries))
-        .Where(static row => row is [_, ['r', '-', ..], _, _, _, ['/', ..]])
+        .Where(static row => row is [_, var permissions, _, _, _, var path] && IsReadOnly(permissions) && path.StartsWith('/'))
         .Select(static row => row[^1])
         .Distinct(StringComparer.Ordinal);
 
-    private long Read(string path)
+    private static bool IsReadOnly(string permissions) => permissions is ['r', '-', ..];
+
+    private long ReadWholeFile(string path)
     {
         var offset = 0L;
         try
         {
             using var file = File.OpenHandle(path, share: FileShare.ReadWrite | FileShare.Delete);
             var length = RandomAccess.GetLength(file);
-            while (offset < length && RandomAccess.Read(file, _buffer, offset) is > 0 and var count)
+            while (offset < length)
             {
+                var count = RandomAccess.Read(file, _buffer, offset);
+                if (count == 0)
+                {
+                    break;
+                }
+
                 offset += count;
             }
         }

@@ -3,7 +3,8 @@ namespace Flotilla.Machines.Memory;
 /// <summary>
 /// How a node divides its memory among four <i>accounts</i>: the program itself, RocksDB's block cache, the managed heap, and the cache
 /// of records. The first two have fixed sizes. The heap and the cache share the rest, and the cache shrinks when the heap grows
-/// (docs/internals/memory.md). All sizes are bytes.
+/// (docs/internals/memory.md). <i>Native memory</i> is all RAM outside the heap and the cache. A <i>small node</i> has too little memory
+/// to give the program its full size. All sizes are bytes.
 /// </summary>
 /// <param name="Total">The memory of the process.</param>
 public sealed record MemoryPlan(long Total)
@@ -37,7 +38,7 @@ public sealed record MemoryPlan(long Total)
     /// <summary>The limit of the cached values that stay on the heap. Their garbage needs heap space too.</summary>
     public long LongValues => UsualHeap / 4;
 
-    /// <summary>The most RAM that the process may show: the total, and the part of the program that a small node does not count.</summary>
+    /// <summary>The limit of the process's resident memory: the total, plus any part of the program that exceeds its account.</summary>
     public long MaxResident => Total + WholeProgram - Program;
 
     /// <summary>
@@ -51,7 +52,7 @@ public sealed record MemoryPlan(long Total)
 
     private long HeapAndCache => Total - Program - RocksDb;
 
-    // The most that the heap and native memory may take of the shared part. The cache always keeps the remaining 1/32.
+    // The most that the heap and excess native memory may take of HeapAndCache. The cache always keeps the remaining 1/32.
     private long MaxTakenFromCache => HeapAndCache - (HeapAndCache / 32);
 
     // The cache of a node that can't afford the usual heap: a third of what is left beside the smallest heap, but at least 1/16.
@@ -60,28 +61,33 @@ public sealed record MemoryPlan(long Total)
     /// <summary>The plan in which the heap and the cache share the given number of bytes, and the heap may take all of them.</summary>
     public static MemoryPlan Around(long heap) => new(heap + (heap / 16) + WholeProgram) { MaxHeap = heap };
 
-    /// <summary>The accounts for what the process takes now. The cache gets what the others leave, but always a little.</summary>
+    /// <summary>The accounts for what the process takes now. The cache gets what the other accounts leave.</summary>
     /// <param name="heap">The RAM of the heap, with its garbage.</param>
     /// <param name="native">The RAM outside the heap and the cache; 0 if it is unknown.</param>
     public MemoryAccounts Divide(long heap, long native)
     {
-        var overrun = NativeOverrun(native);
+        var excessNative = ExcessNative(native);
 
         // The cache shrinks a little early, because the heap may grow before the accounts are recomputed.
-        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, MaxTakenFromCache - overrun);
-        var rest = HeapAndCache - overrun - forHeap;
-        var forCache = Math.Min(rest, MaxCache);
-        return new MemoryAccounts(Program + overrun, RocksDb, forHeap, forCache, Free: rest - forCache);
+        var heapWithMargin = heap + (Total / 32);
+        var forHeap = Math.Clamp(heapWithMargin, UsualHeap, MaxTakenFromCache - excessNative);
+        var leftForCache = HeapAndCache - excessNative - forHeap;
+        var forCache = Math.Min(leftForCache, MaxCache);
+        return new MemoryAccounts(Program + excessNative, RocksDb, forHeap, forCache, Free: leftForCache - forCache);
     }
 
     /// <summary>How large the heap may be beside the rest of the process.</summary>
     /// <param name="cache">The RAM of the cache.</param>
     /// <param name="native">The RAM outside the heap and the cache.</param>
-    public long HeapBeside(long cache, long native) =>
-        Math.Clamp(HeapAndCache - NativeOverrun(native) - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
+    public long HeapBeside(long cache, long native)
+    {
+        var leftForHeap = HeapAndCache - ExcessNative(native) - cache;
+        var guaranteedHeap = Math.Min(UsualHeap, MaxHeap);
+        return Math.Clamp(leftForHeap, guaranteedHeap, MaxHeap);
+    }
 
     /// <summary>Whether the given RAM outside the heap and the cache shrinks the cache by more than an eighth.</summary>
-    internal bool SqueezesCache(long native) => NativeOverrun(native) > (HeapAndCache - UsualHeap) / 8;
+    internal bool SqueezesCache(long native) => ExcessNative(native) > (HeapAndCache - UsualHeap) / 8;
 
     // The memory that the heap never gets: the program plus 1/16 of the total for RocksDB, but at least 1/4 and at most 3/8 of the total.
     private static long ReservedOutsideHeap(long total)
@@ -90,6 +96,6 @@ public sealed record MemoryPlan(long Total)
         return Math.Max(total / 4, Math.Min(programAndRocksDb, total / 8 * 3));
     }
 
-    // What the program and RocksDB take beyond their accounts, as far as the cache can give it up.
-    private long NativeOverrun(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, MaxTakenFromCache - UsualHeap);
+    // The native memory beyond the accounts of the program and RocksDB. The cache pays for it, so it is capped at what the cache can spare.
+    private long ExcessNative(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, MaxTakenFromCache - UsualHeap);
 }

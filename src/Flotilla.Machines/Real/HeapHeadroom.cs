@@ -1,6 +1,6 @@
 namespace Flotilla.Machines.Real;
 
-/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it when it nears the limit or is sparse.</summary>
+/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it when it nears the limit or is fragmented.</summary>
 /// <remarks>
 /// A large node rarely needs a compaction, because its cache shrinks before the heap gets that full. On a small node, large arrays can
 /// fill the heap faster than the collector frees them, but a small heap compacts quickly.
@@ -10,8 +10,8 @@ namespace Flotilla.Machines.Real;
 internal static class HeapHeadroom
 {
     private const long MaxHeadroomBytes = 48 << 20;
-    private const long LeastHoleBytes = 128 << 20;
-    private const long MostHoleBytes = 256 << 20;
+    private const long MinToleratedHoleBytes = 128 << 20;
+    private const long MaxToleratedHoleBytes = 256 << 20;
     private const int HolesPerUsedByte = 3;
     private const int BusyPauseMs = 10;
     private const int IdlePauseMs = 100;
@@ -24,9 +24,9 @@ internal static class HeapHeadroom
     public static long LimitBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>Starts the thread that monitors the heap, for the lifetime of the process.</summary>
-    public static void Keep() => new Thread(Watch) { Name = "heap-headroom", IsBackground = true }.Start();
+    public static void Keep() => new Thread(MonitorHeap) { Name = "heap-headroom", IsBackground = true }.Start();
 
-    private static void Watch()
+    private static void MonitorHeap()
     {
         var allocatedBefore = 0L;
         while (true)
@@ -35,7 +35,7 @@ internal static class HeapHeadroom
             var bytesBelowLimit = 0L;
             try
             {
-                CompactIfSparse();
+                CompactIfFragmented();
                 bytesBelowLimit = CompactIfFull();
             }
             catch (OutOfMemoryException)
@@ -52,14 +52,14 @@ internal static class HeapHeadroom
 
     // Background collections do not compact, so they leave holes (fragmentation), which would take more and more memory from the cache.
     // A compaction closes the holes, and is quick while few objects are alive.
-    private static void CompactIfSparse()
+    private static void CompactIfFragmented()
     {
         var holeBytes = HoleBytes() - _lastingHoleBytes;
 
         // Holes of up to half the heap's guaranteed size are harmless, because the cache never uses that memory. The upper bound keeps
         // the compaction short.
-        var harmlessBytes = Math.Clamp(HeapLimit.Plan.UsualHeap / 2, LeastHoleBytes, MostHoleBytes);
-        if (holeBytes > harmlessBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
+        var toleratedBytes = Math.Clamp(HeapLimit.Plan.UsualHeap / 2, MinToleratedHoleBytes, MaxToleratedHoleBytes);
+        if (holeBytes > toleratedBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
         {
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: true, compacting: true);
             _lastingHoleBytes = HoleBytes();
@@ -71,16 +71,22 @@ internal static class HeapHeadroom
     // Compacts the heap if it is about to exceed the limit. Returns the bytes that were left below the limit; negative if none were.
     private static long CompactIfFull()
     {
-        var (heap, limit) = (GC.GetGCMemoryInfo(), LimitBytes);
+        var lastCollection = GC.GetGCMemoryInfo();
+        var limit = LimitBytes;
 
-        // "heap" describes the last collection. Large arrays can fill the heap without another one, so add the growth since then.
-        var usedAtCollection = heap.HeapSizeBytes - heap.FragmentedBytes;
+        // Large arrays can fill the heap without a collection, so add the growth since the last one.
+        var usedAtCollection = lastCollection.HeapSizeBytes - lastCollection.FragmentedBytes;
         var grownBytes = GC.GetTotalMemory(forceFullCollection: false) - usedAtCollection;
         var headroom = Math.Min(limit / 4, MaxHeadroomBytes);
-        var bytesBelowLimit = limit - heap.TotalCommittedBytes - Math.Max(grownBytes, headroom);
+        var bytesBelowLimit = limit - lastCollection.TotalCommittedBytes - Math.Max(grownBytes, headroom);
+        if (bytesBelowLimit >= 0)
+        {
+            return bytesBelowLimit;
+        }
 
         // Compact only if that may free more than a quarter of the limit, judging by what survived the last full collection.
-        if (bytesBelowLimit < 0 && heap.TotalCommittedBytes + grownBytes - MemoryMeter.LastFull().PromotedBytes > limit / 4)
+        var freeableBytes = lastCollection.TotalCommittedBytes + grownBytes - MemoryMeter.LastFull().PromotedBytes;
+        if (freeableBytes > limit / 4)
         {
             // Only the mode Aggressive returns the freed memory to the operating system.
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);

@@ -7,17 +7,17 @@ namespace Flotilla.Machines.Real;
 
 /// <summary>
 /// Finds the memory that the node may use, and sets the limit of the managed heap from it. The runtime sets a limit by itself only in a
-/// container, and that one knows nothing of the cache.
+/// container, and that limit ignores the cache of records, which lies outside the heap.
 /// </summary>
 public static partial class HeapLimit
 {
     /// <summary>How far the runtime's hard limit lies above the planned maximum of the heap (<see cref="HeapHeadroom"/>).</summary>
-    private const long Slack = 256L << 20;
+    private const long HardLimitMarginBytes = 256L << 20;
 
     /// <summary>The plan of this process.</summary>
     public static MemoryPlan Plan { get => field ??= PlanFor(memory: null); private set; }
 
-    /// <summary>The memory in bytes for each of several nodes on this machine, if each is a process. Together they get half.</summary>
+    /// <summary>The bytes for each of several node processes on this machine. Together they get half of the machine's memory.</summary>
     public static long ShareOf(int nodes)
     {
         var usableBytes = Math.Min(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes, ReadMemoryHigh());
@@ -26,7 +26,7 @@ public static partial class HeapLimit
 
     /// <summary>Applies the limit. Call it once, before the node or router starts.</summary>
     /// <param name="memory">The process's memory in bytes; null for all memory of the container or machine.</param>
-    /// <param name="log">Gets a warning if there is less.</param>
+    /// <param name="log">Gets a warning if the container or machine has less memory than that.</param>
     public static void Apply(long? memory, ILogger log)
     {
         Plan = PlanFor(memory);
@@ -37,7 +37,7 @@ public static partial class HeapLimit
 
         // Full collections then stay in the background. HeapHeadroom chooses the moment for a compaction.
         GCSettings.LatencyMode = GCLatencyMode.SustainedLowLatency;
-        AppContext.SetData("GCHeapHardLimit", (ulong)(Plan.MaxHeap + Slack));
+        AppContext.SetData("GCHeapHardLimit", (ulong)(Plan.MaxHeap + HardLimitMarginBytes));
         GC.RefreshMemoryLimit();
         HeapHeadroom.LimitBytes = Plan.MaxHeap;
         HeapHeadroom.Keep();
@@ -56,6 +56,8 @@ public static partial class HeapLimit
         }
 
         var usableBytes = Math.Max(memoryHighBytes, MemoryPlan.LeastTotal);
+
+        // Without --memory, a third stays free for the page cache, as in a container.
         return memory is null ? new MemoryPlan(usableBytes) { MaxCache = usableBytes / 3 * 2 } : new MemoryPlan(usableBytes);
     }
 
@@ -95,7 +97,8 @@ public static partial class HeapLimit
 
         // Otherwise the limit is either 75 % of a container's memory, or was configured. Assume a container, and check whether the
         // threshold fits the memory that follows from that.
-        return IsHighLoadThresholdOf(runtimeLimitBytes / 0.75, highLoadBytes) ? runtimeLimitBytes / 3 * 4 : null;
+        var isContainer = IsHighLoadThresholdOf(runtimeLimitBytes / 0.75, highLoadBytes);
+        return isContainer ? runtimeLimitBytes / 3 * 4 : null;
     }
 
     // The runtime puts the threshold at 90 % of the memory. From 80 GiB on it is at up to 97 %, depending on the number of cores.
@@ -103,6 +106,8 @@ public static partial class HeapLimit
     {
         const int toleranceBytes = 1 << 20;
         int[] percents = memory < 80L << 30 ? [90] : [90, 91, 92, 93, 94, 95, 96, 97];
+
+        // For each possible percentage, compute the memory that would give this threshold, and compare.
         return percents.Any(percent => Math.Abs(memory - (100.0 * highLoadBytes / percent)) < toleranceBytes);
     }
 

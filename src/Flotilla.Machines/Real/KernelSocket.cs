@@ -19,12 +19,13 @@ internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint r
     public override IPEndPoint Remote => remote;
 
     /// <summary>Takes over a socket.</summary>
-    /// <exception cref="SocketException">The other side has closed it already. It is disposed of.</exception>
+    /// <exception cref="SocketException">The peer has already closed the connection. The socket is then disposed.</exception>
     public static KernelSocket Of(Socket socket)
     {
         try
         {
-            (socket.Blocking, socket.NoDelay) = (false, true);
+            socket.Blocking = false;
+            socket.NoDelay = true;
             return new KernelSocket(socket, (IPEndPoint)socket.LocalEndPoint!, (IPEndPoint)socket.RemoteEndPoint!);
         }
         catch
@@ -67,7 +68,7 @@ internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint r
     {
         if (resets)
         {
-            socket.Close(timeout: 0);
+            socket.Close(timeout: 0); // Drops unsent bytes, and sends a TCP reset.
         }
 
         socket.Dispose();
@@ -85,6 +86,9 @@ internal sealed class KernelListener : ListeningSocket
     private readonly Socket _listening;
     private volatile bool _isClosed;
 
+    /// <summary>Starts listening.</summary>
+    /// <param name="address">The address to listen on.</param>
+    /// <param name="awaitsBytes">Whether to accept a connection only after its first bytes, which show its protocol. Linux only.</param>
     public KernelListener(IPEndPoint address, bool awaitsBytes)
     {
         _listening = SocketTransportOptions.CreateDefaultBoundListenSocket(address);
@@ -92,7 +96,7 @@ internal sealed class KernelListener : ListeningSocket
         if (!awaitsBytes)
         {
             // Also time out unacknowledged data. TCP keepalive probes only idle connections, and a watch that sends heartbeats is never
-            // idle. The other kind of listener serves HTTP/2, which detects a dead client with pings.
+            // idle. A listener that awaits bytes needs no such timeout: it serves HTTP/2, which detects a dead client with pings.
             KeepAlive.SetForData(_listening);
         }
         else if (OperatingSystem.IsLinux())

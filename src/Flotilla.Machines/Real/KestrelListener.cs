@@ -10,7 +10,7 @@ using Microsoft.Extensions.Options;
 
 namespace Flotilla.Machines.Real;
 
-/// <summary>Kestrel on the sockets of the loops, without host, container or pipeline.</summary>
+/// <summary>Runs Kestrel on the sockets of the event loops, without ASP.NET Core's host, services or middleware.</summary>
 internal sealed class KestrelListener(KestrelServer server) : IHttpListener
 {
     private const int Attempts = 5;
@@ -30,13 +30,10 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
         {
             // For localhost with port 0, choose a free port here, because both loopback addresses need the same one. Another process
             // may take that port before Kestrel binds it. Only this case is retried.
-            var address = IsLocalhost(port.Address) && port.Address.Port == 0 ? port.Address with { Port = FreePort() } : port.Address;
-            IConnectionListenerFactory transport =
-                new LimitedTransport(port.Connections, port.Loops, port.Take) { HasTls = port.Tls is not null, IsShared = port.IsHttp2 };
-            var server = new KestrelServer(
-                Options.Create(await OptionsAsync(port, address, cancellation)),
-                port.Leaving.CanBeCanceled ? new LeavingTransport(transport, port.Leaving) : transport,
-                port.Loggers);
+            var choosesPort = IsLocalhost(port.Address) && port.Address.Port == 0;
+            var address = choosesPort ? port.Address with { Port = FreePort() } : port.Address;
+            var options = await OptionsAsync(port, address, cancellation);
+            var server = new KestrelServer(Options.Create(options), TransportOf(port), port.Loggers);
             try
             {
                 await server.StartAsync(application, cancellation);
@@ -45,7 +42,7 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
             catch (Exception e)
             {
                 await server.StopAsync(new CancellationToken(canceled: true));
-                var mayBePortRace = e is IOException or SocketException && address != port.Address;
+                var mayBePortRace = choosesPort && e is IOException or SocketException;
                 if (!mayBePortRace || attempt == Attempts)
                 {
                     throw;
@@ -57,11 +54,18 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
     /// <inheritdoc/>
     public Task StopAsync(CancellationToken cancellation) => server.StopAsync(cancellation);
 
+    private static IConnectionListenerFactory TransportOf(HttpPort port)
+    {
+        var transport =
+            new LimitedTransport(port.Connections, port.Loops, port.Take) { HasTls = port.Tls is not null, IsShared = port.IsHttp2 };
+        return port.Leaving.CanBeCanceled ? new LeavingTransport(transport, port.Leaving) : transport;
+    }
+
     private static bool IsLocalhost(HostPort address) => address.Host.Equals("localhost", StringComparison.OrdinalIgnoreCase);
 
     private static async Task<KestrelServerOptions> OptionsAsync(HttpPort port, HostPort address, CancellationToken cancellation)
     {
-        // Over HTTP/2 the clients of this program name the scheme http within TLS too.
+        // Over HTTP/2, Flotilla's own clients send the scheme "http" even on a TLS connection, which Kestrel would refuse by default.
         var options = new KestrelServerOptions { AddServerHeader = false, AllowAlternateSchemes = port.IsHttp2 };
         port.Limits(options.Limits);
         if (IsLocalhost(address))

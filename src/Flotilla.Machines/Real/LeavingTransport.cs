@@ -19,11 +19,11 @@ internal sealed class LeavingTransport(IConnectionListenerFactory inner, Cancell
 
     private sealed class Listener(IConnectionListener inner, CancellationToken leaving) : IConnectionListener
     {
-        private readonly TaskCompletionSource _allAreGone = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private readonly TaskCompletionSource _allClosed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-        // Connections that were accepted while leaving and are still open, plus one for the listener itself while it may accept more.
+        // Connections that were accepted during the drain and are still open, plus one for the listener itself while it may accept more.
         private int _openCount = 1;
-        private int _closed;
+        private int _hasStoppedAccepting; // 0 or 1
 
         public EndPoint EndPoint => inner.EndPoint;
 
@@ -54,15 +54,15 @@ internal sealed class LeavingTransport(IConnectionListenerFactory inner, Cancell
         public async ValueTask UnbindAsync(CancellationToken cancellationToken = default)
         {
             await inner.UnbindAsync(cancellationToken);
-            await _allAreGone.Task.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await _allClosed.Task.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
         public ValueTask DisposeAsync() => inner.DisposeAsync();
 
-        // Called once: the listener itself accepts no more connections.
+        // The listener accepts no more connections, so remove its own share of _openCount. Only the first call has an effect.
         private void StopCountingListener()
         {
-            if (Interlocked.Exchange(ref _closed, 1) == 0)
+            if (Interlocked.Exchange(ref _hasStoppedAccepting, 1) == 0)
             {
                 CountDown();
             }
@@ -72,7 +72,7 @@ internal sealed class LeavingTransport(IConnectionListenerFactory inner, Cancell
         {
             if (Interlocked.Decrement(ref _openCount) == 0)
             {
-                _allAreGone.TrySetResult();
+                _allClosed.TrySetResult();
             }
         }
     }

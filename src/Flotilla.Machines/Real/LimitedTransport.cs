@@ -13,7 +13,7 @@ namespace Flotilla.Machines.Real;
 public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Func<TcpSocket, bool>? take = null)
     : IConnectionListenerFactory
 {
-    /// <summary>The connections begin only once <see cref="TlsConnections"/> has seen them.</summary>
+    /// <summary>If true, <see cref="TlsConnections"/> starts each connection after a handshake. Otherwise it starts at once.</summary>
     public bool HasTls { get; init; }
 
     /// <summary>Many requests share a connection, as in HTTP/2.</summary>
@@ -35,9 +35,10 @@ public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Fu
     private LoopConnection Begin(TcpSocket accepted)
     {
         var connection = new LoopConnection(accepted, loops.Next(), IsShared);
-        connection.Features.Set(limit.Add(
+        var counted = limit.Add(
             () => connection.Abort(new ConnectionAbortedException("The connection was idle, and another one needed its place.")),
-            connection.ConnectionClosed));
+            connection.ConnectionClosed);
+        connection.Features.Set(counted);
         if (!HasTls)
         {
             connection.Begin(connection.Socket);

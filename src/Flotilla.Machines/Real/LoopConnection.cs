@@ -15,24 +15,26 @@ internal sealed class LoopConnection : ConnectionContext
     private const int SmallBufferBytes = 4 << 10;
     private const int LargeBufferBytes = 64 << 10;
 
-    private static readonly PipeOptions Received = Options(PipeScheduler.ThreadPool, 1 << 20);
-    private static readonly PipeOptions SentAtOnce = Options(PipeScheduler.Inline, 64 << 10);
-    private static readonly PipeOptions SentTogether = Options(PipeScheduler.ThreadPool, 64 << 10);
+    private static readonly PipeOptions ReceiveOptions = Options(PipeScheduler.ThreadPool, 1 << 20);
+    private static readonly PipeOptions ImmediateSendOptions = Options(PipeScheduler.Inline, 64 << 10);
+    private static readonly PipeOptions CoalescedSendOptions = Options(PipeScheduler.ThreadPool, 64 << 10);
     private static long _lastId;
 
     private readonly CancellationTokenSource _closed = new();
-    private readonly Pipe _received = new(Received);
+    private readonly Pipe _received = new(ReceiveOptions);
     private readonly Pipe _toSend;
-    private Task _pumps = Task.CompletedTask;
-    private ConnectionAbortedException? _aborted;
+    private Task _receiveAndSend = Task.CompletedTask;
+    private ConnectionAbortedException? _abortReason;
 
     /// <param name="accepted">The socket.</param>
     /// <param name="loop">The event loop that serves the socket.</param>
     /// <param name="isShared">Whether many requests share the connection, as in HTTP/2. Flushes are then coalesced into one send.</param>
     public LoopConnection(TcpSocket accepted, EventLoop loop, bool isShared)
     {
-        (LocalEndPoint, RemoteEndPoint, ConnectionClosed) = (accepted.Local, accepted.Remote, _closed.Token);
-        _toSend = new Pipe(isShared ? SentTogether : SentAtOnce);
+        LocalEndPoint = accepted.Local;
+        RemoteEndPoint = accepted.Remote;
+        ConnectionClosed = _closed.Token;
+        _toSend = new Pipe(isShared ? CoalescedSendOptions : ImmediateSendOptions);
         Transport = new Pipes(_received.Reader, _toSend.Writer);
         Socket = loop.Add(accepted);
     }
@@ -54,28 +56,28 @@ internal sealed class LoopConnection : ConnectionContext
 
     /// <summary>Begins to receive and send.</summary>
     /// <param name="stream">The socket, or TLS over it.</param>
-    public void Begin(Stream stream) => _pumps = Task.WhenAll(ReceiveAsync(stream), SendAsync(stream));
+    public void Begin(Stream stream) => _receiveAndSend = Task.WhenAll(ReceiveAsync(stream), SendAsync(stream));
 
     /// <inheritdoc/>
-    public override void Abort(ConnectionAbortedException abortReason) => End(abortReason, Socket.Reset);
+    public override void Abort(ConnectionAbortedException abortReason) => AbortOnce(abortReason, Socket.Reset);
 
     /// <summary>Sends the buffered output, and closes the socket.</summary>
     public override async ValueTask DisposeAsync()
     {
         await _received.Reader.CompleteAsync();
         await _toSend.Writer.CompleteAsync();
-        await _pumps.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        await _receiveAndSend.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         await Socket.DisposeAsync();
         await _closed.CancelAsync();
         await base.DisposeAsync();
     }
 
-    private static PipeOptions Options(PipeScheduler reader, int mostBytes) => new(
-        readerScheduler: reader, pauseWriterThreshold: mostBytes, resumeWriterThreshold: mostBytes / 2, useSynchronizationContext: false);
+    private static PipeOptions Options(PipeScheduler reader, int maxBytes) => new(
+        readerScheduler: reader, pauseWriterThreshold: maxBytes, resumeWriterThreshold: maxBytes / 2, useSynchronizationContext: false);
 
-    private void End(ConnectionAbortedException reason, Action close)
+    private void AbortOnce(ConnectionAbortedException reason, Action close)
     {
-        if (Interlocked.CompareExchange(ref _aborted, reason, null) is null)
+        if (Interlocked.CompareExchange(ref _abortReason, reason, null) is null)
         {
             close();
             _toSend.Reader.CancelPendingRead();
@@ -85,7 +87,7 @@ internal sealed class LoopConnection : ConnectionContext
 
     private async Task ReceiveAsync(Stream stream)
     {
-        var to = _received.Writer;
+        var toKestrel = _received.Writer;
         Exception? cause = null;
         try
         {
@@ -97,11 +99,11 @@ internal sealed class LoopConnection : ConnectionContext
 
                 // The pipe rounds a request up to a power of two. So asking for just over half gives a buffer of the wanted size, and
                 // lets the pipe reuse that buffer until it is half full.
-                var buffer = to.GetMemory((bufferBytes / 2) + 1);
+                var buffer = toKestrel.GetMemory((bufferBytes / 2) + 1);
                 var count = await stream.ReadAsync(buffer, CancellationToken.None);
-                to.Advance(count);
+                toKestrel.Advance(count);
                 bufferBytes = count >= SmallBufferBytes ? LargeBufferBytes : SmallBufferBytes; // After a long read, expect more.
-                var flushed = await to.FlushAsync(CancellationToken.None);
+                var flushed = await toKestrel.FlushAsync(CancellationToken.None);
                 if (count == 0 || flushed.IsCompleted || flushed.IsCanceled)
                 {
                     break;
@@ -113,29 +115,31 @@ internal sealed class LoopConnection : ConnectionContext
             cause = new ConnectionResetException(e.Message, e);
         }
 
-        await to.CompleteAsync(Volatile.Read(ref _aborted) ?? cause);
+        await toKestrel.CompleteAsync(Volatile.Read(ref _abortReason) ?? cause);
         await _closed.CancelAsync();
     }
 
     private async Task SendAsync(Stream stream)
     {
-        var from = _toSend.Reader;
+        var fromKestrel = _toSend.Reader;
         try
         {
-            for (var isLast = false; !isLast;)
+            var isLast = false;
+            while (!isLast)
             {
-                var read = await from.ReadAsync(CancellationToken.None);
-                for (var rest = read.Buffer; !rest.IsEmpty;)
+                var read = await fromKestrel.ReadAsync(CancellationToken.None);
+                var unsent = read.Buffer;
+                while (!unsent.IsEmpty)
                 {
                     // Each write is a system call, so short segments of the pipe are first copied into one buffer.
-                    var needsNoCopy = rest.IsSingleSegment || rest.First.Length >= LargeBufferBytes;
+                    var needsNoCopy = unsent.IsSingleSegment || unsent.First.Length >= LargeBufferBytes;
                     using var joined = needsNoCopy ? null : MemoryPool<byte>.Shared.Rent(LargeBufferBytes);
-                    var part = joined is null ? rest.First : Join(rest, joined.Memory);
-                    await stream.WriteAsync(part, CancellationToken.None);
-                    rest = rest.Slice(part.Length);
+                    var chunk = joined is null ? unsent.First : Join(unsent, joined.Memory);
+                    await stream.WriteAsync(chunk, CancellationToken.None);
+                    unsent = unsent.Slice(chunk.Length);
                 }
 
-                from.AdvanceTo(read.Buffer.End);
+                fromKestrel.AdvanceTo(read.Buffer.End);
                 isLast = read.IsCompleted || read.IsCanceled;
             }
         }
@@ -144,14 +148,15 @@ internal sealed class LoopConnection : ConnectionContext
             // The client is gone. ReceiveAsync notices that too, and tells Kestrel.
         }
 
-        End(new ConnectionAbortedException("The connection was closed."), Socket.Abort);
-        await from.CompleteAsync();
+        AbortOnce(new ConnectionAbortedException("The connection was closed."), Socket.Abort);
+        await fromKestrel.CompleteAsync();
     }
 
-    private static Memory<byte> Join(ReadOnlySequence<byte> parts, Memory<byte> space)
+    // Copies as much of the segments as fits into the space, and returns the filled part.
+    private static Memory<byte> Join(ReadOnlySequence<byte> segments, Memory<byte> space)
     {
-        var length = (int)Math.Min(parts.Length, space.Length);
-        parts.Slice(0, length).CopyTo(space.Span);
+        var length = (int)Math.Min(segments.Length, space.Length);
+        segments.Slice(0, length).CopyTo(space.Span);
         return space[..length];
     }
 

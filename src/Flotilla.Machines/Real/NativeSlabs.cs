@@ -6,8 +6,8 @@ using Flotilla.Machines.Linux;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// Allocates the <i>slabs</i> of the record cache: blocks of 1 MiB outside the managed heap. Their addresses are never unmapped, so not
-/// even a bug can make a cache touch other memory. On Linux a released slab gives its RAM back. Thread-safe.
+/// Allocates the <i>slabs</i> of the record cache: blocks of 1 MiB outside the managed heap. Their addresses are never unmapped, so even
+/// a use after release can touch only another slab. On Linux a released slab gives its RAM back. Thread-safe.
 /// </summary>
 internal sealed unsafe class NativeSlabs : SlabPool
 {
@@ -18,7 +18,7 @@ internal sealed unsafe class NativeSlabs : SlabPool
 
     private readonly Lock _gate = new();
     private readonly Stack<Memory<byte>> _free = new();
-    private int _slabs;
+    private int _slabCount;
 
     public override Memory<byte> Take()
     {
@@ -60,8 +60,8 @@ internal sealed unsafe class NativeSlabs : SlabPool
 
     private void AddRegion()
     {
-        _slabs += RegionBytes / SlabBytes;
-        _free.EnsureCapacity(_slabs); // Reserve capacity now, so that a release can't run out of memory.
+        _slabCount += RegionBytes / SlabBytes;
+        _free.EnsureCapacity(_slabCount); // Reserve capacity now, so that a release can't run out of memory.
         var region = new Region((byte*)NativeMemory.AlignedAlloc(RegionBytes, (nuint)Environment.SystemPageSize)).Memory;
         MemoryAdvice.AvoidHugePages(region.Span);
         for (var offset = 0; offset < RegionBytes; offset += SlabBytes)

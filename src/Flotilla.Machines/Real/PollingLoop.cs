@@ -4,9 +4,9 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// A thread that runs the passes of an event loop, and waits for its sockets in between. It also waits for the disk between passes, since
-/// waking another thread would cost more than a quick sync. If that wait turns out to be long, a new thread continues the loop, and the old
-/// one exits when the disk operation completes.
+/// A thread that runs the passes (iterations) of an event loop, and waits for its sockets in between. The same thread also waits for the
+/// disk between passes, since waking another thread would cost more than a quick sync. If that wait turns out to be long, the
+/// <see cref="Watchdog"/> continues the loop on a new thread, and the old thread exits when the disk operation completes.
 /// <list type="number">
 /// <item>While a thread waits for the disk, it is not the loop's thread: <see cref="EventLoop.Current"/> is null there, and it uses the
 /// loop as any other thread does.</item>
@@ -40,10 +40,10 @@ internal sealed class PollingLoop : EventLoop
     }
 
     /// <summary>The number of the present wait for the disk; 0 while there is none.</summary>
-    public long Wait => Volatile.Read(ref _currentDiskWait);
+    public long CurrentDiskWait => Volatile.Read(ref _currentDiskWait);
 
     /// <summary>The number of waits for the disk so far.</summary>
-    public long Waits => Volatile.Read(ref _diskWaitCount);
+    public long DiskWaitCount => Volatile.Read(ref _diskWaitCount);
 
     /// <summary>Starts loops, and their watchdog.</summary>
     /// <param name="count">The number of loops.</param>
@@ -61,8 +61,8 @@ internal sealed class PollingLoop : EventLoop
         return [.. loops];
     }
 
-    /// <summary>Continues the loop on a new thread, unless this wait has ended by then.</summary>
-    public void Rescue(long waitNumber) =>
+    /// <summary>Continues the loop on a new thread, unless the disk wait with this number has ended by then.</summary>
+    public void ContinueOnNewThread(long waitNumber) =>
         new Thread(() =>
         {
             if (TryClaimLoop(waitNumber))
@@ -106,12 +106,13 @@ internal sealed class PollingLoop : EventLoop
 
     private void Run()
     {
-        for (var isLast = false; !isLast;)
+        var goesOn = true;
+        while (goesOn)
         {
-            Enter();
+            Enter(); // Until Leave, this thread is the loop's thread.
             var eventCount = Sleep();
-            Notice(eventCount);
-            isLast = !Pass();
+            DispatchEvents(eventCount);
+            goesOn = Pass();
             var diskWork = Leave();
             if (diskWork is not null && !WaitForDisk(diskWork))
             {
@@ -121,7 +122,7 @@ internal sealed class PollingLoop : EventLoop
 
         End();
         _poller.Dispose();
-        _watchdog.Release();
+        _watchdog.OnLoopEnded();
         _ended.SetResult();
     }
 
@@ -129,23 +130,25 @@ internal sealed class PollingLoop : EventLoop
     private int Sleep()
     {
         var waitMs = WaitMs();
+
+        // If another thread has requested a wake-up meanwhile, the state is no longer Working, and the loop only polls.
         var maySleep = waitMs != 0 && Interlocked.CompareExchange(ref _state, Sleeping, Working) == Working;
-        var events = _poller.Wait(maySleep ? waitMs : 0);
+        var eventCount = _poller.Wait(maySleep ? waitMs : 0);
 
         // Work that was queued before any wake-up so far is handled in this pass. A later wake-up starts another pass.
         _ = Interlocked.Exchange(ref _state, Working);
-        return events;
+        return eventCount;
     }
 
-    /// <summary>Gives a turn to each task whose socket is ready.</summary>
-    private void Notice(int events)
+    /// <summary>Passes each event to its socket, which schedules the task that waits for it.</summary>
+    private void DispatchEvents(int eventCount)
     {
-        for (var i = 0; i < events; i++)
+        for (var i = 0; i < eventCount; i++)
         {
-            var (name, happened) = _poller[i];
-            if (_sockets.TryGetValue(name, out var socket))
+            var (socketNumber, events) = _poller[i];
+            if (_sockets.TryGetValue(socketNumber, out var socket))
             {
-                socket.Notice(happened);
+                socket.Notice(events);
             }
         }
     }
@@ -156,7 +159,7 @@ internal sealed class PollingLoop : EventLoop
         _diskWaitCount++;
         var waitNumber = _diskWaitCount;
         _ = Interlocked.Exchange(ref _currentDiskWait, waitNumber);
-        _watchdog.Watch();
+        _watchdog.OnDiskWaitBegun();
         work();
         return TryClaimLoop(waitNumber);
     }

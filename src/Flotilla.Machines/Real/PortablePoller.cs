@@ -9,8 +9,8 @@ namespace Flotilla.Machines.Real;
 /// <list type="number">
 /// <item><c>Select</c> reports states, not changes. So a socket is removed from the readers or the writers when it is reported. The next
 /// read, or the next send into a full buffer, adds it again, and interrupts a wait that began without it.</item>
-/// <item><c>Select</c> reports the end of a connection like bytes. A peek tells them apart, once all earlier bytes are read. If the peek
-/// takes the socket's error, the next read gets that error.</item>
+/// <item><c>Select</c> reports a socket as readable both when it has bytes and when its connection has ended. A peek tells the two cases
+/// apart, once all earlier bytes are read. The peek may consume the socket's error, so the error is kept for the next read.</item>
 /// <item>.NET resets a connection that is closed during a <c>Select</c>, which drops its unsent bytes. So <see cref="Forget"/> returns
 /// only after the current wait.</item>
 /// </list>
@@ -22,7 +22,7 @@ internal sealed class PortablePoller : IPoller
 
     private readonly object _gate = new();
     private readonly Socket _wakeSocket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
-    private readonly Dictionary<Socket, Watched> _watched = [];
+    private readonly Dictionary<Socket, WatchedSocket> _watched = [];
     private readonly HashSet<Socket> _readers = [];
     private readonly HashSet<Socket> _writers = [];
 
@@ -38,7 +38,7 @@ internal sealed class PortablePoller : IPoller
 
     public PortablePoller()
     {
-        // A socket that is connected to itself receives from nobody else.
+        // Wake interrupts a Select by sending a byte to this socket. It is connected to itself, so it receives from nobody else.
         _wakeSocket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         _wakeSocket.Connect(_wakeSocket.LocalEndPoint!);
         _readers.Add(_wakeSocket);
@@ -48,13 +48,13 @@ internal sealed class PortablePoller : IPoller
     public (long Name, SocketEvents Events) this[int index] => _events[index];
 
     /// <inheritdoc/>
-    public void Watch(KernelSocket socket, long name)
+    public void Watch(KernelSocket socket, long socketNumber)
     {
         lock (_gate)
         {
             socket.Poller = this;
-            _watched.Add(socket.Socket, new Watched(name));
-            Add(_readers, socket.Socket);
+            _watched.Add(socket.Socket, new WatchedSocket(socketNumber));
+            AddAndWake(_readers, socket.Socket);
         }
     }
 
@@ -90,7 +90,7 @@ internal sealed class PortablePoller : IPoller
             var count = socket.Receive(buffer, flags, out failure);
             if (watched is { HasEnded: false })
             {
-                Add(_readers, socket);
+                AddAndWake(_readers, socket);
             }
 
             return count;
@@ -104,7 +104,7 @@ internal sealed class PortablePoller : IPoller
         {
             if (_watched.ContainsKey(socket))
             {
-                Add(_writers, socket);
+                AddAndWake(_writers, socket);
             }
         }
     }
@@ -136,13 +136,15 @@ internal sealed class PortablePoller : IPoller
 
         try
         {
-            Socket.Select(_readable, _writable, null, timeoutMs < 0 ? -1 : Math.Min(timeoutMs, LongestWaitMs) * 1000);
-            Report();
+            // Select removes the sockets that are not ready from the two lists.
+            var timeoutMicroseconds = timeoutMs < 0 ? -1 : Math.Min(timeoutMs, LongestWaitMs) * 1000;
+            Socket.Select(_readable, _writable, null, timeoutMicroseconds);
+            CollectEvents();
         }
         catch (Exception e) when (e is ObjectDisposedException
             or SocketException { SocketErrorCode: SocketError.Interrupted or SocketError.OperationAborted })
         {
-            // A signal has arrived, or the loop is ending: then its sockets are closed without being forgotten.
+            // A signal has arrived, or a socket was closed without a call of Forget, as happens when the loop is ending.
             RemoveClosed();
         }
         finally
@@ -167,9 +169,11 @@ internal sealed class PortablePoller : IPoller
         }
     }
 
-    private void Add(HashSet<Socket> sockets, Socket socket)
+    // A Select that is already running does not include the socket, so it is interrupted.
+    private void AddAndWake(HashSet<Socket> sockets, Socket socket)
     {
-        if (sockets.Add(socket) && _isWaiting)
+        var isNew = sockets.Add(socket);
+        if (isNew && _isWaiting)
         {
             Wake();
         }
@@ -190,7 +194,7 @@ internal sealed class PortablePoller : IPoller
         }
     }
 
-    private void Report()
+    private void CollectEvents()
     {
         lock (_gate)
         {
@@ -211,13 +215,13 @@ internal sealed class PortablePoller : IPoller
             {
                 if (_writers.Remove(socket))
                 {
-                    _events.Add((_watched[socket].Name, SocketEvents.Writable));
+                    _events.Add((_watched[socket].SocketNumber, SocketEvents.Writable));
                 }
             }
         }
     }
 
-    private void ReportBytesOrEnd(Socket socket, Watched watched)
+    private void ReportBytesOrEnd(Socket socket, WatchedSocket watched)
     {
         var count = socket.Receive(_oneByte, SocketFlags.Peek, out var failure);
         if (failure == SocketError.WouldBlock)
@@ -228,12 +232,12 @@ internal sealed class PortablePoller : IPoller
 
         watched.Failure = failure;
         watched.HasEnded = count == 0;
-        _events.Add((watched.Name, watched.HasEnded ? SocketEvents.Ended : SocketEvents.Readable));
+        _events.Add((watched.SocketNumber, watched.HasEnded ? SocketEvents.Ended : SocketEvents.Readable));
     }
 
-    private sealed class Watched(long name)
+    private sealed class WatchedSocket(long socketNumber)
     {
-        public long Name => name;
+        public long SocketNumber => socketNumber;
 
         public bool HasEnded { get; set; }
 

@@ -15,8 +15,8 @@ namespace Flotilla.Machines.Real;
 /// <summary>The machine that this process runs on.</summary>
 internal sealed class RealMachine : Machine
 {
-    // Counting from here keeps the numbers small, and so the doubles exact.
-    private readonly long _origin = BootClock.NowNs();
+    // Timestamps count from this moment. That keeps them small, so that they lose no precision when converted to doubles.
+    private readonly long _startNs = BootClock.NowNs();
 
     public static RealMachine Instance { get; } = new();
 
@@ -65,9 +65,10 @@ internal sealed class RealMachine : Machine
 
     public override long MaxOpenFiles => OpenFiles.Limit;
 
-    public override long GetTimestamp() => BootClock.NowNs() - _origin;
+    public override long GetTimestamp() => BootClock.NowNs() - _startNs;
 
-    public override ITimer After(TimeSpan time, Action action) => CreateTimer(Guarded, action, time, Timeout.InfiniteTimeSpan);
+    public override ITimer After(TimeSpan time, Action action) =>
+        CreateTimer(RunIgnoringExceptions, action, time, Timeout.InfiniteTimeSpan);
 
     public override byte[] Secret(int bytes) => RandomNumberGenerator.GetBytes(bytes);
 
@@ -91,7 +92,8 @@ internal sealed class RealMachine : Machine
     public override Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation) =>
         Dns.GetHostAddressesAsync(host, cancellation);
 
-    // A thread waits for the connection. After an awaited connect, .NET's own thread for sockets would wake for each message too.
+    // Connects synchronously, on a thread of its own. An asynchronous connect would register the socket with .NET's own poller, whose
+    // thread would then wake for each message, in addition to the event loop.
     public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan timeout) => Task.Factory.StartNew(
         TcpSocket () => KernelSocket.Of(Dial.Connect(to, timeout)),
         CancellationToken.None,
@@ -121,7 +123,7 @@ internal sealed class RealMachine : Machine
     protected internal override Task Follow(Task task) => task;
 
     // .NET terminates the process when an exception escapes from a timer's callback.
-    private static void Guarded(object? action)
+    private static void RunIgnoringExceptions(object? action)
     {
         try
         {
@@ -177,7 +179,8 @@ internal sealed class RealMachine : Machine
             }
         }
 
-        // A method of its own, so that a thread that waits holds no state of its last work.
+        // Waits for the next work item and runs it. Returns false once the executor has ended. This is a separate method so that its locals
+        // do not keep the previous item alive while the thread waits.
         private bool RunNext()
         {
             (Action<object?> Run, object? State) next;

@@ -2,7 +2,7 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.Real;
 
-/// <summary>A rotating log file. A full file is renamed, and the oldest one is deleted.</summary>
+/// <summary>A rotating log file. A full file is renamed, and only the newest <paramref name="kept"/> full files stay.</summary>
 internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogFile
 {
     private FileStream? _file;
@@ -16,7 +16,7 @@ internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogF
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            Dispose();
+            Dispose(); // The next call opens the file again.
             throw e as IOException ?? new IOException(e.Message, e);
         }
     }
@@ -30,14 +30,14 @@ internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogF
 
     private static void Write(FileStream file, ReadOnlySpan<byte> line)
     {
-        var end = file.Length;
+        var lengthBefore = file.Length;
         try
         {
             file.Write(line);
         }
         catch (IOException)
         {
-            file.SetLength(end); // A full disk may have taken a part of the line.
+            file.SetLength(lengthBefore); // A full disk may have accepted only a part of the line, so remove that part.
             throw;
         }
     }

@@ -1,8 +1,8 @@
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// A thread that notices when a loop waits long for the disk, and has another thread continue that loop. It never uses the disk itself,
-/// and sleeps while no loop does. Thread-safe.
+/// A thread that notices when an event loop waits long for the disk, and <i>rescues</i> that loop: a new thread continues it. The watchdog
+/// never uses the disk itself, and sleeps while no loop waits for the disk. Thread-safe.
 /// </summary>
 /// <param name="loops">The loops.</param>
 internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
@@ -17,9 +17,15 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     private int _runningLoops = loops.Count;
 
     /// <summary>A loop has begun to wait for the disk.</summary>
-    public void Watch()
+    public void OnDiskWaitBegun()
     {
-        if (Volatile.Read(ref _isWatching) == 0 && Interlocked.Exchange(ref _isWatching, 1) == 0)
+        if (Volatile.Read(ref _isWatching) != 0)
+        {
+            return; // The usual case on a busy node, which needs no atomic operation.
+        }
+
+        var wasAsleep = Interlocked.Exchange(ref _isWatching, 1) == 0;
+        if (wasAsleep)
         {
             lock (_gate)
             {
@@ -32,7 +38,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     public void Start() => new Thread(Run) { IsBackground = true, Name = "watchdog" }.Start();
 
     /// <summary>A loop has ended. The thread ends with the last one.</summary>
-    public void Release()
+    public void OnLoopEnded()
     {
         lock (_gate)
         {
@@ -46,14 +52,15 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
         var lastWaitNumbers = new long[loops.Count];
         while (SleepUntilNeeded())
         {
-            if (!Check(lastWaitNumbers))
+            var hasAnyWaited = RescueStalledLoops(lastWaitNumbers);
+            if (!hasAnyWaited)
             {
                 // Go to sleep. A loop that begins to wait after the flag is cleared wakes this thread again. A loop that began to
                 // wait before that is found by the check below.
                 _ = Interlocked.Exchange(ref _isWatching, 0);
-                if (loops.Any(static loop => loop.Wait != 0))
+                if (loops.Any(static loop => loop.CurrentDiskWait != 0))
                 {
-                    Watch();
+                    OnDiskWaitBegun();
                 }
 
                 continue;
@@ -63,6 +70,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
         }
     }
 
+    // Returns false once all loops have ended.
     private bool SleepUntilNeeded()
     {
         lock (_gate)
@@ -79,14 +87,14 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     /// <summary>
     /// Rescues the loops that are still in the same wait as at the last check. Returns whether any loop has waited since then.
     /// </summary>
-    private bool Check(long[] lastWaitNumbers)
+    private bool RescueStalledLoops(long[] lastWaitNumbers)
     {
         var hasAnyWaited = false;
         for (var i = 0; i < lastWaitNumbers.Length; i++)
         {
             // A loop numbers its waits 1, 2, 3 and so on, so the count of its waits is also the number of its latest one.
-            var currentWait = loops[i].Wait; // 0 if the loop is not waiting now.
-            var latestWait = loops[i].Waits;
+            var currentWait = loops[i].CurrentDiskWait; // 0 if the loop is not waiting now.
+            var latestWait = loops[i].DiskWaitCount;
             if (currentWait != 0 && currentWait == lastWaitNumbers[i])
             {
                 Rescue(loops[i], currentWait);
@@ -103,7 +111,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     {
         try
         {
-            loop.Rescue(currentWait);
+            loop.ContinueOnNewThread(currentWait);
         }
         catch (Exception e) when (e is OutOfMemoryException or ThreadStartException)
         {

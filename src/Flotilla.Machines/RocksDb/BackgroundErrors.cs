@@ -6,11 +6,12 @@ namespace Flotilla.Machines.RocksDb;
 /// <summary>Listens to the errors of RocksDB's own threads, and makes it repeat a compaction that has failed. Thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>RocksDB recovers only from a full disk. It keeps any other error until it is opened anew, and refuses every ingestion.</item>
-/// <item>A compaction that fails before it writes the <c>MANIFEST</c> has changed nothing, and its files are deleted. So its error is
-/// cleared, even that of a sync. RocksDB starts it again after a second, with new files. On a full disk it then waits at
-/// the <see cref="CompactionGuard"/>.</item>
-/// <item>Damage and errors of the <c>MANIFEST</c> stay, since a repeated sync may report success for lost data (hazard 9).</item>
+/// <item>RocksDB recovers only from a full disk. After any other error, it refuses all new data until it is reopened.</item>
+/// <item>A compaction that fails before it writes the <c>MANIFEST</c> has changed nothing, and its files are deleted. So this class
+/// clears its error, even if a sync has failed. RocksDB then repeats the compaction after a second, with new files. If the disk was full,
+/// the repeated compaction waits at the <see cref="CompactionGuard"/>.</item>
+/// <item>Damaged files and errors of the <c>MANIFEST</c> are not cleared, since a repeated sync may report success for lost data
+/// (hazard 9).</item>
 /// </list>
 /// </remarks>
 internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard guard)
@@ -24,7 +25,7 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
     /// <summary>Why the last compaction has failed; null if it has succeeded.</summary>
     public IOException? OfCompaction { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>RocksDB keeps an error that no retry removes.</summary>
+    /// <summary>Whether RocksDB refuses new data, because of an error that was not cleared.</summary>
     public bool IsStopped { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>Listens to the database that is opened with these options.</summary>
@@ -34,11 +35,13 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
         delegate* unmanaged<void> ignore = &Ignore;
         var state = GCHandle.ToIntPtr(GCHandle.Alloc(this));
         var listener = Rocks.CreateListener(
-            state, &Destroy, ignore, ignore, &CompactionBegins, &CompactionEnded, ignore, ignore, ignore, &Failed, ignore, ignore);
+            state, &Destroy, ignore, ignore, &CompactionBegins, &CompactionEnded,
+            ignore, ignore, ignore, &OnBackgroundError, ignore, ignore);
         Rocks.AddListener(options, listener);
     }
 
-    private static BackgroundErrors Of(nint state) => (BackgroundErrors)GCHandle.FromIntPtr(state).Target!;
+    // The callbacks are static. RocksDB passes each of them the handle of this object as "state".
+    private static BackgroundErrors InstanceOf(nint state) => (BackgroundErrors)GCHandle.FromIntPtr(state).Target!;
 
     private static string[] InputsOf(nint compaction)
     {
@@ -61,27 +64,27 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
 
     [UnmanagedCallersOnly]
     private static void CompactionBegins(nint state, nint database, nint compaction) =>
-        Of(state)._guard.WaitToBegin(InputsOf(compaction));
+        InstanceOf(state)._guard.WaitToBegin(InputsOf(compaction));
 
     [UnmanagedCallersOnly]
     private static void CompactionEnded(nint state, nint database, nint compaction)
     {
-        Of(state)._guard.NoteEnded(InputsOf(compaction));
+        InstanceOf(state)._guard.NoteEnded(InputsOf(compaction));
         nint error = 0;
         Rocks.GetCompactionError(compaction, ref error);
         if (error == 0)
         {
-            Of(state).OfCompaction = null;
-            Of(state)._guard.StopHoldingBack();
+            InstanceOf(state).OfCompaction = null;
+            InstanceOf(state)._guard.StopHoldingBack();
         }
 
         Rocks.Free(error);
     }
 
     [UnmanagedCallersOnly]
-    private static void Failed(nint state, uint reason, nint status)
+    private static void OnBackgroundError(nint state, uint reason, nint status)
     {
-        var errors = Of(state);
+        var errors = InstanceOf(state);
         nint error = 0;
         Rocks.GetStatusError(status, ref error);
         if (RocksErrors.Take(error, errors._folder) is not { } failure)
@@ -89,7 +92,8 @@ internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard gua
             return;
         }
 
-        if (reason != InCompaction || failure is DamagedRecordsException || RocksErrors.IsOfManifest(failure))
+        var mayRetry = reason == InCompaction && failure is not DamagedRecordsException && !RocksErrors.IsOfManifest(failure);
+        if (!mayRetry)
         {
             errors.IsStopped = true;
             return;

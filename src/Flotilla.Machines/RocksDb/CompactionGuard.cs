@@ -3,11 +3,13 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.RocksDb;
 
-/// <summary>Holds compactions back after one has filled the disk, since each retry would take the log's free space. Thread-safe.</summary>
+/// <summary>
+/// Delays compactions after one has filled the disk, since each retry would use up the free space that the Raft log needs. Thread-safe.
+/// </summary>
 /// <remarks>
 /// A compaction proceeds once the disk has as much free space as the size of its input. RocksDB's own option for this is not used,
-/// because it blocks manual compactions too. Those usually write far less than they read, and nothing else frees the space of deleted
-/// records.
+/// because it blocks manual compactions too. Manual compactions usually write far less than they read, and nothing else frees the space
+/// of deleted records.
 /// </remarks>
 internal sealed class CompactionGuard(FileDisk files)
 {
@@ -33,7 +35,7 @@ internal sealed class CompactionGuard(FileDisk files)
     /// <summary>Stops holding compactions back, because one has succeeded.</summary>
     public void StopHoldingBack() => ChangeAndNotify(() => _isHoldingBack = false);
 
-    /// <summary>Admits all compactions until <see cref="EndBypass"/>, because a manual one may have to wait for the others.</summary>
+    /// <summary>Admits all compactions until <see cref="EndBypass"/>, because a manual compaction may wait for delayed ones.</summary>
     public void BeginBypass() => ChangeAndNotify(() => _bypasses++);
 
     public void EndBypass() => ChangeAndNotify(() => _bypasses--);
@@ -57,7 +59,7 @@ internal sealed class CompactionGuard(FileDisk files)
     /// <summary>Records that the compaction of these files has ended, successfully or not.</summary>
     public void NoteEnded(IReadOnlyList<string> inputs)
     {
-        // Forget the files that are deleted by now, and set the time at which the files of this compaction will be.
+        // Forget the files that RocksDB has deleted by now. For the files of this compaction, record when it will have deleted them.
         var now = Environment.TickCount64;
         foreach (var input in _inputs)
         {

@@ -14,8 +14,8 @@ internal static class ManifestCheck
     private const int BlockBytes = 32 << 10;
     private const int LengthOffset = 4;
     private const int TypeOffset = 6;
-    private const int HeadBytes = 7;
-    private const int LastType = 4;
+    private const int HeaderBytes = 7;
+    private const int HighestRecordType = 4;
 
     /// <exception cref="DamagedRecordsException">The folder must not be opened.</exception>
     public static void Run(string folder, IDisk files)
@@ -24,7 +24,7 @@ internal static class ManifestCheck
         var block = new byte[BlockBytes];
         if (!names.Contains("CURRENT", StringComparer.Ordinal))
         {
-            // RocksDB would begin a new database, and delete these as unused.
+            // RocksDB would begin a new database, and delete any data (SST) files as unused.
             Require(!names.Any(static name => name.EndsWith(".sst", StringComparison.Ordinal)), "the file CURRENT is missing");
             return;
         }
@@ -36,16 +36,22 @@ internal static class ManifestCheck
         using var manifest = files.Open(name);
 
         // Check the type of each record, one block at a time.
-        for (var offset = 0L; manifest.Read(offset, block) is > 0 and var length; offset += length)
+        var blockStart = 0L;
+        var length = manifest.Read(blockStart, block);
+        while (length > 0)
         {
-            var at = 0;
-            while (at + HeadBytes <= length)
+            var recordStart = 0;
+            while (recordStart + HeaderBytes <= length)
             {
                 // With some unknown types, RocksDB's open never returns.
-                Require(block[at + TypeOffset] <= LastType, $"{name} has a record of an unknown type at offset {offset + at}");
-                var contentBytes = BinaryPrimitives.ReadUInt16LittleEndian(block.AsSpan(at + LengthOffset));
-                at += HeadBytes + contentBytes;
+                var isKnownType = block[recordStart + TypeOffset] <= HighestRecordType;
+                Require(isKnownType, $"{name} has a record of an unknown type at offset {blockStart + recordStart}");
+                var contentBytes = BinaryPrimitives.ReadUInt16LittleEndian(block.AsSpan(recordStart + LengthOffset));
+                recordStart += HeaderBytes + contentBytes;
             }
+
+            blockStart += length;
+            length = manifest.Read(blockStart, block);
         }
 
         void Require(bool holds, string otherwise)

@@ -157,16 +157,16 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_ingest_external_file", StringMarshalling = StringMarshalling.Utf8)]
     public static partial void Ingest(RocksHandle db, string[] paths, nint count, RocksHandle options, ref nint error);
 
-    // Loads the native library from the folder "runtimes" beside the program. The package Flotilla.Local has two builds of the program,
-    // which share that folder, so a build in a subfolder that is named after the platform looks one level up.
+    // Loads the native library from the folder "runtimes" beside the program. The package Flotilla.Local is an exception: it has two
+    // builds of the program, which share one such folder. So if the program's folder is named after the platform, look in its parent too.
     private static nint Load()
     {
         var (system, file, needs) = LibraryOfSystem();
-        var machine = $"{system}-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
-        var name = Path.Combine("runtimes", machine, "native", file);
+        var platform = $"{system}-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}";
+        var name = Path.Combine("runtimes", platform, "native", file);
         var folder = new DirectoryInfo(AppContext.BaseDirectory);
         var path = Path.Combine(folder.FullName, name);
-        if (!File.Exists(path) && folder.Name == machine)
+        if (!File.Exists(path) && folder.Name == platform)
         {
             path = Path.Combine(folder.Parent!.FullName, name);
         }

@@ -17,24 +17,25 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>If a write of the <c>MANIFEST</c> fails, RocksDB deletes its link to the ingested file, although the <c>MANIFEST</c> on disk may
 /// list that file. So this class keeps the file under its temporary name and refuses further commits. If RocksDB misses the file at the
 /// next start, it is put back.</item>
-/// <item>A compaction does not preserve values for a snapshot at sequence number 0. So the first ingestion runs while a snapshot exists,
-/// which makes RocksDB raise the sequence number. Later ingestions avoid that, since RocksDB would rewrite each such file only to clear
-/// its number.</item>
+/// <item>A compaction does not preserve values for a snapshot at sequence number 0, so the database must get past that number. An
+/// ingestion raises the number if a snapshot exists. So the first ingestion takes a snapshot for that purpose. Later ingestions take none,
+/// since RocksDB would rewrite each file with a sequence number only to clear that number.</item>
 /// </list>
 /// </remarks>
 public sealed partial class RocksDisk : IRecordDisk
 {
-    private const string Unfinished = ".part";
+    private const string TemporarySuffix = ".part";
     private const int ManifestReserveBytes = 1 << 20;
-    private const int PlentyOfFiles = 100_000;
+    private const int PlentyOfDescriptors = 100_000;
 
     // Indexes and filters are partitioned and kept in the block cache, so that memory does not grow with the data. The format is pinned, so
     // that a later library writes nothing that this one can't read.
-    private const string Tables =
+    private const string TableSettings =
         "format_version=6;filter_policy=bloomfilter:10;cache_index_and_filter_blocks=true;index_type=kTwoLevelIndexSearch;"
         + "partition_filters=true";
 
-    // Each start reads the whole MANIFEST. RocksDB rewrites it once it is larger than this, and six times the list of the live files.
+    // Each start reads the whole MANIFEST. RocksDB rewrites it once it is larger than this, and six times as large as the list of
+    // the live files.
     private const string ManifestLimit = "max_manifest_file_size=1048576;max_manifest_space_amp_pct=500";
 
     private const string Settings =
@@ -49,8 +50,8 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
     private readonly RocksHandle _db;
     private readonly RocksView _currentView;
-    private readonly CompactionGuard _compactions;
-    private readonly BackgroundErrors _background;
+    private readonly CompactionGuard _compactionGuard;
+    private readonly BackgroundErrors _backgroundErrors;
     private IOException? _failure; // once set, no commit may follow
     private bool _hasHardLinks = true;
 
@@ -60,24 +61,16 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
     public RocksDisk(string folder, long cacheBytes)
     {
-        (_folder, _files) = (folder, new FileDisk(folder));
+        _folder = folder;
+        _files = new FileDisk(folder);
         ManifestCheck.Run(folder, _files);
         nint error = 0;
-        // Leave the other file descriptors for connections.
-        const int unlimited = -1;
-        var descriptors = Machine.Current.MaxOpenFiles;
-        var maxOpenFiles = descriptors < PlentyOfFiles ? descriptors / 16 : unlimited;
-
-        // New files overlap all of the first level, so each of their compactions rewrites it. A small node writes small files.
-        var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
-        var settings = $"create_if_missing=true;max_open_files={maxOpenFiles};max_bytes_for_level_base={firstLevelBytes};{Settings};"
-            + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
-        Rocks.ParseOptions(_options, settings, _options, ref error);
+        Rocks.ParseOptions(_options, SettingsFor(cacheBytes), _options, ref error);
         RocksErrors.Check(error, folder);
-        _compactions = new CompactionGuard(_files);
-        _background = new BackgroundErrors(folder, _compactions);
-        _background.Listen(_options);
-        var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
+        _compactionGuard = new CompactionGuard(_files);
+        _backgroundErrors = new BackgroundErrors(folder, _compactionGuard);
+        _backgroundErrors.Listen(_options);
+        var leftovers = _files.List().Where(static name => name.EndsWith(TemporarySuffix, StringComparison.Ordinal)).ToList();
         _db = Open(leftovers);
         _currentView = new RocksView(folder, _db, snapshot: null);
         try
@@ -96,14 +89,14 @@ public sealed partial class RocksDisk : IRecordDisk
     public long Bytes => Property("rocksdb.total-sst-files-size");
 
     /// <inheritdoc/>
-    public long CompactingBytes => _compactions.InputBytes;
+    public long CompactingBytes => _compactionGuard.InputBytes;
 
     /// <inheritdoc/>
     public CompactionBacklog Backlog
     {
         get
         {
-            if (_background.IsStopped)
+            if (_backgroundErrors.IsStopped)
             {
                 return CompactionBacklog.Usual; // Let the next commit run and report the error.
             }
@@ -118,7 +111,7 @@ public sealed partial class RocksDisk : IRecordDisk
     }
 
     /// <inheritdoc/>
-    public IOException? CompactionFailure => _background.OfCompaction;
+    public IOException? CompactionFailure => _backgroundErrors.OfCompaction;
 
     /// <inheritdoc/>
     public long MeasureFiles() =>
@@ -132,8 +125,14 @@ public sealed partial class RocksDisk : IRecordDisk
         _currentView.Read(from, end, visit);
 
     /// <inheritdoc/>
-    public IDiskView TakeView() => new RocksView(
-        _folder, _db, new RocksHandle(() => Rocks.CreateSnapshot(_db), view => Rocks.FreeSnapshot(_db.DangerousGetHandle(), view), _db));
+    public IDiskView TakeView()
+    {
+        var snapshot = new RocksHandle(
+            create: () => Rocks.CreateSnapshot(_db),
+            free: handle => Rocks.FreeSnapshot(_db.DangerousGetHandle(), handle),
+            owner: _db);
+        return new RocksView(_folder, _db, snapshot);
+    }
 
     /// <inheritdoc/>
     public void Commit(Action<IDiskBatch> write)
@@ -144,7 +143,7 @@ public sealed partial class RocksDisk : IRecordDisk
             throw new IOException($"An earlier commit has failed. {_failure.Message}", _failure);
         }
 
-        var name = $"{Guid.NewGuid():N}{Unfinished}";
+        var name = $"{Guid.NewGuid():N}{TemporarySuffix}";
         try
         {
             using var file = new SortedFile(_folder, name, _options);
@@ -155,14 +154,15 @@ public sealed partial class RocksDisk : IRecordDisk
                 Ingest(file.Path);
             }
         }
-        catch (IOException e) when (!NoSpace.IsCauseOf(e) || RocksErrors.IsOfManifest(e) || _background.IsStopped)
+        catch (IOException e) when (IsFinal(e))
         {
-            // This failure is final. A new exception drops the error number, so that the caller does not retry as for a full disk.
+            // The caller would retry an error that looks like a full disk. So such an error is replaced by one without an error number.
             _failure = NoSpace.IsCauseOf(e) ? new IOException(e.Message) : e;
             throw _failure;
         }
         finally
         {
+            // After a final failure the file stays, because the MANIFEST may list it (invariant 5).
             if (_failure is null)
             {
                 _files.Delete(name);
@@ -174,16 +174,18 @@ public sealed partial class RocksDisk : IRecordDisk
     public void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation)
     {
         using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
-        _compactions.BeginBypass();
-        Rocks.Compact(_db, from.IsEmpty ? default : from, from.Length, end.IsEmpty ? default : end, end.Length); // Null is no bound.
-        _compactions.EndBypass();
-        _background.OfCompaction = null; // RocksDB does not repeat a compaction that was requested.
+        _compactionGuard.BeginBypass();
+
+        // A default span reaches RocksDB as a null pointer, which leaves that end of the range open.
+        Rocks.Compact(_db, from.IsEmpty ? default : from, from.Length, end.IsEmpty ? default : end, end.Length);
+        _compactionGuard.EndBypass();
+        _backgroundErrors.OfCompaction = null; // RocksDB does not retry a manual compaction, so its failure is not pending.
     }
 
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
-        _compactions.BeginBypass(); // Closing waits for running compactions.
+        _compactionGuard.BeginBypass(); // Closing waits for running compactions.
         _currentView.Dispose();
         _db.Dispose();
         _options.Dispose();
@@ -192,6 +194,28 @@ public sealed partial class RocksDisk : IRecordDisk
     [GeneratedRegex(@"\d+\.sst", RegexOptions.NonBacktracking)]
     private static partial Regex SortedFileName();
 
+    private static string SettingsFor(long cacheBytes)
+    {
+        // Unless the process has plenty of file descriptors, RocksDB gets only 1/16 of them. The others are for connections.
+        const int unlimited = -1;
+        var descriptors = Machine.Current.MaxOpenFiles;
+        var maxOpenFiles = descriptors < PlentyOfDescriptors ? descriptors / 16 : unlimited;
+
+        // New files overlap all of level 1, so each compaction of new files rewrites that whole level. A node with little memory writes
+        // small files, so it gets a small level 1, which keeps the cost of these rewrites in proportion.
+        var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
+        return $"create_if_missing=true;max_open_files={maxOpenFiles};max_bytes_for_level_base={firstLevelBytes};{Settings};"
+            + $"block_based_table_factory={{{TableSettings};block_cache={cacheBytes}}}";
+    }
+
+    // The name of the SST file that an error mentions, if that file does not exist; otherwise null.
+    private string? MissingFileIn(DamagedRecordsException failure)
+    {
+        var mention = SortedFileName().Match(failure.Message);
+        return mention.Success && !File.Exists(_files.PathOf(mention.Value)) ? mention.Value : null;
+    }
+
+    // Opens the database. The leftovers are the temporary files of commits that have failed or were interrupted.
     private RocksHandle Open(List<string> leftovers)
     {
         try
@@ -201,13 +225,11 @@ public sealed partial class RocksDisk : IRecordDisk
             RocksErrors.Check(error, _folder);
             return db;
         }
-        catch (DamagedRecordsException e)
-            when (leftovers.Count == 1 && SortedFileName().Match(e.Message) is { Success: true, Value: var missed }
-                && !File.Exists(_files.PathOf(missed)))
+        catch (DamagedRecordsException e) when (leftovers.Count == 1 && MissingFileIn(e) is { } missingFile)
         {
-            // RocksDB misses an SST file, and a failed commit has left exactly one file (invariant 5), so try that one in its place.
+            // RocksDB misses an SST file, and a failed commit has left exactly one file (invariant 5), so try the leftover in its place.
             // This is safe: RocksDB rejects a wrong file, by the size and the unique id in the MANIFEST. The rename is then undone.
-            _files.Rename(leftovers[0], missed);
+            _files.Rename(leftovers[0], missingFile);
             _files.SyncDirectory();
             try
             {
@@ -215,12 +237,16 @@ public sealed partial class RocksDisk : IRecordDisk
             }
             catch (DamagedRecordsException)
             {
-                _files.Rename(missed, leftovers[0]);
+                _files.Rename(missingFile, leftovers[0]);
             }
 
             throw;
         }
     }
+
+    // Whether no commit may follow this failure. Only a lack of space or the like can be retried, and only if RocksDB is still intact.
+    private bool IsFinal(IOException failure) =>
+        !NoSpace.IsCauseOf(failure) || RocksErrors.IsOfManifest(failure) || _backgroundErrors.IsStopped;
 
     private void Ingest(string path)
     {
@@ -241,7 +267,7 @@ public sealed partial class RocksDisk : IRecordDisk
         switch (RocksErrors.Take(error, _folder))
         {
             case null:
-                _background.IsStopped = false; // RocksDB has recovered from a full disk.
+                _backgroundErrors.IsStopped = false; // If a full disk had stopped RocksDB, it has recovered.
                 break;
             case var failure when _hasHardLinks && RocksErrors.IsLackOfHardLinks(failure):
                 _hasHardLinks = false; // From now on RocksDB copies each file.

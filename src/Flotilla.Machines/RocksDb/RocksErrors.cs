@@ -6,6 +6,7 @@ namespace Flotilla.Machines.RocksDb;
 /// <summary>Makes exceptions of RocksDB's errors, which its C interface gives only as texts.</summary>
 internal static class RocksErrors
 {
+    // Error numbers (errno) of Linux.
     private const int NotPermitted = 1;
     private const int NoSuchFile = 2;
     private const int NotImplemented = 38;
@@ -46,16 +47,16 @@ internal static class RocksErrors
     /// RocksDB itself falls back to a copy only for <c>EXDEV</c> and <c>ENOTSUP</c>.
     /// </summary>
     public static bool IsLackOfHardLinks(IOException failure) =>
-        failure.HResult is NotPermitted or NotImplemented && failure.Message.Contains("while link file", StringComparison.Ordinal);
+        (failure.HResult is NotPermitted or NotImplemented) && failure.Message.Contains("while link file", StringComparison.Ordinal);
 
     public static DamagedRecordsException Damaged(string folder, string what) =>
         new($"The records in {folder} are damaged: {what.TrimEnd('.')}.");
 
-    /// <summary>The number of the system's error whose message is in a text; 0 for none.</summary>
+    /// <summary>Finds an error number by searching the text for the system's message of each number. Returns 0 for none.</summary>
     private static int SystemErrorIn(string text) => Enumerable.Range(1, LastErrno)
         .FirstOrDefault(errno => text.Contains($": {Marshal.GetPInvokeErrorMessage(errno)}", StringComparison.Ordinal));
 
-    // RocksDB has its own words for two errors, whatever the language of Windows is.
+    // The error number for a text from Windows; 0 for none. RocksDB reports two errors in English, whatever the language of Windows is.
     private static int WindowsErrorIn(string text)
     {
         if (text.Contains(": No space left on device", StringComparison.Ordinal))

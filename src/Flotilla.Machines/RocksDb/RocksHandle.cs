@@ -17,7 +17,8 @@ internal sealed class RocksHandle : SafeHandle
     {
         var isHeld = false;
         owner?.DangerousAddRef(ref isHeld);
-        (_free, _owner) = (free, owner);
+        _free = free;
+        _owner = owner;
         try
         {
             SetHandle(create());

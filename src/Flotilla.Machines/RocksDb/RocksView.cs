@@ -12,7 +12,9 @@ internal sealed unsafe class RocksView : IDiskView
 
     public RocksView(string folder, RocksHandle db, RocksHandle? snapshot)
     {
-        (_folder, _db, _snapshot) = (folder, db, snapshot);
+        _folder = folder;
+        _db = db;
+        _snapshot = snapshot;
         _options = NewOptions();
     }
 
@@ -45,17 +47,20 @@ internal sealed unsafe class RocksView : IDiskView
             Rocks.SetUpperBound(options, bound, end.Length);
             Rocks.SetFillsCache(options, 0);
             using var iterator = new RocksHandle(() => Rocks.CreateIterator(_db, options), Rocks.FreeIterator, options);
-            var at = iterator.DangerousGetHandle(); // Only this method disposes it, so the calls for each record need not count its users.
-            for (Rocks.Seek(iterator, from, from.Length); Rocks.IsValid(at) != 0; Rocks.Next(at))
+
+            // Calls with the raw pointer skip the handle's reference counting. That is safe, because only this method disposes the handle.
+            var rawIterator = iterator.DangerousGetHandle();
+            for (Rocks.Seek(iterator, from, from.Length); Rocks.IsValid(rawIterator) != 0; Rocks.Next(rawIterator))
             {
-                var key = new ReadOnlySpan<byte>(Rocks.Key(at, out var keyBytes), (int)keyBytes);
-                if (!visit(key, new ReadOnlySpan<byte>(Rocks.Value(at, out var valueBytes), (int)valueBytes)))
+                var key = new ReadOnlySpan<byte>(Rocks.Key(rawIterator, out var keyBytes), (int)keyBytes);
+                var value = new ReadOnlySpan<byte>(Rocks.Value(rawIterator, out var valueBytes), (int)valueBytes);
+                if (!visit(key, value))
                 {
                     return;
                 }
             }
 
-            // A failed iterator looks like one at its end.
+            // An iterator also becomes invalid when a read fails, so check why the loop has ended.
             nint error = 0;
             Rocks.GetError(iterator, ref error);
             RocksErrors.Check(error, _folder);

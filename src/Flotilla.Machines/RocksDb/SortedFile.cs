@@ -12,7 +12,8 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
 
     public SortedFile(string folder, string name, RocksHandle options)
     {
-        (_folder, Path) = (folder, System.IO.Path.Combine(folder, name));
+        _folder = folder;
+        Path = System.IO.Path.Combine(folder, name);
         using var fileOptions = new RocksHandle(Rocks.CreateFileOptions, Rocks.FreeFileOptions);
         _writer = new RocksHandle(() => Rocks.CreateWriter(fileOptions, options), Rocks.FreeWriter, options);
     }
@@ -24,14 +25,16 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         nint error = 0;
-        Rocks.Put(AdvanceToKey(key), key, key.Length, value, value.Length, ref error);
+        AdvanceToKey(key);
+        Rocks.Put(OpenedWriter(), key, key.Length, value, value.Length, ref error);
         RocksErrors.Check(error, _folder);
     }
 
     public void Delete(ReadOnlySpan<byte> key)
     {
         nint error = 0;
-        Rocks.Delete(AdvanceToKey(key), key, key.Length, ref error);
+        AdvanceToKey(key);
+        Rocks.Delete(OpenedWriter(), key, key.Length, ref error);
         RocksErrors.Check(error, _folder);
     }
 
@@ -55,8 +58,8 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
 
     public void Dispose() => _writer.Dispose();
 
-    // Checks that the key is above the previous key, as an SST file requires, and returns the writer.
-    private RocksHandle AdvanceToKey(ReadOnlySpan<byte> key)
+    // Checks that the key is above the previous key, as an SST file requires, and remembers it.
+    private void AdvanceToKey(ReadOnlySpan<byte> key)
     {
         if (key.SequenceCompareTo(_lastKey.WrittenSpan) <= 0)
         {
@@ -65,7 +68,6 @@ internal sealed class SortedFile : IDiskBatch, IDisposable
 
         _lastKey.ResetWrittenCount();
         _lastKey.Write(key);
-        return OpenedWriter();
     }
 
     private RocksHandle OpenedWriter()

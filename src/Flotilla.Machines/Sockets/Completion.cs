@@ -8,9 +8,9 @@ namespace Flotilla.Machines.Sockets;
 /// </summary>
 public class Completion<T> : IValueTaskSource<T>
 {
-    private static readonly Action<object?> IsSet = static _ => { };
+    private static readonly Action<object?> ResultMarker = static _ => { };
 
-    // Null at first. Then the continuation of the waiting task, or the marker IsSet once there is a result.
+    // Null at first. Then the continuation of the waiting task, or ResultMarker once there is a result.
     private Action<object?>? _waiter;
     private object? _state;
     private EventLoop? _loop;
@@ -20,13 +20,19 @@ public class Completion<T> : IValueTaskSource<T>
     public ValueTask<T> Result => new(this, 0);
 
     /// <summary>Resets the completion for reuse, after its result was awaited.</summary>
-    public void Reset() => (_waiter, _state, _result) = (null, null, default!);
+    public void Reset()
+    {
+        _waiter = null;
+        _state = null;
+        _result = default!;
+    }
 
     /// <summary>Sets the result.</summary>
     public void Set(in T result)
     {
         _result = result;
-        if (Interlocked.Exchange(ref _waiter, IsSet) is { } waiter)
+        var waiter = Interlocked.Exchange(ref _waiter, ResultMarker);
+        if (waiter is not null)
         {
             EventLoop.Continue(_loop, new(waiter, _state));
         }
@@ -37,12 +43,13 @@ public class Completion<T> : IValueTaskSource<T>
 
     /// <inheritdoc/>
     public ValueTaskSourceStatus GetStatus(short token) =>
-        ReferenceEquals(Volatile.Read(ref _waiter), IsSet) ? ValueTaskSourceStatus.Succeeded : ValueTaskSourceStatus.Pending;
+        ReferenceEquals(Volatile.Read(ref _waiter), ResultMarker) ? ValueTaskSourceStatus.Succeeded : ValueTaskSourceStatus.Pending;
 
     /// <inheritdoc/>
     public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
     {
-        (_state, _loop) = (state, EventLoop.Current);
+        _state = state;
+        _loop = EventLoop.Current;
         if (Interlocked.CompareExchange(ref _waiter, continuation, null) is not null)
         {
             // The result was set before the task could register, so Set has not resumed it.

@@ -1,14 +1,16 @@
 namespace Flotilla.Machines.Sockets;
 
 /// <summary>
-/// An event loop: one thread that waits for many sockets, runs the tasks that await them, and steps its <see cref="ILoopWork"/>. One
-/// iteration is a <i>pass</i>, and a <i>turn</i> is one queued continuation of a task.
-/// <para>All that arrives during one pass is handled together in the next: one step, one frame for each node, one sync. Code that runs
-/// here must not block (docs/internals/loop.md). Thread-safe.</para>
+/// An event loop: one thread that waits for many sockets, runs the tasks that await them, and runs its <see cref="ILoopWork"/>. One
+/// iteration is a <i>pass</i>, a <i>turn</i> is one queued continuation of a task, and the <i>step</i> is the one call of
+/// <see cref="ILoopWork.Step"/> in each pass.
+/// <para>All that arrives during one pass is handled together in the next, with one step, one network frame for each other node, and
+/// one disk sync. Code that runs here must not block (docs/internals/loop.md). Thread-safe.</para>
 /// </summary>
 /// <remarks>
-/// A task stays on the loop while it awaits a <see cref="LoopSocket"/> or a <see cref="Completion{T}"/>. Anything else continues it on the
-/// thread pool, where slow work belongs, until it next waits for its socket. A subclass calls <see cref="Enter"/>,
+/// A task stays on the loop while it awaits a <see cref="LoopSocket"/> or a <see cref="Completion{T}"/>. After awaiting anything else, the
+/// task continues on the thread pool, where slow work belongs. It returns to the loop when it next waits for its socket.
+/// A subclass calls <see cref="Enter"/>,
 /// <see cref="Pass"/> and <see cref="Leave"/> again and again, and waits for <see cref="WaitMs"/> in between.
 /// </remarks>
 public abstract class EventLoop : IDisposable
@@ -23,15 +25,15 @@ public abstract class EventLoop : IDisposable
     private readonly Machine _machine = Machine.Current;
 
     // The ready turns by priority: streams of other nodes, clients that send little at a time, and all other clients. Only the loop's
-    // thread uses these queues and _sends. Other threads add their turns to _posted, under the lock.
+    // thread uses these queues and _deferredSends. Other threads add their turns to _posted, under the lock.
     private readonly Queue<Turn> _urgent = new();
     private readonly Queue<Turn> _light = new();
-    private readonly Queue<Turn> _clients = new();
-    private readonly List<Action> _sends = [];
+    private readonly Queue<Turn> _normal = new();
+    private readonly List<Action> _deferredSends = [];
     private readonly List<Turn> _posted = [];
 
     private Action? _diskWork;
-    private long _lastSocket;
+    private long _lastSocketNumber;
     private long _workedNs;
     private long _passBegan;
     private bool _isSending;
@@ -55,20 +57,21 @@ public abstract class EventLoop : IDisposable
     /// </summary>
     public static bool TryPutOff(Action send)
     {
-        if (_current is not { _isSending: false } loop)
+        var loop = _current;
+        if (loop is null || loop._isSending)
         {
             return false;
         }
 
-        foreach (var known in loop._sends)
+        foreach (var deferred in loop._deferredSends)
         {
-            if (ReferenceEquals(known, send))
+            if (ReferenceEquals(deferred, send))
             {
                 return true;
             }
         }
 
-        loop._sends.Add(send);
+        loop._deferredSends.Add(send);
         return true;
     }
 
@@ -79,7 +82,7 @@ public abstract class EventLoop : IDisposable
     /// it.</exception>
     public LoopSocket Add(TcpSocket socket, bool isUrgent = false)
     {
-        var added = new LoopSocket(this, socket, Interlocked.Increment(ref _lastSocket), isUrgent);
+        var added = new LoopSocket(this, socket, Interlocked.Increment(ref _lastSocketNumber), isUrgent);
         Watch(socket, added);
         return added;
     }
@@ -107,7 +110,13 @@ public abstract class EventLoop : IDisposable
     {
         lock (_gate)
         {
-            if (_isClosed || Interlocked.CompareExchange(ref _diskWork, work, null) is not null)
+            if (_isClosed)
+            {
+                return false;
+            }
+
+            var earlierWork = Interlocked.CompareExchange(ref _diskWork, work, null);
+            if (earlierWork is not null)
             {
                 return false;
             }
@@ -140,8 +149,11 @@ public abstract class EventLoop : IDisposable
         if (loop is not null && loop == _current)
         {
             loop.Enqueue(turn);
+            return;
         }
-        else if (loop is null || !loop.TryPost(turn))
+
+        var isPosted = loop is not null && loop.TryPost(turn);
+        if (!isPosted)
         {
             Machine.Current.Pool.Schedule(turn.Run, turn.State);
         }
@@ -177,7 +189,7 @@ public abstract class EventLoop : IDisposable
     protected int WaitMs()
     {
         var waitMs = Work?.WaitMs() ?? Timeout.Infinite;
-        var hasReadyTurns = _urgent.Count + _light.Count + _clients.Count > 0;
+        var hasReadyTurns = _urgent.Count + _light.Count + _normal.Count > 0;
         return hasReadyTurns || Volatile.Read(ref _isClosed) ? 0 : waitMs;
     }
 
@@ -187,13 +199,13 @@ public abstract class EventLoop : IDisposable
         var began = _machine.GetTimestamp();
         _passBegan = began;
         var isLast = TakePosted();
-        Run(_urgent, long.MaxValue); // The frames of other nodes.
-        Run(_light, began + ClientSliceNs); // Single short requests, which should not wait behind pipelines.
-        Run(_clients, began + ClientSliceNs); // Other requests.
+        RunTurns(_urgent, long.MaxValue); // The frames of other nodes.
+        RunTurns(_light, began + ClientSliceNs); // Single short requests, which should not wait behind pipelines.
+        RunTurns(_normal, began + ClientSliceNs); // Other requests.
         Work?.Step();
-        Send(); // One frame for each node.
-        Run(_clients, _machine.GetTimestamp() + ClientSliceNs); // Answers from this step, before the thread waits for the disk.
-        Send();
+        RunDeferredSends(); // One frame for each node.
+        RunTurns(_normal, _machine.GetTimestamp() + ClientSliceNs); // Answers from this step, before the thread waits for the disk.
+        RunDeferredSends();
         Volatile.Write(ref _workedNs, _workedNs + _machine.GetTimestamp() - began);
         return !isLast;
     }
@@ -202,13 +214,15 @@ public abstract class EventLoop : IDisposable
     protected Action? Leave()
     {
         _current = null;
+
+        // The plain read avoids an atomic operation when there is no work.
         return Volatile.Read(ref _diskWork) is null ? null : Interlocked.Exchange(ref _diskWork, null);
     }
 
     /// <summary>Hands the remaining turns to the thread pool.</summary>
     protected void End()
     {
-        foreach (var turn in _urgent.Concat(_light).Concat(_clients))
+        foreach (var turn in _urgent.Concat(_light).Concat(_normal))
         {
             Continue(null, turn);
         }
@@ -220,7 +234,7 @@ public abstract class EventLoop : IDisposable
         {
             TurnPriority.Urgent => _urgent,
             TurnPriority.Light => _light,
-            _ => _clients,
+            _ => _normal,
         };
         queue.Enqueue(turn);
     }
@@ -241,7 +255,7 @@ public abstract class EventLoop : IDisposable
         return true;
     }
 
-    /// <summary>Takes the turns from other threads. Returns true if no more can come.</summary>
+    /// <summary>Queues the turns that other threads have posted. Returns true if the loop is closed, so no more can come.</summary>
     private bool TakePosted()
     {
         lock (_gate)
@@ -257,28 +271,28 @@ public abstract class EventLoop : IDisposable
     }
 
     /// <summary>Runs the currently queued turns until a deadline. At least one is run.</summary>
-    private void Run(Queue<Turn> turns, long until)
+    private void RunTurns(Queue<Turn> turns, long deadline)
     {
-        for (var left = turns.Count; left > 0; left--)
+        for (var turnsLeft = turns.Count; turnsLeft > 0; turnsLeft--)
         {
             var turn = turns.Dequeue();
             turn.Run(turn.State);
-            if (_machine.GetTimestamp() >= until)
+            if (_machine.GetTimestamp() >= deadline)
             {
                 break;
             }
         }
     }
 
-    private void Send()
+    private void RunDeferredSends()
     {
         _isSending = true;
-        foreach (var send in _sends)
+        foreach (var send in _deferredSends)
         {
             send();
         }
 
-        _sends.Clear();
+        _deferredSends.Clear();
         _isSending = false;
     }
 

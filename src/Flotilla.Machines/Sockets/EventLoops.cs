@@ -1,11 +1,11 @@
 namespace Flotilla.Machines.Sockets;
 
-/// <summary>The loops of one node, which start at once. Thread-safe.</summary>
-/// <param name="count">How many.</param>
+/// <summary>The event loops of one node. The constructor starts them. Thread-safe.</summary>
+/// <param name="count">The number of loops.</param>
 public sealed class EventLoops(int count) : IDisposable
 {
     private readonly EventLoop[] _loops = Machine.Current.StartLoops(count);
-    private uint _last = uint.MaxValue;
+    private uint _last = uint.MaxValue; // The first increment wraps around to loop 0.
 
     /// <summary>
     /// The default number of loops: one per four cores. The other cores are for HTTP and gRPC, snapshots, and the kernel.
@@ -15,7 +15,7 @@ public sealed class EventLoops(int count) : IDisposable
     /// <summary>The loops.</summary>
     public IReadOnlyList<EventLoop> All => _loops;
 
-    /// <summary>The loop for a new connection: each in turn.</summary>
+    /// <summary>The loop for a new connection: chosen round-robin.</summary>
     public EventLoop Next() => _loops[Interlocked.Increment(ref _last) % _loops.Length];
 
     /// <summary>Ends the loops. Close their sockets before.</summary>

@@ -7,39 +7,46 @@ namespace Flotilla.Machines.Sockets;
 
 /// <summary>
 /// A connection of an <see cref="EventLoop"/>. Each read waits for a pass of the loop, so a client that sends without a pause delays no
-/// other. A read into an empty buffer only waits. A write sends on the calling thread. One read and one write may be under way at a time;
-/// they take no cancellation, but end with <see cref="Abort"/>.
+/// other. A read into an empty buffer only waits until bytes may be read. A write sends on the calling thread. One read and one write may
+/// be under way at a time. They ignore cancellation tokens; use <see cref="Abort"/> to end them.
 /// <para>A <i>pass</i> is one iteration of the loop. In each pass, a socket with new bytes gets one <i>turn</i>, in which its reader may
 /// read a limited amount. The loop reports only changes of the socket (edge-triggered), not bytes that are still unread.</para>
 /// </summary>
 public sealed class LoopSocket : ConnectionStream
 {
-    /// <summary>A stream to another node reads this much in one pass, so that long entries need no sync for each of their parts.</summary>
-    private const int UrgentBytes = 1 << 20;
+    /// <summary>
+    /// A connection to another node may read this much in one turn. Each pass may end with a disk sync, so a long log entry should arrive
+    /// in few passes.
+    /// </summary>
+    private const int NodeTurnBytes = 1 << 20;
 
-    /// <summary>A client whose last read was no longer than this goes before the others.</summary>
-    private const int LightBytes = 512;
+    /// <summary>A client whose last read was no longer than this is <i>light</i>, and gets its turn before the other clients.</summary>
+    private const int MaxLightReadBytes = 512;
 
     private readonly EventLoop _loop;
     private readonly TcpSocket _socket;
     private readonly bool _isUrgent;
     private readonly Signal _readable;
     private readonly Signal _writable;
-    private int _allowance; // The bytes that may be read before the reader waits for the next pass. A client reads once per pass.
+    private int _bytesLeftInTurn; // While this is positive, the reader may read. Otherwise it waits for its next turn.
     private bool _isLight;
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
 
     internal LoopSocket(EventLoop loop, TcpSocket socket, long number, bool isUrgent)
     {
-        (_loop, _socket, Number, _isUrgent) = (loop, socket, number, isUrgent);
-        (_readable, _writable) = (new Signal(this), new Signal(this));
+        _loop = loop;
+        _socket = socket;
+        Number = number;
+        _isUrgent = isUrgent;
+        _readable = new Signal(this);
+        _writable = new Signal(this);
     }
 
     /// <summary>The socket's number on its loop, starting at 1.</summary>
     public long Number { get; }
 
-    /// <summary>Tasks continue on the thread pool instead of the loop, as a slow handshake should.</summary>
+    /// <summary>If true, waiting tasks continue on the thread pool instead of the loop. Set during a slow TLS handshake.</summary>
     public bool IsAside { get; set; }
 
     /// <summary>No more bytes will arrive. Some may still wait to be read. Any thread.</summary>
@@ -69,7 +76,7 @@ public sealed class LoopSocket : ConnectionStream
         if (buffer.IsEmpty)
         {
             // Only wait until it is this reader's turn.
-            return _allowance > 0 ? default : new ValueTask<int>(_readable, 0);
+            return _bytesLeftInTurn > 0 ? default : new ValueTask<int>(_readable, 0);
         }
 
         var received = TryReceive(buffer.Span, peeks: false);
@@ -83,8 +90,8 @@ public sealed class LoopSocket : ConnectionStream
     {
         if (MayHaveMore)
         {
-            _readable.Reset();
-            _allowance = bytes;
+            _readable.Reset(); // Withdraws the request for another turn, since this turn goes on.
+            _bytesLeftInTurn = bytes;
         }
     }
 
@@ -168,12 +175,12 @@ public sealed class LoopSocket : ConnectionStream
         base.Dispose(disposing);
     }
 
-    private async ValueTask WriteRestAsync(ReadOnlyMemory<byte> rest)
+    private async ValueTask WriteRestAsync(ReadOnlyMemory<byte> unsent)
     {
-        while (!rest.IsEmpty)
+        while (!unsent.IsEmpty)
         {
-            var sent = Send(rest.Span);
-            rest = rest[sent..];
+            var sent = Send(unsent.Span);
+            unsent = unsent[sent..];
             if (sent == 0)
             {
                 _ = await WaitForSpaceAsync();
@@ -194,26 +201,27 @@ public sealed class LoopSocket : ConnectionStream
         }
     }
 
-    /// <summary>Null if the reader must wait for its next turn.</summary>
+    /// <summary>Reads without waiting. Returns the count of bytes, 0 at the end, or null if the reader must wait for a turn.</summary>
     private int? TryReceive(Span<byte> buffer, bool peeks)
     {
-        if (_allowance <= 0)
+        if (_bytesLeftInTurn <= 0)
         {
             return null;
         }
 
+        // Read the flag before the socket. If the end were noticed in between, bytes that arrived just before it could be missed.
         var hasEnded = _hasEnded;
         var count = _socket.Receive(buffer, peeks, out var error);
         if (count > 0)
         {
-            _isLight = count <= LightBytes;
+            _isLight = count <= MaxLightReadBytes;
         }
 
         // A read that did not fill the buffer has taken all bytes. The turn then ends without another system call, because new bytes
         // will bring an event. At the end of the stream no event will come, so the reader must go on.
         MayHaveMore = count == buffer.Length || hasEnded;
-        _allowance = MayHaveMore ? _allowance - count : 0;
-        if (MayHaveMore && _allowance <= 0)
+        _bytesLeftInTurn = MayHaveMore ? _bytesLeftInTurn - count : 0;
+        if (MayHaveMore && _bytesLeftInTurn <= 0)
         {
             _readable.Set(); // The turn is used up, and unread bytes bring no event, so request the next turn here.
         }
@@ -254,20 +262,24 @@ public sealed class LoopSocket : ConnectionStream
 
                 // Without a waiter, remember the signal. Otherwise take the waiter out, and resume it.
                 var next = waiter is null ? IsSet : null;
-                if (ReferenceEquals(Interlocked.CompareExchange(ref _waiter, next, waiter), waiter))
+                var found = Interlocked.CompareExchange(ref _waiter, next, waiter);
+                if (!ReferenceEquals(found, waiter))
                 {
-                    if (waiter is not null)
-                    {
-                        Continue(waiter);
-                    }
-
-                    return;
+                    continue; // Another thread has changed the field meanwhile.
                 }
+
+                if (waiter is not null)
+                {
+                    Continue(waiter);
+                }
+
+                return;
             }
         }
 
         public void Reset() => Interlocked.CompareExchange(ref _waiter, null, IsSet);
 
+        // Always pending, even if the signal is set, so that the awaiting task is always queued for a turn.
         public ValueTaskSourceStatus GetStatus(short token) => ValueTaskSourceStatus.Pending;
 
         public void OnCompleted(Action<object?> continuation, object? state, short token, ValueTaskSourceOnCompletedFlags flags)
@@ -286,8 +298,8 @@ public sealed class LoopSocket : ConnectionStream
             _state = null;
             if (this == socket._readable)
             {
-                // The reader's turn begins. An allowance of one byte permits exactly one read, of any size.
-                socket._allowance = socket._isUrgent ? UrgentBytes : 1;
+                // The reader's turn begins. A client gets one byte, which permits exactly one read, of any size.
+                socket._bytesLeftInTurn = socket._isUrgent ? NodeTurnBytes : 1;
             }
 
             return 0;

@@ -52,7 +52,7 @@ public abstract class ListeningSocket
     public abstract void Close();
 }
 
-/// <summary>What has happened to a socket, in the numbers of Linux.</summary>
+/// <summary>What has happened to a socket, with the values of Linux's <c>epoll</c> flags.</summary>
 [Flags]
 public enum SocketEvents
 {

@@ -5,8 +5,8 @@ using System.Text;
 namespace Flotilla.Redis;
 
 /// <summary>Which arguments a Redis command takes, and which of them are keys. The name is argument 0.</summary>
-/// <param name="Name">The name in small letters.</param>
-/// <param name="Arity">The number of arguments. A negative one is the least number.</param>
+/// <param name="Name">The name in lower case.</param>
+/// <param name="Arity">The number of arguments, with the name. A negative arity -n means at least n arguments.</param>
 public abstract record CommandSpec(string Name, int Arity)
 {
     /// <summary>The index of the first key; 0 for none.</summary>
@@ -29,8 +29,16 @@ public abstract record CommandSpec(string Name, int Arity)
         where TArguments : IReadOnlyList<ReadOnlyMemory<byte>> => FindKeys is null ? KeysAmong(arguments.Count) : FindKeys(arguments);
 
     /// <summary>The positions of the keys among this many arguments, for a command without <see cref="FindKeys"/>.</summary>
-    public KeyPositions KeysAmong(int count) =>
-        FirstKey == 0 ? default : new(FirstKey, LastKey < 0 ? count + LastKey : Math.Min(LastKey, count - 1), KeyStep);
+    public KeyPositions KeysAmong(int count)
+    {
+        if (FirstKey == 0)
+        {
+            return default;
+        }
+
+        var last = LastKey < 0 ? count + LastKey : Math.Min(LastKey, count - 1);
+        return new KeyPositions(FirstKey, last, KeyStep);
+    }
 }
 
 /// <summary>Finds Redis commands by name.</summary>
@@ -45,8 +53,8 @@ public sealed class CommandTable<T>(IEnumerable<T> commands)
     /// <summary>The command with this name, in any case; null for none.</summary>
     public T? Find(ReadOnlySpan<byte> name)
     {
-        Span<char> small = stackalloc char[LongestName];
-        return Ascii.ToLower(name, small, out var length) == OperationStatus.Done && _byName.TryGetValue(small[..length], out var found)
-            ? found : null;
+        Span<char> lowerCase = stackalloc char[LongestName];
+        var isConverted = Ascii.ToLower(name, lowerCase, out var length) == OperationStatus.Done;
+        return isConverted && _byName.TryGetValue(lowerCase[..length], out var found) ? found : null;
     }
 }

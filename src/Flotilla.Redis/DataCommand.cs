@@ -58,7 +58,12 @@ public sealed record DataCommand : CommandSpec
     private static readonly CommandTable<DataCommand> Table = new(DataCommands.All.Concat(DataCommands.OfNodes));
 
     internal DataCommand(string name, int arity, DataFlags flags, (int First, int Last, int Step) keys, Action<DataRun> run)
-        : base(name, arity) => (Flags, FirstKey, LastKey, KeyStep, Run) = (flags, keys.First, keys.Last, keys.Step, run);
+        : base(name, arity)
+    {
+        Flags = flags;
+        (FirstKey, LastKey, KeyStep) = keys;
+        Run = run;
+    }
 
     /// <summary>All commands.</summary>
     public static IReadOnlyCollection<DataCommand> All { get; } = DataCommands.All;
@@ -108,7 +113,7 @@ public sealed record DataCommand : CommandSpec
     /// <summary>Whether the command names no keys, and works on a whole <see cref="RedisDatabase"/> instead.</summary>
     public bool IsOfDatabase => FirstKey == 0 && FindKeys is null;
 
-    /// <summary>Whether it may add a record. RENAME does so too, although it needs no more memory.</summary>
+    /// <summary>Whether the command may create a record: it may grow, or it writes several keys, as <c>RENAME</c> does.</summary>
     public bool MayAdd => Flags.HasFlag(DataFlags.Grows) || (IsWrite && LastKey > FirstKey);
 
     /// <summary>Runs the command, and writes its reply.</summary>
@@ -123,14 +128,15 @@ public sealed record DataCommand : CommandSpec
     {
         if (IsOfDatabase)
         {
-            yield return (default, IsWrite);
+            yield return (default, IsWrite); // The empty prefix covers all keys.
         }
 
         var keys = KeysAmong(arguments);
         var destination = FindDestination?.Invoke(arguments);
         for (var i = 0; i < keys.Count; i++)
         {
-            yield return (arguments[keys[i]], destination is null ? IsWrite : keys[i] == destination);
+            var isWritten = destination is null ? IsWrite : keys[i] == destination;
+            yield return (arguments[keys[i]], isWritten);
         }
 
         foreach (var prefix in FindPrefixes?.Invoke(arguments) ?? [])
@@ -144,7 +150,8 @@ public sealed record DataCommand : CommandSpec
     public IEnumerable<ReadOnlyMemory<byte>> KeysOf(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         ArgumentNullException.ThrowIfNull(arguments);
-        for (var (keys, i) = (KeysAmong(arguments), 0); i < keys.Count; i++)
+        var keys = KeysAmong(arguments);
+        for (var i = 0; i < keys.Count; i++)
         {
             yield return arguments[keys[i]];
         }

@@ -6,9 +6,14 @@ using static Flotilla.Redis.Sets.SetOperation;
 
 namespace Flotilla.Redis;
 
-/// <content>Lists, sets and sorted sets, as Redis 7.2 describes them.</content>
+/// <content>
+/// The table rows for lists, sets and sorted sets, as Redis 7.2 describes them. A row has the name, the arity (negative for a minimum), the
+/// flags, the key positions (first, last, step), and the implementation. <c>StoresAt</c> marks the only key that a command writes.
+/// <c>KeysCountedAt</c> adds the keys that follow a <c>numkeys</c> argument, so such a row itself lists only its destination, if any.
+/// </content>
 internal static partial class DataCommands
 {
+    /// <summary>All arguments are keys, except for the last, which is a timeout.</summary>
     private static (int First, int Last, int Step) KeysWithTimeout => (1, -2, 1);
 
     private static DataCommand[] ListRows =>

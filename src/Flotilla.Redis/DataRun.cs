@@ -34,11 +34,11 @@ internal sealed class DataRun(IDataRecords records)
     public const int MuchBytes = 64 << 10;
 
     // Release 1.9.0 looks for "; nothing was written" in this text: keep it (PinnedPhraseTests).
-    private const string TooMuch =
+    private const string WorkLimitError =
         "ERR a command may handle 16 MiB of elements, pass a million, or look up 130000; nothing was written. Work on a part at a time";
 
-    private const string TooLong = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-    private const int LongestWord = 16;
+    private const string TooLongError = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+    private const int MaxOptionBytes = 16;
     private const int LongestStringOfRedis = 512 << 20;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
@@ -53,7 +53,7 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>The records, for a command that writes or lists them.</summary>
     public IWritableRecords Writable => (IWritableRecords)records;
 
-    /// <summary>Where changed pages lie; null for arrays of their own.</summary>
+    /// <summary>The allocator for the B+tree pages that commands change. If it is null, each page gets a new array.</summary>
     public PageMemory? PageMemory { get; init; }
 
     /// <summary>The number of arguments, with the command's name.</summary>
@@ -65,13 +65,13 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>The limits of the present command.</summary>
     public CommandLimits Limits { get; private set; }
 
-    /// <summary>Why the last command has failed where Redis would have run it; null if it has not. Its reply says the same.</summary>
+    /// <summary>The error text if the last command has exceeded a limit that Redis does not have; otherwise null.</summary>
     public string? Exceeded { get; private set; }
 
     /// <summary>The last command has trimmed a stream. Its reply may not say so, but <see cref="CommandEvents"/> do.</summary>
     public bool HasTrimmed { get; set; }
 
-    /// <summary>The last command has at most made a bitmap longer, since all its writes have overflowed.</summary>
+    /// <summary>Whether all writes of the last <c>BITFIELD</c> failed with an overflow. It may still have padded the string.</summary>
     public bool HasOnlyPadded { get; set; }
 
     /// <summary>The keys of the streams in which the last command has created a consumer; null for none.</summary>
@@ -98,7 +98,12 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Runs a command.</summary>
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
-        (_command, _arguments, Steps, ReadBytes, WantedBytes, _writtenBytes) = (command, arguments, 0, 0, 0, 0);
+        _command = command;
+        _arguments = arguments;
+        Steps = 0;
+        ReadBytes = 0;
+        WantedBytes = 0;
+        _writtenBytes = 0;
         Limits = records.Limits;
         Exceeded = null;
         HasTrimmed = false;
@@ -119,7 +124,7 @@ internal sealed class DataRun(IDataRecords records)
             Reply.Begin(maxReplyBytes);
             if (interrupted.Error is null)
             {
-                return RunOutcome.NotFetched;
+                return RunOutcome.NotFetched; // A page is on disk. The caller runs the command again when the page is cached.
             }
 
             _ = FailAtLimit(interrupted.Error);
@@ -136,12 +141,20 @@ internal sealed class DataRun(IDataRecords records)
     public void Spend(long steps)
     {
         Steps += Math.Min(steps, Limits.Steps + 1L); // The cap prevents an overflow.
-        Require(Steps <= Limits.Steps);
+        RequireWithinLimit(Steps <= Limits.Steps);
     }
 
-    public void SpendRead(int bytes) => Require((ReadBytes += bytes) <= Limits.Bytes);
+    public void SpendRead(int bytes)
+    {
+        ReadBytes += bytes;
+        RequireWithinLimit(ReadBytes <= Limits.Bytes);
+    }
 
-    public void SpendWritten(int bytes) => Require((_writtenBytes += bytes) <= Limits.Bytes);
+    public void SpendWritten(int bytes)
+    {
+        _writtenBytes += bytes;
+        RequireWithinLimit(_writtenBytes <= Limits.Bytes);
+    }
 
     /// <summary>Opens the collection under an argument; an empty one if there is none. Its changes are saved after the command.</summary>
     public bool TryOpen(int at, RecordType type, out Collection collection)
@@ -161,19 +174,22 @@ internal sealed class DataRun(IDataRecords records)
             return opened.Type == type ? opened : null;
         }
 
-        var isThere = records.TryFind(key, out var record);
-        var stored = isThere ? Root.Read(record.Value) : new Root { Type = type };
+        var exists = records.TryFind(key, out var record);
+        var stored = exists ? Root.Read(record.Value) : new Root { Type = type };
         if (stored is not { } root || root.Type != type)
         {
             return null;
         }
 
-        var collection = new Collection(this, key, root, isThere ? record.ExpiresAtMs : 0) { Existed = isThere };
+        var collection = new Collection(this, key, root, exists ? record.ExpiresAtMs : 0) { Existed = exists };
         _opened[key] = collection;
         return collection;
     }
 
-    /// <summary>Replaces any record by an empty collection. One that was opened there can still be read, and is not saved.</summary>
+    /// <summary>
+    /// Replaces the record under an argument with an empty collection. If the command has already opened the old collection, it can still
+    /// read that one, but changes to it are not saved.
+    /// </summary>
     public Collection Create(int at, RecordType type, long expiresAtMs = 0)
     {
         Writable.Remove(_arguments[at]);
@@ -182,7 +198,7 @@ internal sealed class DataRun(IDataRecords records)
 
     /// <summary>An argument as an option name in upper case. An argument that is longer than all options is truncated.</summary>
     public string Option(int at) =>
-        Encoding.Latin1.GetString(_arguments[at].Span[..Math.Min(_arguments[at].Length, LongestWord)]).ToUpperInvariant();
+        Encoding.Latin1.GetString(_arguments[at].Span[..Math.Min(_arguments[at].Length, MaxOptionBytes)]).ToUpperInvariant();
 
     /// <summary>Fails with an error that Redis has too. A transaction or script goes on.</summary>
     public bool Fail(string error)
@@ -227,7 +243,7 @@ internal sealed class DataRun(IDataRecords records)
             return true;
         }
 
-        return bytes > LongestStringOfRedis ? Fail(TooLong) : FailAtLimit(TooLong);
+        return bytes > LongestStringOfRedis ? Fail(TooLongError) : FailAtLimit(TooLongError);
     }
 
     /// <summary>Whether a string may be written. It must not look like a value of another type.</summary>
@@ -261,11 +277,11 @@ internal sealed class DataRun(IDataRecords records)
         return true;
     }
 
-    private static void Require(bool isWithinLimit)
+    private static void RequireWithinLimit(bool isWithinLimit)
     {
         if (!isWithinLimit)
         {
-            throw new CommandInterruptedException(TooMuch);
+            throw new CommandInterruptedException(WorkLimitError);
         }
     }
 }

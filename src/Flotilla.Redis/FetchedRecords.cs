@@ -33,8 +33,8 @@ public sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs, Re
 
     bool IDataRecords.TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
-        var isThere = _records.TryFind(RedisDatabase.KeyOf(prefix, key), out record);
-        Found += isThere ? 1 : 0;
-        return isThere;
+        var exists = _records.TryFind(RedisDatabase.KeyOf(prefix, key), out record);
+        Found += exists ? 1 : 0;
+        return exists;
     }
 }

@@ -17,7 +17,7 @@ internal readonly struct Fraction
 
     private static readonly SearchValues<byte> Characters = SearchValues.Create("0123456789.eE+-"u8);
 
-    private readonly decimal? _exact;
+    private readonly decimal? _exact; // Null if the number does not fit.
     private readonly double _binary;
 
     private Fraction(decimal? exact, double binary) => (_exact, _binary) = (exact, binary);
@@ -47,6 +47,7 @@ internal readonly struct Fraction
             return false;
         }
 
+        // Half of the range is the limit, so that the sum of two exact numbers cannot overflow.
         var isExact = decimal.TryParse(text, Style, CultureInfo.InvariantCulture, out var exact) && Math.Abs(exact) < decimal.MaxValue / 2;
         number = new Fraction(isExact ? exact : null, binary);
         return true;

@@ -14,25 +14,34 @@ public static class Glob
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text) => Matches(pattern, text, long.MaxValue, out _);
 
     /// <summary>Whether a text matches. Counts the pattern bytes that are compared, and gives up with false at the limit.</summary>
-    internal static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, long limit, out long comparisons)
+    internal static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, long maxComparisons, out long comparisons)
     {
         comparisons = pattern.Length;
-        var (at, offset) = (0, 0);
-        var (patternAfterStar, textAfterStar) = (-1, 0);
-        while (offset < text.Length)
+        var patternAt = 0;
+        var textAt = 0;
+
+        // Where matching resumes after a mismatch: behind the last star, and behind the text that this star has consumed.
+        var patternAfterStar = -1; // No star yet.
+        var textAfterStar = 0;
+        while (textAt < text.Length)
         {
-            if (at < pattern.Length && pattern[at] == '*')
+            if (patternAt < pattern.Length && pattern[patternAt] == '*')
             {
-                (patternAfterStar, textAfterStar) = (++at, offset);
+                patternAt++;
+                patternAfterStar = patternAt;
+                textAfterStar = textAt;
             }
-            else if (at < pattern.Length && MatchesOne(pattern, ref at, text[offset]))
+            else if (patternAt < pattern.Length && MatchesOne(pattern, ref patternAt, text[textAt]))
             {
-                offset++;
+                textAt++;
             }
-            else if (patternAfterStar >= 0 && comparisons < limit)
+            else if (patternAfterStar >= 0 && comparisons < maxComparisons)
             {
-                comparisons += at - patternAfterStar + 1;
-                (at, offset) = (patternAfterStar, ++textAfterStar);
+                // Backtrack: the star consumes one more character.
+                comparisons += patternAt - patternAfterStar + 1;
+                textAfterStar++;
+                patternAt = patternAfterStar;
+                textAt = textAfterStar;
             }
             else
             {
@@ -40,54 +49,56 @@ public static class Glob
             }
         }
 
-        return !pattern[at..].ContainsAnyExcept((byte)'*');
+        // The text is used up, so only stars may remain in the pattern.
+        return !pattern[patternAt..].ContainsAnyExcept((byte)'*');
     }
 
-    /// <summary>Matches one character against the pattern item at <c>at</c>, and moves <c>at</c> past that item.</summary>
-    private static bool MatchesOne(ReadOnlySpan<byte> pattern, ref int at, byte character)
+    /// <summary>Matches one character against the pattern item at <c>patternAt</c>, and moves <c>patternAt</c> past that item.</summary>
+    private static bool MatchesOne(ReadOnlySpan<byte> pattern, ref int patternAt, byte character)
     {
-        var first = pattern[at++];
+        var first = pattern[patternAt++];
         switch (first)
         {
             case (byte)'?':
                 return true;
             case (byte)'[':
-                return IsInClass(pattern, ref at, character);
-            case (byte)'\\' when at < pattern.Length:
-                return pattern[at++] == character;
+                return IsInClass(pattern, ref patternAt, character);
+            case (byte)'\\' when patternAt < pattern.Length:
+                return pattern[patternAt++] == character;
             default:
                 return first == character;
         }
     }
 
     // As in Redis, a class without an end goes to the end of the pattern, and a range may be backwards.
-    private static bool IsInClass(ReadOnlySpan<byte> pattern, ref int at, byte character)
+    private static bool IsInClass(ReadOnlySpan<byte> pattern, ref int patternAt, byte character)
     {
-        var isNegated = at < pattern.Length && pattern[at] == '^';
-        at += isNegated ? 1 : 0;
+        var isNegated = patternAt < pattern.Length && pattern[patternAt] == '^';
+        patternAt += isNegated ? 1 : 0;
         var isIn = false;
-        while (at < pattern.Length && pattern[at] != ']')
+        while (patternAt < pattern.Length && pattern[patternAt] != ']')
         {
-            if (pattern[at] == '\\' && at + 1 < pattern.Length)
+            if (pattern[patternAt] == '\\' && patternAt + 1 < pattern.Length)
             {
-                at++;
-                isIn |= pattern[at] == character;
+                patternAt++;
+                isIn |= pattern[patternAt] == character;
             }
-            else if (at + 2 < pattern.Length && pattern[at + 1] == '-')
+            else if (patternAt + 2 < pattern.Length && pattern[patternAt + 1] == '-')
             {
-                var (low, high) = (Math.Min(pattern[at], pattern[at + 2]), Math.Max(pattern[at], pattern[at + 2]));
+                var low = Math.Min(pattern[patternAt], pattern[patternAt + 2]);
+                var high = Math.Max(pattern[patternAt], pattern[patternAt + 2]);
                 isIn |= character >= low && character <= high;
-                at += 2;
+                patternAt += 2;
             }
             else
             {
-                isIn |= pattern[at] == character;
+                isIn |= pattern[patternAt] == character;
             }
 
-            at++;
+            patternAt++;
         }
 
-        at += at < pattern.Length ? 1 : 0;
+        patternAt += patternAt < pattern.Length ? 1 : 0; // Skips the closing bracket.
         return isIn != isNegated;
     }
 }

@@ -27,8 +27,11 @@ public static class Growth
 
         return command.Name switch
         {
+            // These only move an element, or replace a number.
             "lmove" or "blmove" or "rpoplpush" or "brpoplpush" or "xsetid" => false,
             "incr" or "decr" or "incrby" or "decrby" => !exists(arguments[1]),
+
+            // These grow only with certain subcommands or options. The second key of SORT is the destination of STORE.
             "xgroup" => Is(arguments[1], "create") || Is(arguments[1], "createconsumer"),
             "sort" => command.KeysAmong(arguments).Count > 1,
             "bitfield" => arguments.Skip(2).Any(static word => Is(word, "set") || Is(word, "incrby")),

@@ -12,17 +12,17 @@ public readonly record struct HashField(ReadOnlyMemory<byte> Name, ReadOnlyMemor
 /// hash   = mark:16 × u8 (RecordTypes)   type:u8 = 1   fields:varint (1 or more)   fields × (name:bytes  value:bytes)
 /// </code>
 /// <para>Names are distinct, and nothing follows the last field.</para>
-/// <para>The first searches and changes work on these bytes. That is fast for one field, and slow for many. So the fields are then
-/// listed, with an index (<see cref="FieldList"/>).</para>
+/// <para>The first few searches and changes work directly on the encoded bytes, which is fast for one field and slow for many. After that,
+/// the fields are decoded into a <see cref="FieldList"/>, which has an index, and all further operations use that list.</para>
 /// </remarks>
 public sealed class HashValue
 {
-    private const int FewSearches = 4;
-    private const int FewBytes = 256;
+    private const int MaxSearchesWithoutIndex = 4;
+    private const int MaxBytesWithoutIndex = 256;
     private const int SearchedNameBytes = 32;
 
-    private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once there is a list.
-    private byte[]? _changed; // After a change: the complete new value, of which _bytes is the part behind the head.
+    private ReadOnlyMemory<byte> _bytes; // All fields, encoded. Not used once _list is set.
+    private byte[]? _changedValue; // The whole record value after a change in the encoded form. _bytes is then a slice of it.
     private FieldList? _list;
     private int _count;
     private int _searches;
@@ -75,7 +75,7 @@ public sealed class HashValue
         return TryFind(name.Span, out var offsets) ? _bytes[offsets.Value..offsets.End] : default(ReadOnlyMemory<byte>?);
     }
 
-    /// <summary>As <see cref="Read"/>, without a pass over all fields. Those of a record were checked when it was written.</summary>
+    /// <summary>Reads only the header. This is safe for a stored record, whose fields were validated when it was written.</summary>
     internal static HashValue? ReadHead(ReadOnlyMemory<byte> value)
     {
         var at = RecordTypes.Mark.Length + 1;
@@ -101,10 +101,11 @@ public sealed class HashValue
 
         var exists = TryFind(name.Span, out var offsets);
         var at = exists ? offsets.Start : _bytes.Length;
-        var changed = new byte[checked(Encoded.BytesSize(name.Length) + Encoded.BytesSize(value.Length))];
-        Encoded.WriteBytes(changed, Encoded.WriteBytes(changed, 0, name.Span), value.Span);
+        var encodedField = new byte[checked(Encoded.BytesSize(name.Length) + Encoded.BytesSize(value.Length))];
+        var valueAt = Encoded.WriteBytes(encodedField, 0, name.Span);
+        Encoded.WriteBytes(encodedField, valueAt, value.Span);
         _count += exists ? 0 : 1;
-        Replace(at, exists ? offsets.End : at, changed);
+        Replace(at, exists ? offsets.End : at, encodedField);
         return !exists;
     }
 
@@ -129,9 +130,9 @@ public sealed class HashValue
     /// <summary>The value for a record.</summary>
     internal byte[] Encode()
     {
-        if (_list is null && _changed is not null)
+        if (_list is null && _changedValue is not null)
         {
-            return _changed;
+            return _changedValue;
         }
 
         var value = Allocate(EncodedBytes, out var at);
@@ -143,7 +144,8 @@ public sealed class HashValue
 
         foreach (var (name, content) in _list.Fields)
         {
-            at = Encoded.WriteBytes(value, Encoded.WriteBytes(value, at, name.Span), content.Span);
+            at = Encoded.WriteBytes(value, at, name.Span);
+            at = Encoded.WriteBytes(value, at, content.Span);
         }
 
         return value;
@@ -221,13 +223,13 @@ public sealed class HashValue
         return false;
     }
 
-    private void Replace(int start, int end, ReadOnlySpan<byte> by)
+    private void Replace(int start, int end, ReadOnlySpan<byte> replacement)
     {
-        _changed = Allocate((long)HeadBytes(Count) + _bytes.Length - (end - start) + by.Length, out var head);
-        var fields = _changed.AsMemory(head);
+        _changedValue = Allocate((long)HeadBytes(Count) + _bytes.Length - (end - start) + replacement.Length, out var head);
+        var fields = _changedValue.AsMemory(head);
         _bytes[..start].CopyTo(fields);
-        by.CopyTo(fields.Span[start..]);
-        _bytes[end..].CopyTo(fields[(start + by.Length)..]);
+        replacement.CopyTo(fields.Span[start..]);
+        _bytes[end..].CopyTo(fields[(start + replacement.Length)..]);
         _bytes = fields;
     }
 
@@ -249,7 +251,7 @@ public sealed class HashValue
         if (_list is null)
         {
             _searches++;
-            if (_searches > FewSearches && _bytes.Length > FewBytes)
+            if (_searches > MaxSearchesWithoutIndex && _bytes.Length > MaxBytesWithoutIndex)
             {
                 _list = new FieldList(EncodedFields(), _count);
             }

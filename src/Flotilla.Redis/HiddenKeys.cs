@@ -50,8 +50,11 @@ public static class HiddenKeys
     public static byte[] TagOf(Slot slot) => [(byte)'{', (byte)(Tags[slot.Value] >> 8), (byte)Tags[slot.Value], (byte)'}'];
 
     /// <summary>The length of a hidden key up to the end of its tag; 0 for other keys.</summary>
-    internal static int PrefixLength(ReadOnlySpan<byte> key) =>
-        HiddenRange.Contains(key) && TagAndNameOf(key) is [(byte)'{', not (byte)'}', ..] ? key.IndexOf((byte)'}') + 1 : 0;
+    internal static int PrefixLength(ReadOnlySpan<byte> key)
+    {
+        var hasTag = HiddenRange.Contains(key) && TagAndNameOf(key) is [(byte)'{', not (byte)'}', ..];
+        return hasTag ? key.IndexOf((byte)'}') + 1 : 0;
+    }
 
     /// <summary>
     /// Finds a two-byte tag for each slot. Four such tags hash to each slot, and any one without a closing brace will do.

@@ -21,7 +21,7 @@ internal interface IDataRecords
     /// <summary>Whether the records belong to a <see cref="RedisDatabase"/>.</summary>
     bool IsDatabase => false;
 
-    /// <summary>The format level of the log. A corrected reply or effect must depend on it.</summary>
+    /// <summary>The format level of the log. A release may change a command's reply or effect only from a new level on.</summary>
     int Level => FormatLevel.Newest;
 
     /// <summary>The limits of a command. In a log they are those of its entry.</summary>

@@ -10,7 +10,9 @@ namespace Flotilla.Redis;
 public readonly record struct KeyPositions(int First, int Last, int Step = 1, int Other = 0)
 {
     /// <summary>The number of keys.</summary>
-    public int Count => (First == 0 || Last < First ? 0 : ((Last - First) / Step) + 1) + (Other == 0 ? 0 : 1);
+    public int Count => CountInSequence + (Other == 0 ? 0 : 1);
+
+    private int CountInSequence => First == 0 || Last < First ? 0 : ((Last - First) / Step) + 1;
 
     /// <summary>The argument index of the n-th key. The additional key (<c>Other</c>) comes first.</summary>
     public int this[int number] => (Other, number) switch
@@ -27,9 +29,12 @@ public readonly record struct KeyPositions(int First, int Last, int Step = 1, in
     {
         ArgumentNullException.ThrowIfNull(arguments);
         var isValid = IntegerText.TryParse(arguments[at].Span, out var count) && count > 0 && count < arguments.Count - at;
-        return new KeyPositions(at + 1, isValid ? at + (int)count : at, 1, other);
+        var keyCount = isValid ? (int)count : 0;
+        return new KeyPositions(First: at + 1, Last: at + keyCount, Step: 1, other);
     }
 
     /// <summary>Whether the argument at an index is a key.</summary>
-    public bool Contains(int index) => index > 0 && (index == Other || (index >= First && index <= Last && (index - First) % Step == 0));
+    public bool Contains(int index) => index > 0 && (index == Other || IsInSequence(index));
+
+    private bool IsInSequence(int index) => index >= First && index <= Last && (index - First) % Step == 0;
 }

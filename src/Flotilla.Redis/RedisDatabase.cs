@@ -38,8 +38,12 @@ public sealed class RedisDatabase
     public Slot Slot { get; }
 
     /// <summary>The database of a name; null if that breaks the <see cref="NameRule"/>.</summary>
-    public static RedisDatabase? Named(string name) =>
-        Encoding.UTF8.GetBytes($"{{redis:{name}}}") is var prefix && PrefixLength(prefix) == prefix.Length ? new(name, prefix) : null;
+    public static RedisDatabase? Named(string name)
+    {
+        var prefix = Encoding.UTF8.GetBytes($"{{redis:{name}}}");
+        var isValid = PrefixLength(prefix) == prefix.Length;
+        return isValid ? new RedisDatabase(name, prefix) : null;
+    }
 
     /// <summary>The length of a database's prefix in the key of a record; 0 if it has none.</summary>
     public static int PrefixLength(ReadOnlySpan<byte> key)
@@ -49,19 +53,25 @@ public sealed class RedisDatabase
             return 0;
         }
 
-        var rest = key[Mark.Length..];
-        var nameLength = rest.IndexOfAnyExcept(NameBytes);
-        var isValid = nameLength is > 0 and <= LongestName && rest[nameLength] == '}' && !rest.StartsWith("0}"u8);
+        var afterMark = key[Mark.Length..];
+        var nameLength = afterMark.IndexOfAnyExcept(NameBytes);
+        var isValid = nameLength is > 0 and <= LongestName && afterMark[nameLength] == '}' && !afterMark.StartsWith("0}"u8);
         return isValid ? Mark.Length + nameLength + 1 : 0;
     }
 
     /// <summary>The number under which clients select the database with a prefix. A named one takes the place of database 0.</summary>
-    public static long NumberOf(ReadOnlySpan<byte> prefix) =>
-        !prefix.IsEmpty && IntegerText.TryParse(prefix[Mark.Length..^1], out var number) && number is > 0 and < Numbers
-            ? number
-            : 0;
+    public static long NumberOf(ReadOnlySpan<byte> prefix)
+    {
+        if (prefix.IsEmpty)
+        {
+            return 0;
+        }
 
-    /// <summary>The first key behind all that have a database's prefix: '~' follows '}'.</summary>
+        var name = prefix[Mark.Length..^1]; // Without the closing brace.
+        return IntegerText.TryParse(name, out var number) && number is > 0 and < Numbers ? number : 0;
+    }
+
+    /// <summary>The first key after all keys with a prefix. The prefix's closing '}' is replaced with the next character, '~'.</summary>
     public static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
 
     /// <summary>

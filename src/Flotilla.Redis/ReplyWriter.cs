@@ -11,7 +11,7 @@ namespace Flotilla.Redis;
 /// </summary>
 internal sealed class ReplyWriter
 {
-    /// <summary>The most bytes around a reply: its length, and the records found.</summary>
+    /// <summary>The most bytes of a reply's frame: the length before the reply, and the count of found records after it.</summary>
     public const int FrameBytes = 8;
 
     /// <summary>The buffer doubles up to this size, which holds the longest replies and their frames.</summary>
@@ -20,7 +20,7 @@ internal sealed class ReplyWriter
     private byte[] _bytes = new byte[32];
 
     /// <summary>The end of the kept replies. The current reply starts one byte later, which leaves space for a one-byte length.</summary>
-    private int _end;
+    private int _keptEnd;
 
     private int _maxBytes;
 
@@ -43,13 +43,18 @@ internal sealed class ReplyWriter
     public int Capacity => _bytes.Length;
 
     /// <summary>The last reply, until it is kept.</summary>
-    public ReadOnlyMemory<byte> Last => _bytes.AsMemory(_end + 1, Length);
+    public ReadOnlyMemory<byte> Last => _bytes.AsMemory(_keptEnd + 1, Length);
 
     /// <summary>The kept replies; valid until <see cref="Clear"/>.</summary>
-    public ReadOnlyMemory<byte> Kept => _bytes.AsMemory(0, _end);
+    public ReadOnlyMemory<byte> Kept => _bytes.AsMemory(0, _keptEnd);
 
     /// <summary>Begins a reply. Forgets the last one, unless it was kept.</summary>
-    public void Begin(int maxBytes) => (_maxBytes, Length, IsTooLong) = (maxBytes, 0, false);
+    public void Begin(int maxBytes)
+    {
+        _maxBytes = maxBytes;
+        Length = 0;
+        IsTooLong = false;
+    }
 
     /// <summary>Keeps the last reply, or an empty one if it was too long.</summary>
     /// <param name="found">In a sub-batch: how many records the command has found.</param>
@@ -60,15 +65,19 @@ internal sealed class ReplyWriter
         var lengthBytes = Encoded.VarintSize((uint)length);
         if (lengthBytes > 1)
         {
-            Last.CopyTo(_bytes.AsMemory(_end + lengthBytes)); // Only one byte was left free for the length.
+            Last.CopyTo(_bytes.AsMemory(_keptEnd + lengthBytes)); // Only one byte was left free for the length.
         }
 
-        _end = Encoded.WriteVarint(_bytes, _end, (uint)length) + length;
-        _end = found is { } count ? Encoded.WriteVarint(_bytes, _end, (uint)count) : _end;
+        _keptEnd = Encoded.WriteVarint(_bytes, _keptEnd, (uint)length) + length;
+        if (found is { } count)
+        {
+            _keptEnd = Encoded.WriteVarint(_bytes, _keptEnd, (uint)count);
+        }
+
         KeptBytes += length;
     }
 
-    public void Clear() => (_end, KeptBytes) = (0, 0);
+    public void Clear() => (_keptEnd, KeptBytes) = (0, 0);
 
     /// <summary>A reply that is encoded already.</summary>
     public void Whole(ReadOnlySpan<byte> reply) => Append(reply);
@@ -88,7 +97,7 @@ internal sealed class ReplyWriter
     }
 
     /// <summary>Begins a set; its members follow.</summary>
-    public void Set(long count) => Head((byte)'~', count);
+    public void Set(long count) => AppendNumberLine((byte)'~', count);
 
     /// <summary>A short word without line breaks.</summary>
     public void Status(ReadOnlySpan<byte> word)
@@ -102,13 +111,13 @@ internal sealed class ReplyWriter
     public void Error(string text) =>
         Append(Encoding.Latin1.GetBytes($"-{text.Replace('\r', ' ').Replace('\n', ' ')}\r\n"));
 
-    public void Number(long number) => Head((byte)':', number);
+    public void Number(long number) => AppendNumberLine((byte)':', number);
 
     public void Number(bool isOne) => Number(isOne ? 1 : 0);
 
     public void Bytes(ReadOnlySpan<byte> bytes)
     {
-        Head((byte)'$', bytes.Length);
+        AppendNumberLine((byte)'$', bytes.Length);
         Append(bytes);
         Append("\r\n"u8);
     }
@@ -127,18 +136,18 @@ internal sealed class ReplyWriter
     }
 
     /// <summary>Begins an array; its elements follow.</summary>
-    public void Array(long count) => Head((byte)'*', count);
+    public void Array(long count) => AppendNumberLine((byte)'*', count);
 
     /// <summary>Begins a map; this many keys follow, each with its value.</summary>
-    public void Map(long count) => Head((byte)'%', count);
+    public void Map(long count) => AppendNumberLine((byte)'%', count);
 
-    private void Head(byte type, long number)
+    private void AppendNumberLine(byte type, long number)
     {
         Span<byte> line = stackalloc byte[24];
         line[0] = type;
         Utf8Formatter.TryFormat(number, line[1..], out var digits);
         "\r\n"u8.CopyTo(line[(1 + digits)..]);
-        Append(line[..(digits + 3)]);
+        Append(line[..(1 + digits + "\r\n"u8.Length)]);
     }
 
     private void Append(ReadOnlySpan<byte> bytes)
@@ -147,14 +156,14 @@ internal sealed class ReplyWriter
         if (!IsTooLong)
         {
             Reserve(Length + bytes.Length);
-            bytes.CopyTo(_bytes.AsSpan(_end + 1 + Length));
+            bytes.CopyTo(_bytes.AsSpan(_keptEnd + 1 + Length));
             Length += bytes.Length;
         }
     }
 
     private void Reserve(int replyBytes)
     {
-        var needed = _end + replyBytes + FrameBytes;
+        var needed = _keptEnd + replyBytes + FrameBytes;
         if (needed > _bytes.Length)
         {
             // Include space for the line ending, so that it does not double the buffer after a long value.

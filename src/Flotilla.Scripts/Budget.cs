@@ -36,13 +36,13 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private const int MaxMetatablesPerLookup = 100;
     private const int SmallBytes = 1 << 20;
 
-    private long _steps; // since the last check
-    private double _checkedMs;
-    private double _workedMs; // in earlier turns
+    private long _uncheckedSteps; // Counted since the last check.
+    private double _checkedMs; // The clock at the last check.
+    private double _workedMs; // The time of earlier turns, without their waits.
     private double _turnMs;
     private long _turnSteps;
-    private double _beganMs;
-    private (TimeSpan Running, TimeSpan Collecting) _began;
+    private double _turnStartMs;
+    private (TimeSpan Running, TimeSpan Collecting) _threadTimeAtStart;
     private int _stalls;
     private long _heldBytes; // as last reported to the engine; 0 for a small script
 
@@ -83,8 +83,12 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     public void BeginTurn()
     {
-        (_turnMs, _isTurnOver, _checkedMs) = (0, false, engine.ClockMs());
-        (_turnSteps, _beganMs, _began) = (0, _checkedMs, engine.ThreadTime?.Invoke() ?? default);
+        _turnMs = 0;
+        _turnSteps = 0;
+        _isTurnOver = false;
+        _checkedMs = engine.ClockMs();
+        _turnStartMs = _checkedMs;
+        _threadTimeAtStart = engine.ThreadTime?.Invoke() ?? default;
         CountMemory();
         SetInterval();
     }
@@ -92,7 +96,8 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     public void EndTurn()
     {
         ReadClock();
-        (UsedMs, _workedMs) = (UsedMs + _turnMs, _workedMs + WorkedInTurnMs());
+        UsedMs += _turnMs;
+        _workedMs += WorkedInTurnMs();
         IgnoreMemory();
     }
 
@@ -104,15 +109,15 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     /// <summary>Counts steps, and checks the limits without throwing.</summary>
     public void Tick(long steps)
     {
-        _steps += steps;
+        _uncheckedSteps += steps;
         Check(0);
     }
 
     /// <summary>Counts the steps of a library function. Throws if a check is due and finds a limit exceeded.</summary>
     public void Spend(long steps)
     {
-        _steps += steps;
-        if (_steps >= StepsPerCheck)
+        _uncheckedSteps += steps;
+        if (_uncheckedSteps >= StepsPerCheck)
         {
             CheckOrThrow(0);
         }
@@ -124,8 +129,8 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     /// <summary>Call it before an allocation. Counts it as steps, so that a large one is checked against the memory limit first.</summary>
     public void Reserve(long bytes)
     {
-        _steps += bytes / (sizeof(char) * CharactersPerStep);
-        if (_steps >= StepsPerCheck)
+        _uncheckedSteps += bytes / (sizeof(char) * CharactersPerStep);
+        if (_uncheckedSteps >= StepsPerCheck)
         {
             CheckOrThrow(bytes);
         }
@@ -136,7 +141,12 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     {
         if (length > _longestText)
         {
-            _longestText = length <= MaxTextLength ? length : throw Exceed($"a string or reply would have more than {MaxTextLength} bytes");
+            if (length > MaxTextLength)
+            {
+                throw Exceed($"a string or reply would have more than {MaxTextLength} bytes");
+            }
+
+            _longestText = length;
             SetInterval();
         }
 
@@ -162,7 +172,9 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     {
         var nowMs = engine.ClockMs();
         var elapsedMs = nowMs - _checkedMs;
-        var countedMs = Math.Clamp(elapsedMs, _steps * ShortestStepMs, LongestStallMs + (_steps * LongestStepMs));
+        var leastPlausibleMs = _uncheckedSteps * ShortestStepMs;
+        var mostPlausibleMs = LongestStallMs + (_uncheckedSteps * LongestStepMs);
+        var countedMs = Math.Clamp(elapsedMs, leastPlausibleMs, mostPlausibleMs);
         if (elapsedMs > countedMs)
         {
             // The process has probably stalled. If that happens repeatedly, the script itself is slow, and all the time counts.
@@ -173,8 +185,8 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
             }
         }
 
-        _turnSteps += _steps;
-        _steps = 0;
+        _turnSteps += _uncheckedSteps;
+        _uncheckedSteps = 0;
         _checkedMs = nowMs;
         _turnMs += countedMs;
     }
@@ -191,8 +203,9 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
             return _turnMs;
         }
 
-        var workedMs = Math.Min(
-            (running - _began.Running).TotalMilliseconds, _checkedMs - _beganMs - (collecting - _began.Collecting).TotalMilliseconds);
+        var cpuMs = (running - _threadTimeAtStart.Running).TotalMilliseconds;
+        var elapsedWithoutGcMs = _checkedMs - _turnStartMs - (collecting - _threadTimeAtStart.Collecting).TotalMilliseconds;
+        var workedMs = Math.Min(cpuMs, elapsedWithoutGcMs);
         return Math.Min(_turnMs, Math.Max(workedMs, _turnSteps * ShortestStepMs));
     }
 

@@ -46,7 +46,7 @@ internal static partial class Numbers
         return (number < 0 ? "-" : "") + DoubleText.Arranged(Math.Abs(number).ToString("R"));
     }
 
-    /// <summary>A cast as x86 does it: what does not fit becomes the lowest number.</summary>
+    /// <summary>Truncates a number as C's cast does on x86: a number that does not fit becomes <c>long.MinValue</c>.</summary>
     public static long ToLong(double number) => Math.Abs(number) < long.MaxValue ? (long)number : long.MinValue;
 
     /// <summary>The bits of a signed or an unsigned number.</summary>
@@ -79,15 +79,27 @@ internal static partial class Numbers
     }
 
     /// <summary>The value of a digit in bases up to 36; more for another character.</summary>
-    public static int DigitOf(char digit) =>
-        char.IsAsciiDigit(digit) ? digit - '0' : char.IsAsciiLetter(digit) ? char.ToLowerInvariant(digit) - 'a' + 10 : int.MaxValue;
+    public static int DigitOf(char digit) => digit switch
+    {
+        >= '0' and <= '9' => digit - '0',
+        >= 'a' and <= 'z' => digit - 'a' + 10,
+        >= 'A' and <= 'Z' => digit - 'A' + 10,
+        _ => int.MaxValue,
+    };
 
     // Reads what follows "0x": hexadecimal digits with an optional point, and optionally "p" and a power of two.
     private static double Hexadecimal(ReadOnlySpan<char> text)
     {
-        var end = text.IndexOfAny('p', 'P');
-        var (number, exponent) = (0.0, end < 0 ? 0 : double.Parse(text[(end + 1)..], CultureInfo.InvariantCulture));
-        text = end < 0 ? text : text[..end];
+        var exponentAt = text.IndexOfAny('p', 'P');
+        var exponent = 0.0;
+        if (exponentAt >= 0)
+        {
+            exponent = double.Parse(text[(exponentAt + 1)..], CultureInfo.InvariantCulture);
+            text = text[..exponentAt];
+        }
+
+        // Read all digits as one integer, and then scale it down by four bits for each digit after the point.
+        var number = 0.0;
         foreach (var digit in text)
         {
             number = digit == '.' ? number : (number * 16) + DigitOf(digit);

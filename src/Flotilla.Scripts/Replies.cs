@@ -28,7 +28,8 @@ internal static class Replies
             ':' => number,
             '+' => Tables.With("ok", Values.TextOf(line)),
             '-' => Tables.With("err", Values.TextOf(line)),
-            '#' => isResp2 ? (LuaValue)(line[0] == 't' ? 1 : 0) : line[0] == 't',
+            '#' when isResp2 => (LuaValue)(line[0] == 't' ? 1 : 0),
+            '#' => line[0] == 't',
             ',' => isResp2 ? Values.TextOf(line) : Tables.With("double", Numbers.Parse(Values.TextOf(line)) ?? double.NaN),
             _ when kind == '_' || number < 0 => isResp2 ? false : LuaValue.Nil,
             '$' => Values.TextOf(Take(ref reply, (int)number)),
@@ -45,6 +46,7 @@ internal static class Replies
         return Values.BytesOf(reply.Build());
     }
 
+    /// <summary>Returns the first bytes of a reply, and removes them together with the CRLF that follows.</summary>
     private static ReadOnlySpan<byte> Take(scoped ref ReadOnlySpan<byte> reply, int length)
     {
         var taken = reply[..length];
@@ -81,7 +83,8 @@ internal static class Replies
 
     private static TextBuilder Write(TextBuilder reply, LuaValue value, int depth)
     {
-        var (run, isTrue) = (ScriptRun.Current, value.ToBoolean());
+        var run = ScriptRun.Current;
+        var isTrue = value.ToBoolean();
         run.Budget.Spend(Budget.ValueSteps);
         return value.Type switch
         {

@@ -24,12 +24,13 @@ internal sealed class Sandbox
     private static readonly Prototype Empty = Compiler.Compile("return function() end", "", out _)!.ChildPrototypes[0];
     private static readonly Library Missing = new() { { "__index", static call => RefuseGlobal(call.Text(1)) } };
 
-    private readonly LuaTable _names = new(0, 64) { Metatable = Missing.Content };
+    private readonly LuaTable _globalNames = new(0, 64) { Metatable = Missing.Content };
     private int _nesting;
 
     public Sandbox()
     {
-        // Only these libraries can make the metatable of strings, and show it.
+        // The metatable of strings can only be created by LuaCSharp's string library, and only be reached through its debug library.
+        // Both libraries are removed again below.
         State.OpenStringLibrary();
         State.OpenDebugLibrary();
         var metatable = State.DoStringAsync("return debug.getmetatable('')").AsTask().Result[0].Read<LuaTable>();
@@ -44,10 +45,11 @@ internal sealed class Sandbox
 
         foreach (var (name, value) in BaseFunctions.All)
         {
-            _names[name] = value;
+            _globalNames[name] = value;
         }
 
-        _names["_G"] = Globals = Tables.ReadOnly(_names);
+        Globals = Tables.ReadOnly(_globalNames);
+        _globalNames["_G"] = Globals;
     }
 
     public static Sandbox Current => ScriptRun.Current.Sandbox;
@@ -82,11 +84,22 @@ internal sealed class Sandbox
     }
 
     /// <summary>False if the running library function was called as a statement, so that its result is dropped.</summary>
-    public static bool UsesResult(LuaState state) =>
-        state.GetCallStackFrames() is not [.., { Function: LuaClosure caller }, var own]
-        || caller.Proto.Code[own.CallerInstructionIndex] is not { OpCode: OpCode.Call, C: 1 };
+    public static bool UsesResult(LuaState state)
+    {
+        if (state.GetCallStackFrames() is not [.., { Function: LuaClosure caller }, var own])
+        {
+            return true;
+        }
 
-    public void SetArguments(LuaValue keys, LuaValue arguments) => (_names["KEYS"], _names["ARGV"]) = (keys, arguments);
+        // The operand C of a call instruction is the number of wanted results plus one.
+        return caller.Proto.Code[own.CallerInstructionIndex] is not { OpCode: OpCode.Call, C: 1 };
+    }
+
+    public void SetArguments(LuaValue keys, LuaValue arguments)
+    {
+        _globalNames["KEYS"] = keys;
+        _globalNames["ARGV"] = arguments;
+    }
 
     /// <summary>Forgets a script that has returned. False if too much memory would stay.</summary>
     public bool TryReset()
@@ -164,7 +177,7 @@ internal sealed class Sandbox
         {
             _ = run.Budget.Exceed(TooDeep);
         }
-        else if (run.Sandbox.Interval == 1 && InheritsLongKey(call.State))
+        else if (run.Sandbox.Interval == 1 && LooksUpLongKey(call.State))
         {
             _ = run.Budget.Exceed($"a key of a table with a metatable has more than {LongestInheritedKey} bytes");
         }
@@ -182,13 +195,18 @@ internal sealed class Sandbox
     /// Whether the next instruction indexes a table that has a metatable with a very long string. It could hash that key once for each of
     /// up to 100 metatables, and cannot be paused meanwhile.
     /// </summary>
-    private static bool InheritsLongKey(LuaState state)
+    private static bool LooksUpLongKey(LuaState state)
     {
         var frames = state.GetCallStackFrames();
-        var next = ((LuaClosure)frames[^2].Function).Proto.Code[frames[^1].CallerInstructionIndex];
+        var scriptFrame = frames[^2]; // The last frame is that of the hook.
+        var next = ((LuaClosure)scriptFrame.Function).Proto.Code[frames[^1].CallerInstructionIndex];
         var (table, key) = next.OpCode == OpCode.GetTable ? (next.B, next.C) : (next.A, next.B);
-        return next.OpCode is OpCode.GetTable or OpCode.SetTable && !Instruction.IsConstant(key)
-            && state.Stack[frames[^2].Base + key].AsString() is { Length: > LongestInheritedKey }
-            && state.Stack[frames[^2].Base + table].AsTable() is { Metatable: not null };
+        if (next.OpCode is not (OpCode.GetTable or OpCode.SetTable) || Instruction.IsConstant(key))
+        {
+            return false;
+        }
+
+        return state.Stack[scriptFrame.Base + key].AsString() is { Length: > LongestInheritedKey }
+            && state.Stack[scriptFrame.Base + table].AsTable() is { Metatable: not null };
     }
 }

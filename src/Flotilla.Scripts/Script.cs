@@ -9,19 +9,25 @@ namespace Flotilla.Scripts;
 /// <summary>A compiled Lua script. Immutable.</summary>
 public sealed class Script
 {
-    /// <summary>The longest text. The compiler cannot pause.</summary>
+    /// <summary>The longest source text. Compiling cannot be paused, so this limit bounds how long it blocks the thread.</summary>
     public const int MaxBytes = 256 << 10;
 
     /// <summary>The characters of a <see cref="Sha"/>.</summary>
     public const int ShaLength = 40;
 
     private static readonly string TooLong = $"ERR a script may have {MaxBytes} bytes";
-    private static readonly string[] Flags = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
+    private static readonly string[] KnownFlags = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
     private readonly string[]? _flags;
 
-    private Script(byte[] text, Prototype code, string[]? flags) =>
-        (Text, Sha, Code, _flags, LongestConstant) = (text, ShaOf(text), code, flags, Compiler.LongestConstant(code));
+    private Script(byte[] text, Prototype code, string[]? flags)
+    {
+        Text = text;
+        Sha = ShaOf(text);
+        Code = code;
+        LongestConstant = Compiler.LongestConstant(code);
+        _flags = flags;
+    }
 
     /// <summary>The script's source code.</summary>
     public ReadOnlyMemory<byte> Text { get; }
@@ -44,7 +50,7 @@ public sealed class Script
 
     internal int LongestConstant { get; }
 
-    /// <summary>The SHA-1 of a text, in small hexadecimal digits.</summary>
+    /// <summary>The SHA-1 of a text, in lower-case hexadecimal digits.</summary>
     [SuppressMessage("Security", "CA5350", Justification = "Redis's protocol names scripts by it.")]
     public static string ShaOf(ReadOnlySpan<byte> text) => Convert.ToHexStringLower(SHA1.HashData(text));
 
@@ -64,7 +70,8 @@ public sealed class Script
             return null;
         }
 
-        var (source, flags) = (Encoding.Latin1.GetString(text), (string[]?)null);
+        var source = Encoding.Latin1.GetString(text);
+        string[]? flags = null;
         if (text.StartsWith("#!"u8) && TakeShebang(ref source, out flags) is { } refusal)
         {
             error = refusal;
@@ -101,6 +108,7 @@ public sealed class Script
 
         source = source[end..];
         flags = [.. words.Skip(1).Where(static word => word != Option).SelectMany(static word => word[Option.Length..].Split(','))];
-        return Array.Find(flags, static one => !Flags.Contains(one)) is { } flag ? $"ERR Unexpected flag in script shebang: {flag}" : null;
+        var unknownFlag = Array.Find(flags, static flag => !KnownFlags.Contains(flag));
+        return unknownFlag is null ? null : $"ERR Unexpected flag in script shebang: {unknownFlag}";
     }
 }

@@ -51,7 +51,13 @@ public sealed class ScriptEngine
     {
         lock (_lock)
         {
-            return _recent.GetValueOrDefault(sha) ?? (_older.Remove(sha, out var script) ? Keep(script) : null);
+            if (_recent.TryGetValue(sha, out var script))
+            {
+                return script;
+            }
+
+            var wasInOlder = _older.Remove(sha, out script);
+            return wasInOlder ? AddToRecent(script!) : null;
         }
     }
 
@@ -68,7 +74,12 @@ public sealed class ScriptEngine
     public Script? Compile(ReadOnlySpan<byte> text, out string error)
     {
         error = "";
-        return Find(Script.ShaOf(text)) ?? (Script.Compile(text, out error) is { } script ? Keep(script) : null);
+        if (Find(Script.ShaOf(text)) is { } cached)
+        {
+            return cached;
+        }
+
+        return Script.Compile(text, out error) is { } compiled ? AddToRecent(compiled) : null;
     }
 
     internal Sandbox Rent()
@@ -115,17 +126,21 @@ public sealed class ScriptEngine
         }
     }
 
-    private Script Keep(Script script)
+    private Script AddToRecent(Script script)
     {
         lock (_lock)
         {
             if (_recentBytes > GenerationBytes)
             {
-                (_older, _recent, _recentBytes) = (_recent, new(StringComparer.Ordinal), 0);
+                _older = _recent;
+                _recent = new(StringComparer.Ordinal);
+                _recentBytes = 0;
             }
 
-            _recentBytes += BytesPerScript + (3 * script.Text.Length) + Compiling.Compiler.SizeOf(script.Code);
-            return _recent[script.Sha] = script;
+            var textBytes = 3 * script.Text.Length; // The text itself, and at most as many UTF-16 characters in string constants.
+            _recentBytes += BytesPerScript + textBytes + Compiling.Compiler.SizeOf(script.Code);
+            _recent[script.Sha] = script;
+            return script;
         }
     }
 }

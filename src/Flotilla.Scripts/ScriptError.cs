@@ -19,6 +19,7 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
     public string ReplyText => Shortened(
         ErrorObject.AsTable() is { } table ? table["err"].AsText() ?? "ERR unknown error" : $"ERR {Values.Show(ErrorObject)}");
 
+    /// <summary>Splits LuaCSharp's "attempt to …" message into the verb, and the type and optional name of each operand.</summary>
     [GeneratedRegex(@"^attempt to (?<verb>.+?)( (with )?a (?<type>[a-z ]+?) value(?<name> \(\w+ '[^']*'\)|))+$",
         RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: Timeout.Infinite)]
     private static partial Regex Attempt { get; }
@@ -76,7 +77,9 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
         var types = parts["type"].Captures.Select(static type => type.Value.Split(' ')[^1]).ToArray();
 
         // The message may name both operands. Lua 5.1 names only the one that is at fault.
-        var culprit = types is ["number", _] or ["string", not ("number" or "string")] ? 1 : 0;
+        // The right operand is at fault if the left one is a number, or if the left one is a string and the right one is neither.
+        var isRightAtFault = types is ["number", _] or ["string", not ("number" or "string")];
+        var culprit = isRightAtFault ? 1 : 0;
         var name = parts["name"].Captures[culprit].Value.Trim(' ', '(', ')');
         if (verb == "compare")
         {
@@ -106,8 +109,15 @@ internal sealed partial class ScriptError(LuaValue value, int line) : LuaRuntime
     /// <summary>
     /// The current line of the function that is <c>level</c> calls up the stack; null if there is no Lua function at that level.
     /// </summary>
-    private static int? LineAt(ReadOnlySpan<CallStackFrame> frames, int level) =>
-        level > 0 && level < frames.Length && frames[^(level + 1)].Function is LuaClosure { Proto: var code }
-            ? code.LineInfo[Math.Clamp(frames[^level].CallerInstructionIndex, 0, code.LineInfo.Length - 1)]
-            : null;
+    private static int? LineAt(ReadOnlySpan<CallStackFrame> frames, int level)
+    {
+        if (level <= 0 || level >= frames.Length || frames[^(level + 1)].Function is not LuaClosure { Proto: var code })
+        {
+            return null;
+        }
+
+        // A frame does not store its own position. The frame that it has called stores the instruction of that call.
+        var instruction = frames[^level].CallerInstructionIndex;
+        return code.LineInfo[Math.Clamp(instruction, 0, code.LineInfo.Length - 1)];
+    }
 }

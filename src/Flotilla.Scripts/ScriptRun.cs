@@ -36,7 +36,7 @@ public sealed class ScriptRun
 
     private readonly Script _script;
     private readonly ReadOnlyMemory<ReadOnlyMemory<byte>> _arguments;
-    private readonly int _keys;
+    private readonly int _keyCount;
     private TaskCompletionSource? _pause;
     private ScriptState _state;
 
@@ -48,7 +48,11 @@ public sealed class ScriptRun
     /// <param name="keys">The number of keys.</param>
     public ScriptRun(ScriptEngine engine, Script script, IScriptHost host, ReadOnlyMemory<ReadOnlyMemory<byte>> arguments, int keys)
     {
-        (Engine, _script, Host, _arguments, _keys) = (engine, script, host, arguments, keys);
+        Engine = engine;
+        Host = host;
+        _script = script;
+        _arguments = arguments;
+        _keyCount = keys;
         Sandbox = engine.Rent();
         Budget = new Budget(engine, Sandbox, host);
     }
@@ -96,9 +100,12 @@ public sealed class ScriptRun
     public ScriptState Continue()
     {
         // Without a synchronization context, the paused script resumes synchronously, inside the call of SetResult below.
-        var (context, pause) = (SynchronizationContext.Current, _pause);
+        var context = SynchronizationContext.Current;
         SynchronizationContext.SetSynchronizationContext(null);
-        (_current, _pause) = (this, null);
+
+        var pause = _pause; // Null before the first turn.
+        _pause = null;
+        _current = this;
         Budget.BeginTurn();
         if (pause is null)
         {
@@ -134,7 +141,8 @@ public sealed class ScriptRun
     /// </summary>
     internal Task PauseAsync(ScriptState state = ScriptState.Paused)
     {
-        (_state, _pause) = (state, new TaskCompletionSource());
+        _state = state;
+        _pause = new TaskCompletionSource();
         return _pause.Task;
     }
 
@@ -155,7 +163,7 @@ public sealed class ScriptRun
         try
         {
             Budget.ReserveText(_script.LongestConstant);
-            Sandbox.SetArguments(ListOf(_arguments.Span[.._keys]), ListOf(_arguments.Span[_keys..]));
+            Sandbox.SetArguments(ListOf(_arguments.Span[.._keyCount]), ListOf(_arguments.Span[_keyCount..]));
             Reply = Replies.Encode(await Sandbox.CallAsync(new LuaClosure(Sandbox.State, _script.Code, Sandbox.Globals)));
             reusable = Budget.Exceeded is null && Sandbox.TryReset() ? Sandbox : null;
         }

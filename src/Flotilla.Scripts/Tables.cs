@@ -15,6 +15,7 @@ internal static class Tables
     /// <summary>LuaCSharp doubles a table's array for an index that is at most this far beyond its end.</summary>
     private const int GrowingDistance = 4096;
 
+    /// <summary>The key under which a read-only view's metatable holds the content. It is an object that no script can name.</summary>
     private static readonly LuaValue ContentKey = new LuaTable(0, 0);
     private static readonly LuaFunction Refuse = new(static (_, _) => throw ScriptError.Of(IsReadOnly));
 
@@ -56,13 +57,15 @@ internal static class Tables
     /// </summary>
     public static void MakeRoom(this LuaTable table, LuaValue key)
     {
-        var (index, capacity) = (key.IsNumber() ? key.Read<double>() : 0, table.GetArraySpan().Length);
+        var index = key.IsNumber() ? key.Read<double>() : 0;
+        var capacity = table.GetArraySpan().Length;
         if (key.IsNil() || double.IsNaN(index))
         {
             throw ScriptError.Of($"table index is {(key.IsNil() ? "nil" : "NaN")}");
         }
 
-        if (index > capacity && index <= capacity + Math.Min(capacity, GrowingDistance) && double.IsInteger(index))
+        var isJustBeyondArray = index > capacity && index <= capacity + Math.Min(capacity, GrowingDistance);
+        if (isJustBeyondArray && double.IsInteger(index))
         {
             Budget.Current.Reserve(2L * capacity * ValueBytes);
         }

@@ -53,8 +53,8 @@ internal sealed class TextBuilder
     /// <summary>Reads a signed number from its bytes.</summary>
     public static long SignedOf(ReadOnlySpan<char> bytes, bool isBigEndian = true)
     {
-        var unused = 8 * Math.Max(0, sizeof(long) - bytes.Length);
-        return (long)BitsOf(bytes, isBigEndian) << unused >> unused;
+        var unusedBits = 8 * Math.Max(0, sizeof(long) - bytes.Length);
+        return (long)BitsOf(bytes, isBigEndian) << unusedBits >> unusedBits; // The two shifts extend the sign.
     }
 
     public string Build()

@@ -17,8 +17,12 @@ internal static class Values
     public static string? AsText(this LuaValue value) => value.IsNumber() ? Numbers.Format(value.Read<double>()) : value.AsString();
 
     /// <summary>A number, or the number in a string.</summary>
-    public static double? AsNumber(this LuaValue value) =>
-        value.IsNumber() ? value.Read<double>() : value.AsString() is { } text ? Numbers.Parse(text) : null;
+    public static double? AsNumber(this LuaValue value) => value.Type switch
+    {
+        LuaValueType.Number => value.Read<double>(),
+        LuaValueType.String => Numbers.Parse(value.Read<string>()),
+        _ => null,
+    };
 
     public static string TypeName(this LuaValue value) => value.Type == LuaValueType.LightUserData ? "userdata" : value.TypeToString();
 
@@ -32,6 +36,7 @@ internal static class Values
             return value.AsText() ?? (value.Type == LuaValueType.LightUserData ? "userdata: (nil)" : value.ToString());
         }
 
+        // Lua would show the memory address. Here, tables and functions are numbered in the order in which they are first shown.
         var addresses = ScriptRun.Current.Addresses;
         _ = addresses.TryAdd(value, addresses.Count + 1);
         return $"{value.TypeName()}: 0x{addresses[value]:x12}";

@@ -9,7 +9,7 @@ namespace Flotilla.Redis.Bitmaps;
 /// </summary>
 internal static class BitFieldCommand
 {
-    private const string NoType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
+    private const string InvalidType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
 
     public static void Run(DataRun call, bool mayWrite)
     {
@@ -19,7 +19,7 @@ internal static class BitFieldCommand
         }
 
         // How many bits the string needs to hold all written fields; null if the command only reads.
-        var neededBits = operations.Where(static one => one.Verb != "GET").Max(static one => (long?)one.Offset + one.Width);
+        var neededBits = operations.Where(static operation => operation.IsWrite).Max(static write => (long?)write.Offset + write.Width);
         if (neededBits is not null && !mayWrite)
         {
             _ = call.Fail("ERR BITFIELD_RO only supports the GET subcommand");
@@ -33,15 +33,16 @@ internal static class BitFieldCommand
 
         if (neededBits is not { } bits)
         {
-            Write(call, operations.ConvertAll(one => (long?)one.Read(BitmapCommands.BytesOf(text))));
+            WriteReply(call, operations.ConvertAll(operation => (long?)operation.Read(BitmapCommands.BytesOf(text))));
         }
         else if (BitmapCommands.TryCopy(call, text, bits, out var changed))
         {
-            var results = operations.ConvertAll(one => one.Apply(changed));
+            var results = operations.ConvertAll(operation => operation.Apply(changed));
             if (BitmapCommands.TrySave(call, text, changed))
             {
-                call.HasOnlyPadded = operations.Zip(results).All(static one => one.First.Verb == "GET" || one.Second is null);
-                Write(call, results);
+                // A write that failed with an overflow has a null result. If all failed, the string has at most become longer.
+                call.HasOnlyPadded = !operations.Where((operation, i) => operation.IsWrite && results[i] is not null).Any();
+                WriteReply(call, results);
             }
         }
     }
@@ -49,7 +50,7 @@ internal static class BitFieldCommand
     public static bool IsWritingVerb(ReadOnlyMemory<byte> word) =>
         Ascii.EqualsIgnoreCase(word.Span, "SET"u8) || Ascii.EqualsIgnoreCase(word.Span, "INCRBY"u8);
 
-    private static void Write(DataRun call, List<long?> results)
+    private static void WriteReply(DataRun call, List<long?> results)
     {
         call.Reply.Array(results.Count);
         foreach (var result in results)
@@ -67,10 +68,12 @@ internal static class BitFieldCommand
 
     private static List<Operation>? ReadOperations(DataRun call)
     {
-        var (operations, overflow, isValid) = (new List<Operation>(), "WRAP", true);
+        var operations = new List<Operation>();
+        var overflow = "WRAP"; // An OVERFLOW option applies to all operations after it.
+        var isValid = true;
         for (var at = 2; isValid && at < call.Count; at++)
         {
-            var (verb, offset, number) = (call.Option(at), 0L, 0L);
+            var verb = call.Option(at);
             var argumentsLeft = call.Count - at - 1;
             switch (verb, argumentsLeft)
             {
@@ -79,6 +82,7 @@ internal static class BitFieldCommand
                     isValid = overflow is "WRAP" or "SAT" or "FAIL" || call.Fail("ERR Invalid OVERFLOW type specified");
                     break;
                 case ("GET", >= 2) or ("SET" or "INCRBY", >= 3):
+                    var (offset, number) = (0L, 0L);
                     isValid = TryType(call, call[++at].Span, out var isSigned, out var width)
                         && TryOffset(call, call[++at], (int)width, out offset)
                         && (verb == "GET" || call.TryInteger(call[++at], out number));
@@ -93,11 +97,14 @@ internal static class BitFieldCommand
         return isValid ? operations : null;
     }
 
+    /// <summary>Parses a field type such as <c>i16</c> or <c>u8</c>.</summary>
     private static bool TryType(DataRun call, ReadOnlySpan<byte> text, out bool isSigned, out long width)
     {
-        (isSigned, width) = (text is [(byte)'i', ..], 0);
+        isSigned = text is [(byte)'i', ..];
+        width = 0;
         var isType = text is [(byte)'i' or (byte)'u', .. var digits] && IntegerText.TryParse(digits, out width);
-        return (isType && width > 0 && width <= (isSigned ? 64 : 63)) || call.Fail(NoType);
+        var maxWidth = isSigned ? 64 : 63;
+        return (isType && width > 0 && width <= maxWidth) || call.Fail(InvalidType);
     }
 
     /// <summary>Parses a bit offset. With a leading <c>#</c>, it counts fields of the given width instead of bits.</summary>
@@ -107,6 +114,8 @@ internal static class BitFieldCommand
 
     private readonly record struct Operation(string Verb, bool IsSigned, int Width, long Offset, long Number, string Overflow)
     {
+        public bool IsWrite => Verb != "GET";
+
         public long Read(ReadOnlySpan<byte> bytes)
         {
             var bits = (long)Bits.Read(bytes, Offset, Width);
@@ -126,13 +135,13 @@ internal static class BitFieldCommand
             var wanted = Verb == "INCRBY" ? (Int128)old + Number : assigned;
             var lowest = IsSigned ? -(Int128.One << (Width - 1)) : 0;
             var highest = lowest + (Int128.One << Width) - 1;
-            var nearest = Int128.Clamp(wanted, lowest, highest);
-            if (nearest != wanted && Overflow == "FAIL")
+            var saturated = Int128.Clamp(wanted, lowest, highest);
+            if (saturated != wanted && Overflow == "FAIL")
             {
                 return null;
             }
 
-            Bits.Write(bytes, Offset, Width, (ulong)(Overflow == "SAT" ? nearest : wanted));
+            Bits.Write(bytes, Offset, Width, (ulong)(Overflow == "SAT" ? saturated : wanted));
             return Verb == "SET" ? old : Read(bytes);
         }
     }

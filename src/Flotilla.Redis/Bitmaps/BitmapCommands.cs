@@ -12,7 +12,7 @@ namespace Flotilla.Redis.Bitmaps;
 /// </summary>
 internal static class BitmapCommands
 {
-    private const string NoOffset = "ERR bit offset is not an integer or out of range";
+    private const string InvalidOffset = "ERR bit offset is not an integer or out of range";
 
     public static void Get(DataRun call)
     {
@@ -58,7 +58,8 @@ internal static class BitmapCommands
             }
         }
 
-        if (text is null || (first < 0 && last < first))
+        var endsBeforeStart = first < 0 && last < first; // Checked here, because clipping could move both indexes to the first byte.
+        if (text is null || endsBeforeStart)
         {
             call.Reply.Number(0);
         }
@@ -82,24 +83,32 @@ internal static class BitmapCommands
         var (first, last, inBits) = (0L, -1L, false);
         if (text is null)
         {
-            call.Reply.Number(bit == 1 ? -1 : 0);
+            call.Reply.Number(bit == 1 ? -1 : 0); // A missing key counts as endless zeros.
+            return;
         }
-        else if ((call.Count <= 6 || call.Fail(DataErrors.Syntax))
-            && (call.Count < 4 || call.TryInteger(call[3], out first))
-            && (call.Count < 6 || call.TryEither(5, ("BYTE", "BIT"), out inBits))
-            && (call.Count < 5 || call.TryInteger(call[4], out last)))
+
+        var hasStart = call.Count >= 4;
+        var hasEnd = call.Count >= 5;
+        var hasUnit = call.Count >= 6;
+        var isRangeValid = (call.Count <= 6 || call.Fail(DataErrors.Syntax))
+            && (!hasStart || call.TryInteger(call[3], out first))
+            && (!hasUnit || call.TryEither(5, ("BYTE", "BIT"), out inBits))
+            && (!hasEnd || call.TryInteger(call[4], out last));
+        if (isRangeValid)
         {
             // A range without an end includes the zeros behind the string.
             var (from, to) = RangeOf(first, last, BytesOf(text).Length, inBits);
-            var findsZeroAfterString = bit == 0 && call.Count < 5 && from < to;
-            call.Reply.Number(Bits.Find(BytesOf(text), from, to, bit == 1) ?? (findsZeroAfterString ? to : -1));
+            var findsZeroAfterString = bit == 0 && !hasEnd && from < to;
+            var replyIfNotFound = findsZeroAfterString ? to : -1;
+            call.Reply.Number(Bits.Find(BytesOf(text), from, to, isOne: bit == 1) ?? replyIfNotFound);
         }
     }
 
     /// <summary><c>BITOP operation destination key …</c>.</summary>
     public static void Combine(DataRun call)
     {
-        var (operation, sources) = (call.Option(1), new List<ReadOnlyMemory<byte>>());
+        var operation = call.Option(1);
+        var sources = new List<ReadOnlyMemory<byte>>();
         var isValid = (operation is "AND" or "OR" or "XOR" or "NOT" || call.Fail(DataErrors.Syntax))
             && (operation != "NOT" || call.Count == 4 || call.Fail("ERR BITOP NOT must be called with a single source key."));
         for (var at = 3; isValid && at < call.Count; at++)
@@ -131,7 +140,7 @@ internal static class BitmapCommands
     {
         var isValid = IntegerText.TryParse(text.Span, out var units) && units >= 0 && units <= uint.MaxValue / unit;
         offset = isValid ? units * unit : 0;
-        return isValid || call.Fail(NoOffset);
+        return isValid || call.Fail(InvalidOffset);
     }
 
     public static ReadOnlySpan<byte> BytesOf(Record? text) => text is { } record ? record.Value.Span : [];
@@ -148,7 +157,8 @@ internal static class BitmapCommands
         }
 
         copy = new byte[length];
-        return old.TryCopyTo(copy);
+        old.CopyTo(copy);
+        return true;
     }
 
     /// <summary>Writes the copy if it has changed.</summary>
@@ -170,7 +180,9 @@ internal static class BitmapCommands
     private static byte[] Combine(string operation, List<ReadOnlyMemory<byte>> sources, int length)
     {
         var result = new Vector<byte>[(length / Vector<byte>.Count) + 1];
-        var (padded, isAnd, isOr) = (new Vector<byte>[result.Length], operation == "AND", operation == "OR");
+        var padded = new Vector<byte>[result.Length];
+        var isAnd = operation == "AND";
+        var isOr = operation == "OR";
         Array.Fill(result, operation is "AND" or "NOT" ? Vector<byte>.AllBitsSet : Vector<byte>.Zero);
         foreach (var source in sources)
         {
@@ -178,7 +190,12 @@ internal static class BitmapCommands
             source.Span.CopyTo(MemoryMarshal.AsBytes(padded.AsSpan()));
             for (var i = 0; i < result.Length; i++)
             {
-                result[i] = isAnd ? result[i] & padded[i] : isOr ? result[i] | padded[i] : result[i] ^ padded[i];
+                result[i] = (isAnd, isOr) switch
+                {
+                    (true, _) => result[i] & padded[i],
+                    (_, true) => result[i] | padded[i],
+                    _ => result[i] ^ padded[i],
+                };
             }
         }
 

@@ -40,7 +40,6 @@ internal static class Bits
             count += BitOperations.PopCount(word);
         }
 
-        // The loop has counted from the start of the first offset's word to the start of the second's. Correct both ends.
         return count - CountInWordBefore(bytes, from) + CountInWordBefore(bytes, to);
     }
 

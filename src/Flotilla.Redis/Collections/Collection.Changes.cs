@@ -2,7 +2,10 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Collections;
 
-/// <content>Changes elements, and splits and merges pages.</content>
+/// <content>
+/// Changes the elements of the B+tree. Each change begins with <c>Seek</c>, which records its path through the tree, and finds a cell: the
+/// bytes of one element in a leaf, or the gap where an element belongs. The change then replaces these bytes, and repairs the path.
+/// </content>
 internal sealed partial class Collection
 {
     private bool _isChanged;
@@ -11,74 +14,74 @@ internal sealed partial class Collection
     public bool Set(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         var (_, cell) = Seek(key, out var rank);
-        var isNew = cell.End == cell.Start;
-        Change(cell.Start, cell.End, Cell.Encode(key, value), isNew ? 1 : 0, GrowthAt(rank));
-        return isNew;
+        ChangeLeaf(cell.Start, cell.End, Cell.Encode(key, value), addedCount: cell.IsGap ? 1 : 0, GrowthAt(rank));
+        return cell.IsGap;
     }
 
     /// <summary>Adds the element of a key. False if there is one, which then stays as it is.</summary>
     public bool Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         var (_, cell) = Seek(key, out var rank);
-        if (cell.End == cell.Start)
+        if (cell.IsGap)
         {
-            Change(cell.Start, cell.End, Cell.Encode(key, value), 1, GrowthAt(rank));
+            ChangeLeaf(cell.Start, cell.End, Cell.Encode(key, value), addedCount: 1, GrowthAt(rank));
         }
 
-        return cell.End == cell.Start;
+        return cell.IsGap;
     }
 
     /// <summary>Removes the element of a key. False if there is none.</summary>
     public bool Remove(ReadOnlySpan<byte> key)
     {
         var (_, cell) = Seek(key, out _);
-        if (cell.End > cell.Start)
+        if (!cell.IsGap)
         {
-            Change(cell.Start, cell.End, [], -1);
+            ChangeLeaf(cell.Start, cell.End, [], addedCount: -1);
         }
 
-        return cell.End > cell.Start;
+        return !cell.IsGap;
     }
 
-    /// <summary>Adds an element at an index up to <see cref="Count"/>. Only at the end may it have a key, above all others.</summary>
+    /// <summary>Inserts at an index up to <see cref="Count"/>. A key is allowed only at the end, and must be the greatest.</summary>
     public void Insert(long index, ReadOnlySpan<byte> value, ReadOnlySpan<byte> key = default)
     {
         var (_, cell) = Seek(index);
-        Change(cell.Start, cell.Start, Cell.Encode(key, value), 1, GrowthAt(index));
+        ChangeLeaf(cell.Start, cell.Start, Cell.Encode(key, value), addedCount: 1, GrowthAt(index));
     }
 
     /// <summary>Changes the value at an index below <see cref="Count"/>.</summary>
     public void SetAt(long index, ReadOnlySpan<byte> value)
     {
         var (leaf, cell) = Seek(index);
-        Change(cell.Start, cell.End, Cell.Encode(leaf.KeyOf(cell), value), 0);
+        ChangeLeaf(cell.Start, cell.End, Cell.Encode(leaf.KeyOf(cell), value), addedCount: 0);
     }
 
-    /// <summary>Adds many elements at the end, far quicker than one by one. Their keys rise above all others, or are empty.</summary>
+    /// <summary>Appends elements a page at a time. Their keys must be empty, or ascending and greater than all existing keys.</summary>
     public void Append(IEnumerable<Element> elements)
     {
-        var (cells, count) = (new EncodedWriter(), 0);
+        var cells = new EncodedWriter();
+        var count = 0;
         foreach (var (key, value) in elements)
         {
             call.Spend(1);
             var cell = Cell.Encode(key.Span, value.Span);
             if (cells.Length + cell.Length > Page.FullBytes)
             {
-                AppendCells();
+                FlushCells();
             }
 
             cells.Append(cell);
             count++;
         }
 
-        AppendCells();
+        FlushCells();
 
-        void AppendCells()
+        void FlushCells()
         {
             if (count > 0)
             {
-                var (_, end) = Seek(Count);
-                Change(end.End, end.End, cells.Written.Span, count, GrowthSide.AtEnd);
+                var (_, gapAtEnd) = Seek(Count);
+                ChangeLeaf(gapAtEnd.End, gapAtEnd.End, cells.Written.Span, count, GrowthSide.AtEnd);
                 cells.Clear();
                 count = 0;
             }
@@ -89,140 +92,78 @@ internal sealed partial class Collection
     public void RemoveRange(long from, long to)
     {
         from = Math.Max(0, from);
-        for (var finalCount = Count - (Math.Clamp(to, 0, Count) - from); Count > finalCount && from < Count;)
+        var finalCount = Count - (Math.Clamp(to, 0, Count) - from);
+
+        // Each round removes a subtree, or a part of a leaf. The following elements then move up to the index `from`.
+        while (Count > finalCount && from < Count)
         {
-            var (page, cell) = Seek(from, dropped: Count - finalCount > 1 ? Count - finalCount : 0);
-            if (page.Height > 0) // The search has stopped at a link whose whole subtree is in the range. That subtree becomes garbage.
+            // A single element is always removed from its leaf, and never as a subtree.
+            var remaining = Count - finalCount;
+            var (page, cell) = Seek(from, countToRemove: remaining > 1 ? remaining : 0);
+            if (page.Height > 0)
             {
-                var link = page.LinkOf(cell);
-                (_garbage ??= new Garbage()).Add(page.Height - 1, link);
-                page.Replace(cell.Start, cell.End, []);
-                Repair(-link.Count, -link.Bytes, GrowthSide.Within);
-                continue;
+                DropSubtree(page, cell);
             }
-
-            // The search has reached a leaf. Remove its elements up to the end of the range or of the leaf.
-            var (end, count) = (cell.End, 1);
-            for (; count < Count - finalCount && end < page.Bytes.Length; count++)
+            else
             {
-                end = Cell.At(page.Bytes.Span, end).End;
+                RemoveFromLeaf(page, cell, remaining);
             }
-
-            Change(cell.Start, end, [], -count);
         }
     }
 
-    private GrowthSide GrowthAt(long index) => index == Count ? GrowthSide.AtEnd : index == 0 ? GrowthSide.AtStart : GrowthSide.Within;
+    /// <summary>Unlinks a subtree without reading it. Its pages become garbage, and are removed later.</summary>
+    private void DropSubtree(Page parent, Cell linkCell)
+    {
+        var link = parent.LinkOf(linkCell);
+        _garbage ??= new Garbage();
+        _garbage.Add(parent.Height - 1, link);
+        parent.Replace(linkCell.Start, linkCell.End, []);
+        Repair(-link.Count, -link.Bytes, GrowthSide.Within);
+    }
 
-    // Replaces cells in the leaf of the last search.
-    private void Change(int start, int end, ReadOnlySpan<byte> cells, int count, GrowthSide growth = GrowthSide.Within)
+    /// <summary>Removes consecutive elements, until the count or the end of the leaf is reached.</summary>
+    private void RemoveFromLeaf(Page leaf, Cell first, long maxCount)
+    {
+        var end = first.End;
+        var count = 1;
+        while (count < maxCount && end < leaf.Bytes.Length)
+        {
+            end = Cell.At(leaf.Bytes.Span, end).End;
+            count++;
+        }
+
+        ChangeLeaf(first.Start, end, [], addedCount: -count);
+    }
+
+    private GrowthSide GrowthAt(long index)
+    {
+        if (index == Count)
+        {
+            return GrowthSide.AtEnd;
+        }
+
+        return index == 0 ? GrowthSide.AtStart : GrowthSide.Within;
+    }
+
+    /// <summary>Replaces the bytes between two offsets in the leaf of the last search with encoded cells.</summary>
+    private void ChangeLeaf(int start, int end, ReadOnlySpan<byte> cells, int addedCount, GrowthSide growth = GrowthSide.Within)
     {
         var leaf = _path[^1].Page;
-        call.Spend(leaf.Bytes.Length / Page.FullBytes * StepsOfSearch);
+        call.Spend(leaf.Bytes.Length / Page.FullBytes * StepsOfSearch); // The leaf is copied, so a long one costs extra.
         call.SpendWritten(cells.Length);
         leaf.Replace(start, end, cells);
-        Repair(count, cells.Length - (end - start), growth);
+        Repair(addedCount, addedBytes: cells.Length - (end - start), growth);
     }
 
-    // Rebalances after the last search's lowest page has changed: walks up, updates the counts in the links, and splits or merges pages.
-    private void Repair(long count, long bytes, GrowthSide growth)
+    /// <summary>Updates the totals and rebalances the tree, after the lowest page of the last search has changed.</summary>
+    private void Repair(long addedCount, long addedBytes, GrowthSide growth)
     {
-        (Count, Bytes, _isChanged) = (Count + count, Bytes + bytes, true);
-        var hasShrunk = bytes < 0;
-        for (var level = _path.Count - 1; level > 0; level--)
-        {
-            var (page, (parent, cell)) = (_path[level].Page, _path[level - 1]);
-            var before = parent.Bytes.Length;
-            parent.Add(cell, count, bytes);
-            if (page.Bytes.IsEmpty)
-            {
-                parent.Replace(cell.Start, cell.End, []);
-            }
-            else if (PageSplit.Find(page, growth) is not null)
-            {
-                parent.Replace(cell.Start, cell.End, Split(page, parent.KeyOf(cell), growth));
-            }
-            else if (hasShrunk && page.Bytes.Length < Page.FullBytes / 4)
-            {
-                var cells = parent.Cells();
-                var at = cells.IndexOf(cell);
-                var isMergedWithLeft = at > 0 && TryMerge(parent, cells[at - 1], cell);
-                if (!isMergedWithLeft && at + 1 < cells.Count)
-                {
-                    _ = TryMerge(parent, cell, cells[at + 1]);
-                }
-            }
+        Count += addedCount;
+        Bytes += addedBytes;
+        _isChanged = true;
 
-            hasShrunk = parent.Bytes.Length < before;
-        }
-
-        RepairTop(growth);
-    }
-
-    // Adds a level to the tree if the top page is too long, and removes levels while the top page has a single child.
-    private void RepairTop(GrowthSide growth)
-    {
-        if (_top.Bytes.IsEmpty)
-        {
-            _top = new Page(0, 0, default);
-        }
-        else if (_top.Height == 0 ? _top.Bytes.Length > Page.FullBytes : PageSplit.Find(_top, growth) is not null)
-        {
-            _top = new Page(0, _top.Height + 1, Split(NewPage(_top.Height, _top.Bytes), [], growth));
-        }
-
-        // A single leaf becomes the top page only if it is short, because the top page is rewritten by every change.
-        while (_top.Height > 0 && Cell.At(_top.Bytes.Span, 0) is var only && only.End == _top.Bytes.Length
-            && (_top.Height > 1 || Bytes <= Page.FullBytes))
-        {
-            var child = Child(_top, only);
-            _top = new Page(0, child.Height, child.Bytes);
-            child.Clear();
-        }
-    }
-
-    // Splits a page as often as needed, and returns the parent's cells for the new pages. Leaves get the shortest separator key.
-    private byte[] Split(Page page, ReadOnlySpan<byte> key, GrowthSide growth)
-    {
-        if (PageSplit.Find(page, growth) is not var (last, first))
-        {
-            return Cell.Encode(key, page.ToLink());
-        }
-
-        var separator = page.KeyOf(first);
-        if (page.Height == 0 && !separator.IsEmpty)
-        {
-            separator = separator[..(separator.CommonPrefixLength(page.KeyOf(last)) + 1)];
-        }
-
-        var right = NewPage(page.Height, page.Bytes[first.Start..]);
-        page.Replace(first.Start, page.Bytes.Length, []);
-        return [.. Split(page, key, growth), .. Split(right, separator, growth)];
-    }
-
-    // The merged page keeps some free space, so that the next element does not split it again.
-    private bool TryMerge(Page parent, Cell first, Cell second)
-    {
-        const int mostBytes = Page.FullBytes * 3 / 4;
-        if (parent.Height == 1 && parent.LinkOf(first).Bytes + parent.LinkOf(second).Bytes > mostBytes)
-        {
-            return false;
-        }
-
-        var (left, right) = (Child(parent, first), Child(parent, second));
-
-        // The first link of an inner page has no valid key. In the middle of the merged page it needs one, and takes the parent's.
-        var head = Cell.At(right.Bytes.Span, 0);
-        ReadOnlySpan<byte> moved = right.Height == 0 ? right.Bytes.Span
-            : [.. Cell.Encode(parent.KeyOf(second), right.LinkOf(head)), .. right.Bytes.Span[head.End..]];
-        if (left.Bytes.Length + moved.Length > mostBytes)
-        {
-            return false;
-        }
-
-        left.Replace(left.Bytes.Length, left.Bytes.Length, moved);
-        right.Clear();
-        parent.Replace(first.Start, second.End, Cell.Encode(parent.KeyOf(first), left.ToLink()));
-        return true;
+        var rebalancer = new Rebalancer(this);
+        rebalancer.RepairPath(_path, addedCount, addedBytes, growth);
+        _top = rebalancer.RepairTop(_top, growth);
     }
 }

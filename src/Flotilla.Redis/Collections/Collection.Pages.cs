@@ -5,40 +5,35 @@ internal sealed partial class Collection
 {
     private const int LeastReadAheadBytes = 32 << 10;
 
+    /// <summary>The initial capacity of <see cref="Pages"/> for each level of the tree.</summary>
+    private const int ExpectedPagesPerLevel = 3;
+
     private long _nextPage = stored.NextPage;
     private Garbage? _garbage;
     private Dictionary<long, Page>? _pages;
 
-    /// <summary>The pages that this command has read or created, except for the top page.</summary>
-    private Dictionary<long, Page> Pages => _pages ??= new(3 * stored.Height);
+    /// <summary>The pages that this command has read or created, by their numbers. The top page is not among them.</summary>
+    public Dictionary<long, Page> Pages => _pages ??= new(ExpectedPagesPerLevel * stored.Height);
 
-    /// <summary>Prefetches the pages of these keys, so the command is not rerun for each page on disk. This changes no result.</summary>
-    public void Expect(IReadOnlyCollection<byte[]> keys) => Expect(keys.Count, peeks =>
+    /// <summary>Requests the pages of these keys together, so that the command is not rerun for each page that is on disk.</summary>
+    public void Expect(IReadOnlyCollection<byte[]> keys)
     {
-        foreach (var key in keys)
+        if (IsWorthPrefetching(keys.Count))
         {
-            var rank = 0L;
-            for (var page = _top; page is { Height: > 0 };)
-            {
-                page = peeks.Child(page, page.Find(key, ref rank));
-            }
+            new PagePrefetcher(this, call, DataRun.MaxBytes).RequireKeys(_top, keys);
         }
-    });
+    }
 
-    /// <summary>Prefetches the pages of the elements at the indexes that the command will access.</summary>
-    public void Expect(IReadOnlyCollection<long> indexes) => Expect(indexes.Count, peeks =>
+    /// <summary>Requests the pages of these indexes together, so that the command is not rerun for each page that is on disk.</summary>
+    public void Expect(IReadOnlyCollection<long> indexes)
     {
-        foreach (var index in indexes)
+        if (IsWorthPrefetching(indexes.Count))
         {
-            var within = index;
-            for (var page = _top; page is { Height: > 0 };)
-            {
-                page = peeks.Child(page, page.Find(ref within));
-            }
+            new PagePrefetcher(this, call, DataRun.MaxBytes).RequireIndexes(_top, indexes);
         }
-    });
+    }
 
-    /// <summary>Writes what has changed.</summary>
+    /// <summary>Writes the changed pages, the list of removed subtrees, and the collection's own record.</summary>
     public void Save()
     {
         if (!_isChanged)
@@ -47,7 +42,8 @@ internal sealed partial class Collection
         }
 
         var records = call.Writable;
-        var id = stored.Id.IsEmpty && _nextPage > 0 ? records.NewId(name) : stored.Id;
+        var needsId = stored.Id.IsEmpty && _nextPage > 0; // The ID is part of the keys of pages, so the first page creates it.
+        var id = needsId ? records.NewId(name) : stored.Id;
         if (_pages is not null)
         {
             SavePages(id.Span);
@@ -55,14 +51,61 @@ internal sealed partial class Collection
 
         if (_garbage is not null)
         {
-            records.PutHidden(Root.KeyOf(HiddenKind.Garbage, id.Span, _nextPage++), _garbage.Encode(), records.NowMs + 1, oldBytes: 0);
+            // The record expires at once, and its expiry removes the pages that it lists.
+            var garbageKey = Root.KeyOf(HiddenKind.Garbage, id.Span, _nextPage++);
+            records.PutHidden(garbageKey, _garbage.Encode(), expiresAtMs: records.NowMs + 1, oldBytes: 0);
         }
 
         var root = new Root(Type, Head, id, _nextPage, Count, Bytes, _top.Height, _top.Bytes);
-        records.PutRoot(name, Count == 0 && Head.IsEmpty ? default : Checked(root.Encode()), expiresAtMs);
+        var isRemoved = Count == 0 && Head.IsEmpty;
+        records.PutRoot(name, isRemoved ? default : RequireFitsRecord(root.Encode()), expiresAtMs);
     }
 
-    private static ReadOnlyMemory<byte> Checked(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
+    /// <summary>Creates a page with the next unused number.</summary>
+    public Page NewPage(int height, ReadOnlyMemory<byte> cells)
+    {
+        var page = new Page(_nextPage++, height, default, call.PageMemory);
+        page.Replace(0, 0, cells.Span);
+        Pages[page.Number] = page;
+        return page;
+    }
+
+    /// <summary>Follows a link. If the child is on disk, this interrupts the command, which runs again once the page is cached.</summary>
+    public Page Child(Page parent, Cell cell, ReadAhead readAhead = default)
+    {
+        var number = parent.LinkOf(cell).Number;
+        if (!Pages.TryGetValue(number, out var page))
+        {
+            page = Fetch(number, parent.Height - 1);
+            if (page is null)
+            {
+                // Request as many bytes as the command has read so far. Each run then gets twice as far, so a long range needs few runs.
+                var readAheadBytes = Math.Clamp(call.ReadBytes, LeastReadAheadBytes, DataRun.MaxBytes / 4);
+                new PagePrefetcher(this, call, readAheadBytes).RequestRange(_top, readAhead);
+                throw new CommandInterruptedException(error: null);
+            }
+
+            call.SpendRead(page.Bytes.Length);
+            Pages[number] = page;
+        }
+
+        // An inner page is this long only if its keys are long. Comparing and copying such keys is extra work.
+        if (page.Bytes.Length > 2 * Page.FullBytes && page.Height > 0)
+        {
+            call.Spend(page.Bytes.Length / Page.FullBytes * StepsOfSearch);
+        }
+
+        return page;
+    }
+
+    /// <summary>Reads a stored page from the cache. If the page is only on disk, this requests it and returns null.</summary>
+    public Page? Fetch(long number, int height)
+    {
+        var key = Root.KeyOf(HiddenKind.Page, stored.Id.Span, number);
+        return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes, call.PageMemory) { Key = key } : null;
+    }
+
+    private static ReadOnlyMemory<byte> RequireFitsRecord(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
         ? value // Release 1.9.0 looks for "; nothing was written" in the error below: keep it (PinnedPhraseTests).
         : throw new CommandInterruptedException("ERR an element with its name must be shorter than 4 MiB; nothing was written");
 
@@ -72,104 +115,15 @@ internal sealed partial class Collection
         {
             if (page.IsChanged)
             {
-                call.Writable.PutHidden(page.Key ?? Root.KeyOf(HiddenKind.Page, id, number), Checked(page.Bytes), 0, page.StoredBytes);
+                var key = page.Key ?? Root.KeyOf(HiddenKind.Page, id, number);
+                call.Writable.PutHidden(key, RequireFitsRecord(page.Bytes), expiresAtMs: 0, page.StoredBytes);
             }
         }
     }
 
-    private void Expect(int count, Action<Peeks> search)
+    private bool IsWorthPrefetching(int searches)
     {
-        if (count is > 1 and <= DataRun.MaxSteps / StepsOfSearch && _top.Height > 0 && !call.Records.IsInMemory)
-        {
-            var peeks = new Peeks(this, call, DataRun.MaxBytes);
-            search(peeks);
-            if (peeks.HasMissed)
-            {
-                throw new CommandInterruptedException(error: null);
-            }
-        }
-    }
-
-    private Page NewPage(int height, ReadOnlyMemory<byte> cells)
-    {
-        var page = new Page(_nextPage++, height, default, call.PageMemory);
-        page.Replace(0, 0, cells.Span);
-        return Pages[page.Number] = page;
-    }
-
-    // A command that reads a range requests as much again as it has read. So it is repeated only a few times.
-    private Page Child(Page parent, Cell cell, (long From, long To, bool Backwards) ahead = default)
-    {
-        var number = parent.LinkOf(cell).Number;
-        if (!Pages.TryGetValue(number, out var page))
-        {
-            if ((page = Fetch(number, parent.Height - 1)) is null)
-            {
-                new Peeks(this, call, Math.Clamp(call.ReadBytes, LeastReadAheadBytes, DataRun.MaxBytes / 4)).Range(_top, ahead);
-                throw new CommandInterruptedException(error: null);
-            }
-
-            call.SpendRead(page.Bytes.Length);
-            Pages[number] = page;
-        }
-
-        if (page.Bytes.Length > 2 * Page.FullBytes && page.Height > 0)
-        {
-            call.Spend(page.Bytes.Length / Page.FullBytes * StepsOfSearch); // Its long keys are compared and copied.
-        }
-
-        return page;
-    }
-
-    private Page? Fetch(long number, int height)
-    {
-        var key = Root.KeyOf(HiddenKind.Page, stored.Id.Span, number);
-        return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes, call.PageMemory) { Key = key } : null;
-    }
-
-    // Prefetches pages, up to a limit in bytes. They do not count as read, since only some replicas do this.
-    private sealed class Peeks(Collection collection, DataRun call, long bytes)
-    {
-        private readonly Dictionary<long, Page?> _pages = [];
-        private long _leftBytes = bytes;
-
-        public bool HasMissed { get; private set; }
-
-        public Page? Child(Page parent, Cell cell)
-        {
-            var link = parent.LinkOf(cell);
-            if (!collection.Pages.TryGetValue(link.Number, out var page) && !_pages.TryGetValue(link.Number, out page) && _leftBytes > 0)
-            {
-                var pageBytes = Math.Max(Page.FullBytes / 2, parent.Height == 1 ? link.Bytes : link.Bytes / link.Count);
-                (_leftBytes, call.WantedBytes) = (_leftBytes - pageBytes, call.WantedBytes + pageBytes);
-                page = _pages[link.Number] = collection.Fetch(link.Number, parent.Height - 1);
-                HasMissed |= page is null;
-            }
-
-            return page;
-        }
-
-        public void Range(Page page, (long From, long To, bool Backwards) range)
-        {
-            var (within, start) = (new List<(Cell Cell, long Start)>(), 0L);
-            foreach (var cell in page.Height > 0 ? page.Cells() : [])
-            {
-                var end = start + page.LinkOf(cell).Count;
-                if (start < range.To && end > range.From)
-                {
-                    within.Insert(range.Backwards ? 0 : within.Count, (cell, start));
-                }
-
-                start = end;
-            }
-
-            foreach (var (cell, first) in within)
-            {
-                if (Child(page, cell) is { } child)
-                {
-                    Range(child, (range.From - first, range.To - first, range.Backwards));
-                }
-            }
-        }
+        var mayHavePagesOnDisk = _top.Height > 0 && !call.Records.IsInMemory;
+        return mayHavePagesOnDisk && searches is > 1 and <= DataRun.MaxSteps / StepsOfSearch;
     }
 }

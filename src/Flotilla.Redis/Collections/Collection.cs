@@ -2,7 +2,8 @@ namespace Flotilla.Redis.Collections;
 
 /// <summary>
 /// The elements of a list, set, sorted set, stream or large hash, during one command: a B+tree whose links count the elements below them
-/// (docs/internals/collections.md). So a key, its rank and an index are all found in logarithmic time.
+/// (docs/internals/collections.md). So a key, its rank and an index are all found in logarithmic time. The tree's root is called the top
+/// page. It is stored in the collection's own record (<see cref="Root"/>), and each other page is a separate record.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -14,9 +15,12 @@ namespace Flotilla.Redis.Collections;
 /// </remarks>
 internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name, Root stored, long expiresAtMs)
 {
+    /// <summary>What one search costs, in the steps that limit a command's work (<see cref="DataRun.Spend"/>).</summary>
     public const int StepsOfSearch = 8;
 
-    private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1); // The last search's path, from the root to the leaf.
+    /// <summary>The pages that the last search visited, from the top page down, each with the cell that was found in it.</summary>
+    private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1);
+
     private Page _top = new(0, stored.Height, stored.Top, call.PageMemory);
 
     /// <summary>The collection's key, as the client names it.</summary>
@@ -33,25 +37,29 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
     /// <summary>The total size of the elements in bytes.</summary>
     public long Bytes { get; private set; } = stored.Bytes;
 
-    /// <summary>A few bytes that the type keeps beside its elements. Without these and without elements, the record is removed.</summary>
+    /// <summary>The type's metadata, such as a stream's last ID. A collection with neither metadata nor elements is removed.</summary>
     public ReadOnlyMemory<byte> Head
     {
         get;
-        set => (field, _isChanged) = (value, true);
+        set
+        {
+            field = value;
+            _isChanged = true;
+        }
     } = stored.Head;
 
     /// <summary>The element at an index below <see cref="Count"/>.</summary>
-    public Element this[long index] => Seek(index).Page.ElementOf(_path[^1].Cell);
+    public Element this[long index] => ElementAt(index, readAhead: default);
 
     /// <summary>The first or last element. If it is on disk, its neighbours come with it, since the next pops take them.</summary>
-    public Element Outermost(bool atEnd) => Seek(atEnd ? Count - 1 : 0, ahead: (0, Count, atEnd)).Page.ElementOf(_path[^1].Cell);
+    public Element Outermost(bool atEnd) => ElementAt(atEnd ? Count - 1 : 0, new ReadAhead(0, Count, Backwards: atEnd));
 
     /// <summary>Finds the value of a key.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value)
     {
         var (leaf, cell) = Seek(key, out _);
         value = leaf.ElementOf(cell).Value;
-        return cell.End > cell.Start;
+        return !cell.IsGap;
     }
 
     /// <summary>The number of elements with lower keys.</summary>
@@ -64,11 +72,16 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
     /// <summary>The elements from one index up to, but without, another. Do not change the collection meanwhile.</summary>
     public IEnumerable<Element> Read(long from, long to, bool backwards = false)
     {
-        for ((from, to) = (Math.Max(0, from), Math.Min(Count, to)); from < to;)
+        from = Math.Max(0, from);
+        to = Math.Min(Count, to);
+        var direction = backwards ? -1 : 1;
+
+        // Each round reads from one leaf. The range shrinks by every element that is returned.
+        while (from < to)
         {
-            var (leaf, cell) = Seek(backwards ? to - 1 : from, ahead: (from, to, backwards));
-            var cells = to - from == 1 ? [cell] : leaf.Cells();
-            for (var at = cells.IndexOf(cell); at >= 0 && at < cells.Count && from < to; at += backwards ? -1 : 1)
+            var (leaf, firstCell) = Seek(backwards ? to - 1 : from, readAhead: new ReadAhead(from, to, backwards));
+            var cells = to - from == 1 ? [firstCell] : leaf.Cells(); // For a single element, the leaf need not be decoded.
+            for (var at = cells.IndexOf(firstCell); at >= 0 && at < cells.Count && from < to; at += direction)
             {
                 call.Spend(1);
                 (from, to) = backwards ? (from, to - 1) : (from + 1, to);
@@ -77,30 +90,55 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
         }
     }
 
+    private Element ElementAt(long index, ReadAhead readAhead)
+    {
+        var (leaf, cell) = Seek(index, readAhead: readAhead);
+        return leaf.ElementOf(cell);
+    }
+
+    /// <summary>Finds a key's leaf and cell. For a missing key, the cell is the gap where the key would be inserted.</summary>
     private (Page Page, Cell Cell) Seek(ReadOnlySpan<byte> key, out long rank)
     {
         rank = 0;
-        for (var page = BeginSearch(); ; page = Child(page, _path[^1].Cell))
+        var page = BeginSearch();
+        while (true)
         {
-            _path.Add((page, page.Find(key, ref rank)));
+            var cell = page.Find(key, ref rank);
+            _path.Add((page, cell));
             if (page.Height == 0)
             {
-                return _path[^1];
+                return (page, cell);
             }
+
+            page = Child(page, cell);
         }
     }
 
-    // Finds an index. If the caller removes `dropped` elements from there on, this stops above an unread subtree that is removed whole.
-    private (Page Page, Cell Cell) Seek(long index, long dropped = 0, (long From, long To, bool Backwards) ahead = default)
+    /// <summary>
+    /// Finds the leaf and cell of an index. A caller that will remove elements from this index on passes their number. The search then
+    /// stops early at the link to an unread subtree that will be removed completely, so that this subtree need not be read.
+    /// </summary>
+    private (Page Page, Cell Cell) Seek(long index, long countToRemove = 0, ReadAhead readAhead = default)
     {
-        for (var page = BeginSearch(); ; page = Child(page, _path[^1].Cell, ahead))
+        var indexInSubtree = index;
+        var page = BeginSearch();
+        while (true)
         {
-            _path.Add((page, page.Find(ref index)));
-            if (page.Height == 0
-                || (index == 0 && page.LinkOf(_path[^1].Cell) is var link && link.Count <= dropped && !Pages.ContainsKey(link.Number)))
+            var cell = page.Find(ref indexInSubtree);
+            _path.Add((page, cell));
+            if (page.Height == 0)
             {
-                return _path[^1];
+                return (page, cell);
             }
+
+            var link = page.LinkOf(cell);
+            var removesWholeSubtree = indexInSubtree == 0 && link.Count <= countToRemove;
+            if (removesWholeSubtree && !Pages.ContainsKey(link.Number))
+            {
+                return (page, cell);
+            }
+
+            page = Child(page, cell, readAhead);
         }
     }
 

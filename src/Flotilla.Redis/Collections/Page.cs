@@ -44,6 +44,9 @@ internal readonly record struct Link(long Number, long Count, long Bytes)
 /// </summary>
 internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 {
+    /// <summary>Whether this is no pair, but the place between two pairs. A search for a missing key returns such a gap.</summary>
+    public bool IsGap => End == Start;
+
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static Cell At(ReadOnlySpan<byte> page, int start)
     {
@@ -58,7 +61,8 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
     public static byte[] Encode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         var cell = new byte[Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length)];
-        var at = Encoded.WriteVarint(cell, Encoded.WriteVarint(cell, 0, (uint)key.Length), (uint)value.Length);
+        var at = Encoded.WriteVarint(cell, 0, (uint)key.Length);
+        at = Encoded.WriteVarint(cell, at, (uint)value.Length);
         key.CopyTo(cell.AsSpan(at));
         value.CopyTo(cell.AsSpan(at + key.Length));
         return cell;
@@ -98,7 +102,7 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 /// </remarks>
 internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, PageMemory? memory = null)
 {
-    /// <summary>A longer page is split. Each write copies a few pages, so they are short. Part of the format.</summary>
+    /// <summary>A longer page is split. Pages are short, because each write copies a few. All replicas must use the same value.</summary>
     public const int FullBytes = 1024;
 
     public long Number => number;
@@ -149,28 +153,7 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     /// Finds the cell for a key: the link in an inner page, or the element or the insertion point in a leaf. Adds the number of preceding
     /// elements to the rank.
     /// </summary>
-    public Cell Find(ReadOnlySpan<byte> key, ref long rank)
-    {
-        var page = Bytes.Span;
-
-        // `found` is the answer if all later keys are too high: in a leaf the gap before the next element, in an inner page the last link
-        // that was passed. The key of an inner page's first link is never compared.
-        var found = height == 0 ? Cell.Gap(0) : Cell.At(page, 0);
-        while (found.End < page.Length)
-        {
-            var next = Cell.At(page, found.End);
-            var order = Compare(page[next.KeyAt..next.ValueAt], key);
-            if (order > 0 || (order == 0 && height == 0))
-            {
-                return order > 0 ? found : next;
-            }
-
-            rank += height == 0 ? 1 : Link.Read(page[found.ValueAt..]).Count;
-            found = height == 0 ? Cell.Gap(next.End) : next;
-        }
-
-        return found;
-    }
+    public Cell Find(ReadOnlySpan<byte> key, ref long rank) => height == 0 ? FindInLeaf(key, ref rank) : FindLink(key, ref rank);
 
     /// <summary>
     /// Finds the cell for an index: the link in an inner page, or the element or the end of a leaf. Subtracts the number of preceding
@@ -183,17 +166,20 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
         {
             var cell = Cell.At(page, at);
             var count = height == 0 ? 1 : Link.Read(page[cell.ValueAt..]).Count;
-            if (index < count || (height > 0 && cell.End == page.Length))
+            var isLastLink = height > 0 && cell.End == page.Length; // The last child also takes the index after the last element.
+            if (index < count || isLastLink)
             {
                 return cell;
             }
 
-            (index, at) = (index - count, cell.End);
+            index -= count;
+            at = cell.End;
         }
 
         return Cell.Gap(page.Length);
     }
 
+    /// <summary>Replaces the bytes between two offsets with encoded cells. This makes a copy, so earlier slices stay valid.</summary>
     public void Replace(int start, int end, ReadOnlySpan<byte> cells)
     {
         var old = Bytes.Span;
@@ -219,19 +205,66 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
             }
 
             var link = LinkOf(cell);
-            new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(MemoryMarshal.AsMemory(Bytes).Span[cell.ValueAt..]);
+            var updated = new Link(link.Number, link.Count + count, link.Bytes + leafBytes);
+            updated.Write(MemoryMarshal.AsMemory(Bytes).Span[cell.ValueAt..]);
         }
     }
 
-    // Most keys differ early, and then a call would cost more than the comparison.
+    // Most keys differ in their first bytes. Comparing these inline is cheaper than calling SequenceCompareTo.
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int Compare(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
     {
         if (BinaryPrimitives.TryReadUInt64BigEndian(a, out var headOfA) && BinaryPrimitives.TryReadUInt64BigEndian(b, out var headOfB))
         {
-            return headOfA == headOfB ? a.SequenceCompareTo(b) : headOfA < headOfB ? -1 : 1;
+            if (headOfA == headOfB)
+            {
+                return a.SequenceCompareTo(b);
+            }
+
+            return headOfA < headOfB ? -1 : 1;
         }
 
-        return a.IsEmpty || b.IsEmpty || a[0] == b[0] ? a.SequenceCompareTo(b) : a[0] - b[0];
+        var firstBytesDiffer = !a.IsEmpty && !b.IsEmpty && a[0] != b[0];
+        return firstBytesDiffer ? a[0] - b[0] : a.SequenceCompareTo(b);
+    }
+
+    private Cell FindInLeaf(ReadOnlySpan<byte> key, ref long rank)
+    {
+        var page = Bytes.Span;
+        var at = 0;
+        while (at < page.Length)
+        {
+            var cell = Cell.At(page, at);
+            var order = Compare(page[cell.KeyAt..cell.ValueAt], key);
+            if (order >= 0)
+            {
+                return order == 0 ? cell : Cell.Gap(at);
+            }
+
+            rank++;
+            at = cell.End;
+        }
+
+        return Cell.Gap(at);
+    }
+
+    /// <summary>Finds the last link whose separator is at most the key. The first link has no separator, and takes lower keys.</summary>
+    private Cell FindLink(ReadOnlySpan<byte> key, ref long rank)
+    {
+        var page = Bytes.Span;
+        var found = Cell.At(page, 0);
+        while (found.End < page.Length)
+        {
+            var next = Cell.At(page, found.End);
+            if (Compare(page[next.KeyAt..next.ValueAt], key) > 0)
+            {
+                break;
+            }
+
+            rank += Link.Read(page[found.ValueAt..]).Count;
+            found = next;
+        }
+
+        return found;
     }
 }

@@ -15,9 +15,9 @@ namespace Flotilla.Redis.Collections;
 /// The zero distinguishes a large hash from a <see cref="HashValue"/>.
 /// </remarks>
 /// <param name="Type">The collection's type.</param>
-/// <param name="Head">What the type keeps beside its elements. A stream's head begins with its length, as 8 bytes, big-endian.</param>
+/// <param name="Head">The type's metadata. A stream's head begins with its length, as 8 bytes, big-endian.</param>
 /// <param name="Id">A hash tag and a unique name, which prefix the keys of the collection's pages; empty if it never had any.</param>
-/// <param name="NextPage">No page has had this number, or a higher one.</param>
+/// <param name="NextPage">The number for the next new page. Numbers are never reused.</param>
 /// <param name="Count">The number of elements. A member of a sorted set has two.</param>
 /// <param name="Bytes">The total size of the elements.</param>
 /// <param name="Height">The height of the top page; 0 if that page has all elements.</param>
@@ -56,18 +56,28 @@ public readonly record struct Root(
             return null;
         }
 
-        var from = new EncodedReader<MalformedPayloadException>(value[FieldsAt..]);
-        var (head, id) = (from.Bytes(), from.Bytes());
-        var (next, count, bytes) = ((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
-        return new Root(type, head, id, next, count, bytes, from.Int32(0, byte.MaxValue), from.Take(from.Remaining));
+        var reader = new EncodedReader<MalformedPayloadException>(value[FieldsAt..]);
+        var (head, id) = (reader.Bytes(), reader.Bytes());
+        var nextPage = (long)reader.Varint(long.MaxValue);
+        var count = (long)reader.Varint(long.MaxValue);
+        var bytes = (long)reader.Varint(long.MaxValue);
+        var height = reader.Int32(0, byte.MaxValue);
+        return new Root(type, head, id, nextPage, count, bytes, height, Top: reader.Take(reader.Remaining));
     }
 
     /// <summary>The size of a value as users know it: that of all elements for a collection, and otherwise its length.</summary>
     /// <param name="head">The value, or at least its first <see cref="MaxFieldBytes"/>.</param>
     /// <param name="length">The length of the whole value.</param>
-    public static long SizeOf(ReadOnlySpan<byte> head, int length) => RecordTypes.Of(head) == RecordType.String
-        ? length
-        : Read(head[..Math.Min(head.Length, MaxFieldBytes)].ToArray())?.Bytes ?? length;
+    public static long SizeOf(ReadOnlySpan<byte> head, int length)
+    {
+        if (RecordTypes.Of(head) == RecordType.String)
+        {
+            return length;
+        }
+
+        var fields = head[..Math.Min(head.Length, MaxFieldBytes)];
+        return Read(fields.ToArray()) is { } root ? root.Bytes : length;
+    }
 
     /// <summary>The key of a page, or of garbage.</summary>
     internal static byte[] KeyOf(HiddenKind kind, ReadOnlySpan<byte> id, long number)
@@ -80,9 +90,12 @@ public readonly record struct Root(
 
     internal byte[] Encode()
     {
-        Span<byte> fields = stackalloc byte[2 + Head.Length + Id.Length + (6 * Encoded.MaxVarintBytes)];
-        (fields[0], fields[1]) = ((byte)Type, 0);
-        var at = Encoded.WriteBytes(fields, 2, Head.Span);
+        const int typeAndZeroBytes = 2;
+        const int varintCount = 6; // Two lengths and four numbers.
+        Span<byte> fields = stackalloc byte[typeAndZeroBytes + Head.Length + Id.Length + (varintCount * Encoded.MaxVarintBytes)];
+        fields[0] = (byte)Type;
+        fields[1] = 0;
+        var at = Encoded.WriteBytes(fields, typeAndZeroBytes, Head.Span);
         at = Encoded.WriteBytes(fields, at, Id.Span);
         foreach (var number in (ReadOnlySpan<long>)[NextPage, Count, Bytes, Height])
         {

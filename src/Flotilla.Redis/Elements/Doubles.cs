@@ -43,11 +43,14 @@ internal static class Doubles
     private static bool TryRead(ReadOnlySpan<byte> text, out double number, out bool isInRange)
     {
         var unsigned = text is [(byte)'-' or (byte)'+', .. var rest] ? rest : text;
-        (number, isInRange) = (0, true);
+        number = 0;
+        isInRange = true;
         if (!unsigned.ContainsAnyExcept(Characters) && double.TryParse(unsigned, Style, CultureInfo.InvariantCulture, out number))
         {
-            var digits = unsigned.IndexOfAny("eE"u8) is >= 0 and var exponent ? unsigned[..exponent] : unsigned;
-            isInRange = double.IsFinite(number) && (number != 0 || !digits.ContainsAnyInRange((byte)'1', (byte)'9'));
+            var exponentAt = unsigned.IndexOfAny("eE"u8);
+            var mantissa = exponentAt >= 0 ? unsigned[..exponentAt] : unsigned;
+            var hasUnderflowed = number == 0 && mantissa.ContainsAnyInRange((byte)'1', (byte)'9');
+            isInRange = double.IsFinite(number) && !hasUnderflowed;
         }
         else if (Ascii.EqualsIgnoreCase(unsigned, "inf"u8) || Ascii.EqualsIgnoreCase(unsigned, "infinity"u8))
         {

@@ -38,8 +38,8 @@ internal sealed class MemberScan(DataRun call)
     private bool _omitsValues;
 
     /// <summary>Whether a collection is returned in one call and in its usual order, as a small one is in Redis.</summary>
-    public static bool IsSmall(Collection collection, int most = 128) =>
-        Members.CountOf(collection) <= most && collection.Bytes <= MaxSmallBytes;
+    public static bool IsSmall(Collection collection, int maxMembers = 128) =>
+        Members.CountOf(collection) <= maxMembers && collection.Bytes <= MaxSmallBytes;
 
     /// <summary>Parses the cursor, which follows the key. As in Redis, an empty one means 0. Writes the error if it is invalid.</summary>
     public bool TryCursor()
@@ -145,9 +145,9 @@ internal sealed class MemberScan(DataRun call)
         if (_pattern is not { } pattern || Matches(pattern.Span, member.Span))
         {
             _found.Add(member);
-            if (value is { } there && !_omitsValues)
+            if (value is { } presentValue && !_omitsValues)
             {
-                _found.Add(there);
+                _found.Add(presentValue);
             }
         }
     }

@@ -29,7 +29,7 @@ internal static class Members
     {
         var hash = new StableHash(0);
         hash.Add(member);
-        return (uint)(hash.Value >> 33);
+        return (uint)(hash.Value >> 33); // The highest 31 bits.
     }
 
     public static byte[] KeyAt(uint position, ReadOnlySpan<byte> member = default)
@@ -56,7 +56,8 @@ internal static class Members
     /// </summary>
     public static byte[][] Expect(DataRun call, Collection collection, int first, int step = 1)
     {
-        var keys = new byte[(call.Count - first + step - 1) / step][];
+        var memberCount = (call.Count - first + step - 1) / step; // The division rounds up.
+        var keys = new byte[memberCount][];
         RequireSearches(call, keys.Length);
         for (var i = 0; i < keys.Length; i++)
         {

@@ -57,16 +57,18 @@ internal static class Picks
     public static List<long> Indexes(DataRun call, long length, long count)
     {
         Members.RequireSearches(call, Math.Abs(count));
-        var (indexes, moved, random) = (new List<long>(), new Dictionary<long, long>(), RandomOf(call, length));
+        var indexes = new List<long>();
+        var indexByPlace = new Dictionary<long, long>();
+        var random = RandomOf(call, length);
         while (indexes.Count < Math.Abs(count))
         {
-            var index = random.Below(length);
-            indexes.Add(moved.GetValueOrDefault(index, index));
+            var place = random.Below(length);
+            indexes.Add(indexByPlace.GetValueOrDefault(place, defaultValue: place));
             if (count > 1)
             {
                 // The picks must be distinct: the last index takes the place of the picked one, and the range shrinks.
                 length--;
-                moved[index] = moved.GetValueOrDefault(length, length);
+                indexByPlace[place] = indexByPlace.GetValueOrDefault(length, defaultValue: length);
             }
         }
 

@@ -38,6 +38,7 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
     /// <summary>The hash in a record; null if it has none.</summary>
     public static Hash? Of(DataRun call, ReadOnlyMemory<byte> key, in Record record)
     {
+        // At the format level of collections, stored hashes are known to be valid. Below that level, all fields are checked.
         var hasCollections = call.Records.HasCollections;
         var value = hasCollections ? HashValue.ReadHead(record.Value) : HashValue.Read(record.Value);
         var collection = value is null && hasCollections ? call.Open(key, RecordType.Hash) : null;
@@ -117,8 +118,9 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
 
     private void ShrinkIfSmall(Collection collection)
     {
-        // Only the tree stores a 4-byte hash before each name.
-        if (Count > 0 && collection.Bytes - (Count * sizeof(uint)) <= call.Writable.MaxValueBytes / 4 * 3)
+        // The tree stores a 4-byte hash before each name, which a single value does not need.
+        var bytesAsValue = collection.Bytes - (Count * sizeof(uint));
+        if (Count > 0 && bytesAsValue <= call.Writable.MaxValueBytes / 4 * 3)
         {
             var value = HashValue.Encode(Fields);
             _ = call.Create(1, RecordType.Hash); // Drops the pages and their changes.

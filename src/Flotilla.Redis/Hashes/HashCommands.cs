@@ -3,7 +3,10 @@ using Flotilla.Redis.Strings;
 
 namespace Flotilla.Redis.Hashes;
 
-/// <summary>Commands for hashes.</summary>
+/// <summary>
+/// The commands for hashes. <c>call[1]</c> is the key, and the fields and values follow from <c>call[2]</c> on. A <c>Try</c> method that
+/// returns false has written the error reply. <c>call.Fail</c> writes an error and returns false.
+/// </summary>
 internal static class HashCommands
 {
     public static void Set(DataRun call)
@@ -30,10 +33,10 @@ internal static class HashCommands
             return;
         }
 
-        var isThere = hash.Find(call[2]) is not null;
-        if (isThere || TryPut(hash, call[2], call[3]))
+        var exists = hash.Find(call[2]) is not null;
+        if (exists || TryPut(hash, call[2], call[3]))
         {
-            call.Reply.Number(!isThere);
+            call.Reply.Number(!exists);
         }
     }
 
@@ -120,6 +123,7 @@ internal static class HashCommands
         }
     }
 
+    /// <summary><c>HINCRBY key field increment</c>.</summary>
     public static void Add(DataRun call)
     {
         if (call.TryInteger(call[3], out var amount)
@@ -131,20 +135,30 @@ internal static class HashCommands
         }
     }
 
+    /// <summary><c>HINCRBYFLOAT key field increment</c>. A missing field counts as zero.</summary>
     public static void AddFraction(DataRun call)
     {
+        var isAmountValid = (Fraction.TryParse(call[3].Span, out var amount) || call.Fail(Doubles.Invalid))
+            && (amount.IsFinite || call.Fail("ERR value is NaN or Infinity"));
+        if (!isAmountValid || !Hash.TryOpen(call, out var hash))
+        {
+            return;
+        }
+
         var number = Fraction.Zero;
-        if ((Fraction.TryParse(call[3].Span, out var amount) || call.Fail(Doubles.Invalid))
-            && (amount.IsFinite || call.Fail("ERR value is NaN or Infinity"))
-            && Hash.TryOpen(call, out var hash)
-            && (hash.Find(call[2]) is not { } old || Fraction.TryParse(old.Span, out number) || call.Fail("ERR hash value is not a float"))
-            && Fraction.TrySum(call, number, amount, out var sum)
-            && TryPut(hash, call[2], sum))
+        if (hash.Find(call[2]) is { } old && !Fraction.TryParse(old.Span, out number))
+        {
+            _ = call.Fail("ERR hash value is not a float");
+            return;
+        }
+
+        if (Fraction.TrySum(call, number, amount, out var sum) && TryPut(hash, call[2], sum))
         {
             call.Reply.Bytes(sum);
         }
     }
 
+    /// <summary><c>HRANDFIELD key [count [WITHVALUES]]</c>.</summary>
     public static void Pick(DataRun call)
     {
         if (!Picks.TryCount(call, "WITHVALUES", out var count) || !Hash.TryOpen(call, out var hash))
@@ -152,7 +166,8 @@ internal static class HashCommands
             return;
         }
 
-        var (picked, withValues) = (hash.Pick(count), call.Count == 4);
+        var picked = hash.Pick(count);
+        var withValues = call.Count == 4;
         Picks.BeginReply(call, picked.Count);
         foreach (var (name, value) in picked)
         {
@@ -168,9 +183,12 @@ internal static class HashCommands
     public static void Scan(DataRun call)
     {
         var scan = new MemberScan(call);
-        if (scan.TryCursor() && Hash.TryOpen(call, out var hash) && scan.TryOptions(hash.Count > 0, call.Records.HasCollections))
+        if (scan.TryCursor()
+            && Hash.TryOpen(call, out var hash)
+            && scan.TryOptions(keyExists: hash.Count > 0, mayOmitValues: call.Records.HasCollections))
         {
-            foreach (var (name, value) in hash.Large is { } large ? scan.Page(large).Select(Hash.FieldOf) : scan.Page(in hash))
+            var fields = hash.Large is { } large ? scan.Page(large).Select(Hash.FieldOf) : scan.Page(in hash);
+            foreach (var (name, value) in fields)
             {
                 scan.Offer(name, value);
             }
@@ -194,7 +212,12 @@ internal static class HashCommands
     private static bool TrySet(DataRun call, out int added)
     {
         added = 0;
-        if (!(call.Count % 2 == 0 || call.FailForCount()) || !Hash.TryOpen(call, out var hash))
+        if (call.Count % 2 != 0)
+        {
+            return call.FailForCount(); // A field lacks its value.
+        }
+
+        if (!Hash.TryOpen(call, out var hash))
         {
             return false;
         }

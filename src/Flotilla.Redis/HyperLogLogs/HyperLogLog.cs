@@ -6,7 +6,10 @@ namespace Flotilla.Redis.HyperLogLogs;
 /// <summary>
 /// Estimates how many distinct elements were added. Hash, registers and estimate are those of Redis, so both count alike.
 /// </summary>
-/// <param name="registers">For each group of hashes, one more than the most trailing zeros that one of them had.</param>
+/// <param name="registers">
+/// The low bits of an element's hash select a register. The element's rank is the number of trailing zeros in the remaining bits, plus one.
+/// Each register holds the highest rank that it has seen.
+/// </param>
 internal readonly ref struct HyperLogLog(Span<byte> registers)
 {
     /// <summary>The number of registers.</summary>
@@ -54,7 +57,7 @@ internal readonly ref struct HyperLogLog(Span<byte> registers)
         return (long)Math.Round(Alpha * Size * Size / z, MidpointRounding.AwayFromZero);
     }
 
-    // Corrects for the registers that are empty.
+    // The paper's sigma, which corrects for empty registers. Sums a series until the sum stops changing.
     private static double Sigma(double x)
     {
         if (x == 1)
@@ -63,17 +66,17 @@ internal readonly ref struct HyperLogLog(Span<byte> registers)
         }
 
         var sum = x;
-        for (double weight = 1, before = double.NaN; sum != before; weight *= 2)
+        for (double weight = 1, previousSum = double.NaN; sum != previousSum; weight *= 2)
         {
             x *= x;
-            before = sum;
+            previousSum = sum;
             sum += x * weight;
         }
 
         return sum;
     }
 
-    // Corrects for the registers that are saturated.
+    // The paper's tau, which corrects for saturated registers. Sums a series until the sum stops changing.
     private static double Tau(double x)
     {
         if (x is 0 or 1)
@@ -82,10 +85,10 @@ internal readonly ref struct HyperLogLog(Span<byte> registers)
         }
 
         var sum = 1 - x;
-        for (double weight = 0.5, before = double.NaN; sum != before; weight /= 2)
+        for (double weight = 0.5, previousSum = double.NaN; sum != previousSum; weight /= 2)
         {
             x = Math.Sqrt(x);
-            before = sum;
+            previousSum = sum;
             sum -= (1 - x) * (1 - x) * weight;
         }
 
@@ -98,7 +101,9 @@ internal readonly ref struct HyperLogLog(Span<byte> registers)
         var hash = Seed ^ ((ulong)bytes.Length * Multiplier);
         for (; bytes.Length >= sizeof(ulong); bytes = bytes[sizeof(ulong)..])
         {
-            hash = (hash ^ (Fold(BinaryPrimitives.ReadUInt64LittleEndian(bytes) * Multiplier) * Multiplier)) * Multiplier;
+            var word = BinaryPrimitives.ReadUInt64LittleEndian(bytes);
+            hash ^= Fold(word * Multiplier) * Multiplier;
+            hash *= Multiplier;
         }
 
         for (var i = 0; i < bytes.Length; i++)
@@ -106,7 +111,12 @@ internal readonly ref struct HyperLogLog(Span<byte> registers)
             hash ^= (ulong)bytes[i] << (8 * i);
         }
 
-        return Fold(Fold(bytes.IsEmpty ? hash : hash * Multiplier) * Multiplier);
+        if (!bytes.IsEmpty)
+        {
+            hash *= Multiplier;
+        }
+
+        return Fold(Fold(hash) * Multiplier);
 
         static ulong Fold(ulong bits) => bits ^ (bits >> 47);
     }

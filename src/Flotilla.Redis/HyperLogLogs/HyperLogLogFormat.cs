@@ -26,8 +26,15 @@ internal static class HyperLogLogFormat
     private const byte CountIsStale = 0x80;
 
     /// <summary>Whether a string has a valid header, and, if it is dense, the right length.</summary>
-    public static bool Has(ReadOnlySpan<byte> value) =>
-        value.Length >= HeadBytes && value.StartsWith("HYLL"u8) && (value[SparseAt] == 1 || (IsDense(value) && value.Length == DenseBytes));
+    public static bool Has(ReadOnlySpan<byte> value)
+    {
+        if (value.Length < HeadBytes || !value.StartsWith("HYLL"u8))
+        {
+            return false;
+        }
+
+        return IsDense(value) ? value.Length == DenseBytes : value[SparseAt] == 1;
+    }
 
     public static bool IsDense(ReadOnlySpan<byte> value) => value[SparseAt] == 0;
 
@@ -55,7 +62,8 @@ internal static class HyperLogLogFormat
     /// <summary>The value for some registers. It is sparse if that is allowed, and short enough.</summary>
     public static byte[] Write(ReadOnlySpan<byte> registers, bool mustBeDense)
     {
-        var value = (mustBeDense ? null : WriteSparse(registers)) ?? WriteDense(registers);
+        var sparse = mustBeDense ? null : WriteSparse(registers);
+        var value = sparse ?? WriteDense(registers);
         "HYLL"u8.CopyTo(value);
         value[HeadBytes - 1] = CountIsStale;
         return value;
@@ -67,9 +75,9 @@ internal static class HyperLogLogFormat
         {
             var (rank, length, bytes) = runs switch
             {
-                [>= RankRun and var code, ..] => (((code >> 2) & 31) + 1, (code & 3) + 1, 1),
-                [>= LongRun and var high, var low, ..] => (0, (((high & 63) << 8) | low) + 1, 2),
-                [< LongRun and var code, ..] => (0, code + 1, 1),
+                [>= RankRun and var code, ..] => (((code >> 2) & 0b11111) + 1, (code & 0b11) + 1, 1), // 1rrrrrnn
+                [>= LongRun and var high, var low, ..] => (0, (((high & 0b111111) << 8) | low) + 1, 2), // 01nnnnnn nnnnnnnn
+                [< LongRun and var code, ..] => (0, code + 1, 1), // 00nnnnnn
                 _ => (0, int.MaxValue, 1), // A truncated two-byte run, which fails the check below.
             };
             if (length > registers.Length)
@@ -77,9 +85,12 @@ internal static class HyperLogLogFormat
                 return false;
             }
 
-            foreach (ref var register in registers[..(rank == 0 ? 0 : length)])
+            if (rank > 0)
             {
-                register = Math.Max(register, (byte)rank);
+                foreach (ref var register in registers[..length])
+                {
+                    register = Math.Max(register, (byte)rank);
+                }
             }
 
             registers = registers[length..];
@@ -92,7 +103,7 @@ internal static class HyperLogLogFormat
     // Null if the registers need the dense form.
     private static byte[]? WriteSparse(ReadOnlySpan<byte> registers)
     {
-        Span<byte> value = stackalloc byte[MaxSparseBytes + 2];
+        Span<byte> value = stackalloc byte[MaxSparseBytes + 2]; // The size is checked after each run, which has up to two bytes.
         value[SparseAt] = 1;
         var end = HeadBytes;
         while (!registers.IsEmpty)

@@ -38,7 +38,8 @@ internal static class DatabaseCommands
 
     public static void Flush(DataRun call)
     {
-        if (call.Count == 1 || (call.Count == 2 && call.Option(1) is "SYNC" or "ASYNC") || call.Fail(DataErrors.Syntax))
+        var hasValidArguments = call.Count == 1 || (call.Count == 2 && call.Option(1) is "SYNC" or "ASYNC");
+        if (hasValidArguments || call.Fail(DataErrors.Syntax))
         {
             call.Writable.AllKeys().ForEach(call.Writable.Remove);
             call.Reply.Ok();

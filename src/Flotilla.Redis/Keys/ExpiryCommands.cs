@@ -27,7 +27,8 @@ internal static class ExpiryCommands
         }
 
         var fromMs = isAbsolute ? 0 : call.Records.NowMs;
-        if (time > long.MaxValue / unitMs || time < long.MinValue / unitMs || time * unitMs > long.MaxValue - fromMs)
+        var overflowsAsMs = time > long.MaxValue / unitMs || time < long.MinValue / unitMs;
+        if (overflowsAsMs || time * unitMs > long.MaxValue - fromMs)
         {
             _ = call.FailForExpiry();
             return;
@@ -68,7 +69,10 @@ internal static class ExpiryCommands
         }
 
         var timeMs = isAbsolute ? call.Records.Time.ToWall(record.ExpiresAtMs) : Math.Max(0, record.ExpiresAtMs - call.Records.NowMs);
-        call.Reply.Number((timeMs / unitMs) + (timeMs % unitMs >= 500 ? 1 : 0)); // rounded, without overflow
+
+        // Round to the nearest second. Adding 500 ms before the division could overflow. With a unit of 1 ms, the remainder is 0.
+        var roundsUp = timeMs % unitMs >= 500;
+        call.Reply.Number((timeMs / unitMs) + (roundsUp ? 1 : 0));
     }
 
     public static void Persist(DataRun call)
@@ -112,10 +116,21 @@ internal static class ExpiryCommands
         return !hasBothComparisons || call.Fail("ERR GT and LT options at the same time are not compatible");
     }
 
-    // A record without expiry counts as one that expires after every other.
-    private static bool Holds(Condition condition, long oldMs, long newMs) =>
-        (!condition.HasFlag(Condition.HasNoExpiry) || oldMs == 0)
-        && (!condition.HasFlag(Condition.HasExpiry) || oldMs != 0)
-        && (!condition.HasFlag(Condition.IsLater) || (oldMs != 0 && newMs > oldMs))
-        && (!condition.HasFlag(Condition.IsEarlier) || oldMs == 0 || newMs < oldMs);
+    // Whether all given conditions hold. A record without expiry counts as one that expires after every other.
+    private static bool Holds(Condition required, long oldMs, long newMs)
+    {
+        var hasExpiry = oldMs != 0;
+        var fulfilled = hasExpiry ? Condition.HasExpiry : Condition.HasNoExpiry;
+        if (hasExpiry && newMs > oldMs)
+        {
+            fulfilled |= Condition.IsLater;
+        }
+
+        if (!hasExpiry || newMs < oldMs)
+        {
+            fulfilled |= Condition.IsEarlier;
+        }
+
+        return fulfilled.HasFlag(required);
+    }
 }

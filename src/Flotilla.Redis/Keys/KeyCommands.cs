@@ -4,7 +4,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Redis.Keys;
 
-/// <summary>Commands for whole records of any type.</summary>
+/// <summary>
+/// Commands for whole records of any type. For <c>RENAME</c> and <c>COPY</c>, <c>call[1]</c> is the source and <c>call[2]</c> the
+/// destination. <c>call.Fail</c>, and any <c>Try</c> method of this class that returns false, have written the error reply.
+/// </summary>
 internal static class KeyCommands
 {
     public static void Delete(DataRun call)
@@ -56,25 +59,9 @@ internal static class KeyCommands
 
     public static void Copy(DataRun call)
     {
-        var replaces = false;
-        for (var at = 3; at < call.Count; at++)
+        if (!TryCopyOptions(call, out var replaces))
         {
-            switch (call.Option(at))
-            {
-                case "REPLACE":
-                    replaces = true;
-                    break;
-                case "DB" when at < call.Count - 1:
-                    if (!call.TryInteger(call[++at], out var database) || !TryStayIn(call, database))
-                    {
-                        return;
-                    }
-
-                    break;
-                default:
-                    _ = call.Fail(DataErrors.Syntax);
-                    return;
-            }
+            return;
         }
 
         if (call[1].Span.SequenceEqual(call[2].Span))
@@ -91,6 +78,7 @@ internal static class KeyCommands
         }
         else if (Root.Read(record.Value) is { } root && call.TryOpen(1, root.Type, out var source))
         {
+            // A collection's pages belong to one key, so the copy needs pages of its own.
             var copy = call.Create(2, root.Type, record.ExpiresAtMs);
             copy.Head = source.Head;
             copy.Append(source.Read(0, source.Count));
@@ -101,6 +89,33 @@ internal static class KeyCommands
             call.Writable.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
             call.Reply.Number(1);
         }
+    }
+
+    /// <summary>Parses <c>[DB number] [REPLACE]</c>.</summary>
+    private static bool TryCopyOptions(DataRun call, out bool replaces)
+    {
+        replaces = false;
+        for (var at = 3; at < call.Count; at++)
+        {
+            switch (call.Option(at))
+            {
+                case "REPLACE":
+                    replaces = true;
+                    break;
+                case "DB" when at + 1 < call.Count:
+                    at++;
+                    if (!call.TryInteger(call[at], out var database) || !TryStayIn(call, database))
+                    {
+                        return false;
+                    }
+
+                    break;
+                default:
+                    return call.Fail(DataErrors.Syntax);
+            }
+        }
+
+        return true;
     }
 
     /// <summary>
@@ -122,9 +137,11 @@ internal static class KeyCommands
     /// Whether the command would take a value other than a string to another slot. That is refused, because the pages of a collection
     /// belong to its slot.
     /// </summary>
-    private static bool LeavesSlot(DataRun call) =>
-        !call.Records.IsDatabase && Slot.Of(call[1].Span) != Slot.Of(call[2].Span)
-        && call.Records.TryFind(call[1], out var record) && RecordTypes.Of(record.Value.Span) != RecordType.String;
+    private static bool LeavesSlot(DataRun call)
+    {
+        var changesSlot = !call.Records.IsDatabase && Slot.Of(call[1].Span) != Slot.Of(call[2].Span);
+        return changesSlot && call.Records.TryFind(call[1], out var record) && RecordTypes.Of(record.Value.Span) != RecordType.String;
+    }
 
     private static bool TryRename(DataRun call, bool onlyIfAbsent, out bool isRenamed)
     {
@@ -139,13 +156,15 @@ internal static class KeyCommands
             return call.Fail(DataErrors.CollectionLeavesSlot);
         }
 
-        if (!call[1].Span.SequenceEqual(call[2].Span) && !(onlyIfAbsent && call.Records.TryFind(call[2], out _)))
+        var isSameKey = call[1].Span.SequenceEqual(call[2].Span);
+        if (isSameKey || (onlyIfAbsent && call.Records.TryFind(call[2], out _)))
         {
-            call.Writable.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
-            call.Writable.PutRoot(call[1], default, 0); // Removes the old key, but keeps the pages, which the new key now owns.
-            isRenamed = true;
+            return true;
         }
 
+        call.Writable.Put(call[2], record.KeepValue(), record.ExpiresAtMs);
+        call.Writable.PutRoot(call[1], default, 0); // Removes the old key, but keeps the pages, which the new key now owns.
+        isRenamed = true;
         return true;
     }
 }

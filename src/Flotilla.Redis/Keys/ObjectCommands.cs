@@ -21,18 +21,22 @@ internal static class ObjectCommands
     /// <summary><c>OBJECT ENCODING|REFCOUNT|IDLETIME|FREQ key</c>.</summary>
     public static void Describe(DataRun call)
     {
-        var question = call.Option(1);
-        if (!(question is "ENCODING" or "REFCOUNT" or "IDLETIME" or "FREQ" || FailForSubcommand(call))
-            || !(call.Count == 3 || call.FailForCount()))
+        var subcommand = call.Option(1);
+        var isValid = (subcommand is "ENCODING" or "REFCOUNT" or "IDLETIME" or "FREQ" || FailForSubcommand(call))
+            && (call.Count == 3 || call.FailForCount());
+        if (!isValid)
         {
             return;
         }
 
-        switch (call.Records.TryFind(call[2], out var record) ? question : null)
+        if (!call.Records.TryFind(call[2], out var record))
         {
-            case null:
-                call.Reply.Null();
-                break;
+            call.Reply.Null();
+            return;
+        }
+
+        switch (subcommand)
+        {
             case "ENCODING":
                 call.Reply.Bytes(Encoding.ASCII.GetBytes(EncodingOf(call, record.Value)));
                 break;
@@ -40,7 +44,7 @@ internal static class ObjectCommands
                 call.Reply.Error(NoFrequency);
                 break;
             default:
-                call.Reply.Number(question == "REFCOUNT" ? 1 : 0); // Values are never shared, and access times are not tracked.
+                call.Reply.Number(subcommand == "REFCOUNT" ? 1 : 0); // Values are never shared, and access times are not tracked.
                 break;
         }
     }
@@ -53,7 +57,8 @@ internal static class ObjectCommands
         var isValid = (call.Option(1) == "USAGE" || FailForSubcommand(call)) && (call.Count >= 3 || call.FailForCount());
         for (var at = 3; isValid && at < call.Count; at += 2)
         {
-            isValid = ((at + 1 < call.Count && call.Option(at) == "SAMPLES") || call.Fail(DataErrors.Syntax))
+            var isSamplesOption = at + 1 < call.Count && call.Option(at) == "SAMPLES";
+            isValid = (isSamplesOption || call.Fail(DataErrors.Syntax))
                 && call.TryInteger(call[at + 1], out var samples)
                 && (samples >= 0 || call.Fail(DataErrors.Syntax));
         }
@@ -75,20 +80,26 @@ internal static class ObjectCommands
     // Tools know only Redis's encoding names. Returns the one that Redis would report for the same content.
     private static string EncodingOf(DataRun call, ReadOnlyMemory<byte> value) => RecordTypes.Of(value.Span) switch
     {
-        RecordType.String => IntegerText.TryParse(value.Span, out _) ? "int" : value.Length <= LongestEmbedded ? "embstr" : "raw",
-        RecordType.Hash when HashValue.ReadHead(value) is { Count: <= MostPackedFields } hash
-            && hash.Fields.All(static field => Math.Max(field.Name.Length, field.Value.Length) <= LongestPacked) => "listpack",
-        var type => call.Open(call[2], type) switch
-        {
-            { Type: RecordType.Stream } => "stream",
-            { Type: RecordType.List } list => list.Bytes <= PackedListBytes ? "listpack" : "quicklist",
-            { Type: RecordType.SortedSet } set => IsPacked(set) ? "listpack" : "skiplist",
-            { Type: RecordType.Set } set when SetCommands.HasFewIntegers(set) => "intset",
-            { Type: RecordType.Set } set when IsPacked(set) => "listpack",
-            _ => "hashtable",
-        },
+        RecordType.String when IntegerText.TryParse(value.Span, out _) => "int",
+        RecordType.String => value.Length <= LongestEmbedded ? "embstr" : "raw",
+        RecordType.Hash when IsPackedHash(value) => "listpack",
+        var type => EncodingOf(call.Open(call[2], type)),
     };
 
-    private static bool IsPacked(Collection set) =>
-        MemberScan.IsSmall(set) && set.Read(0, Members.CountOf(set)).All(static one => Members.NameOf(one.Key).Length <= LongestPacked);
+    private static string EncodingOf(Collection? collection) => collection switch
+    {
+        { Type: RecordType.Stream } => "stream",
+        { Type: RecordType.List } list => list.Bytes <= PackedListBytes ? "listpack" : "quicklist",
+        { Type: RecordType.SortedSet } set => IsPacked(set) ? "listpack" : "skiplist",
+        { Type: RecordType.Set } set when SetCommands.HasFewIntegers(set) => "intset",
+        { Type: RecordType.Set } set when IsPacked(set) => "listpack",
+        _ => "hashtable",
+    };
+
+    private static bool IsPackedHash(ReadOnlyMemory<byte> value) =>
+        HashValue.ReadHead(value) is { Count: <= MostPackedFields } hash
+        && hash.Fields.All(static field => Math.Max(field.Name.Length, field.Value.Length) <= LongestPacked);
+
+    private static bool IsPacked(Collection set) => MemberScan.IsSmall(set)
+        && set.Read(0, Members.CountOf(set)).All(static member => Members.NameOf(member.Key).Length <= LongestPacked);
 }

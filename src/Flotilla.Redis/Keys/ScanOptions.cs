@@ -4,10 +4,10 @@ using Flotilla.Primitives;
 namespace Flotilla.Redis.Keys;
 
 /// <summary>The arguments of <c>SCAN</c>.</summary>
-/// <param name="Cursor">Where it continues; 0 at the beginning.</param>
+/// <param name="Cursor">Where the scan continues; 0 at the beginning.</param>
 /// <param name="Pattern">What the keys must match.</param>
-/// <param name="Count">About how many keys it passes; null if the client has not said.</param>
-/// <param name="Type">The name of the type that the records must have, in small letters; null for any.</param>
+/// <param name="Count">About how many keys one call visits; null if the client has not said.</param>
+/// <param name="Type">The name of the type that the records must have, in lower case; null for any.</param>
 public sealed record ScanOptions(long Cursor, ReadOnlyMemory<byte> Pattern, long? Count, string? Type)
 {
     /// <summary>The pattern that all keys match.</summary>

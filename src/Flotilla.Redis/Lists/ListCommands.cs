@@ -3,7 +3,10 @@ using Flotilla.Redis.Elements;
 
 namespace Flotilla.Redis.Lists;
 
-/// <summary>Commands that work on a list by index. Its items are the values of elements without keys.</summary>
+/// <summary>
+/// Commands that work on a list by index. A list is a B+tree (a <see cref="Collection"/>) whose elements have empty keys, and the items as
+/// values. <c>call[1]</c> is the list's key. <c>call.Fail</c> and any <c>Try</c> method that returns false have written the error reply.
+/// </summary>
 internal static class ListCommands
 {
     public static void Push(DataRun call, bool atEnd, bool mustExist = false)
@@ -31,6 +34,7 @@ internal static class ListCommands
 
     public static void Get(DataRun call)
     {
+        // As in Redis, the index is not parsed if the key is missing.
         var index = 0L;
         if (call.TryOpen(1, RecordType.List, out var list) && (!list.Existed || call.TryInteger(call[2], out index)))
         {
@@ -79,7 +83,8 @@ internal static class ListCommands
 
     private static void Push(DataRun call, Collection list, bool atEnd)
     {
-        if (atEnd && call.Count > 3)
+        var hasSeveralItems = call.Count > 3;
+        if (atEnd && hasSeveralItems)
         {
             list.Append(Enumerable.Range(2, call.Count - 2).Select(at => new Element(default, call[at])));
             return;
@@ -91,11 +96,13 @@ internal static class ListCommands
         }
     }
 
+    /// <summary>Parses <c>key start stop</c>, and opens the list. Returns null after writing an error.</summary>
     private static (Collection List, IndexRange Range)? OpenRange(DataRun call) =>
         call.TryInteger(call[2], out var first) && call.TryInteger(call[3], out var last) && call.TryOpen(1, RecordType.List, out var list)
             ? (list, IndexRange.Of(first, last, list.Count))
             : null;
 
+    /// <summary>Converts a negative index, which counts from the end, in place. Returns whether the list has an item there.</summary>
     private static bool IsWithin(Collection list, ref long index)
     {
         index += index < 0 ? list.Count : 0;

@@ -3,21 +3,30 @@ using Flotilla.Redis.Elements;
 
 namespace Flotilla.Redis.Lists;
 
-/// <summary>Commands that take items from an end of a list.</summary>
+/// <summary>
+/// Commands that take items from an end of a list. <c>atEnd</c>, <c>fromEnd</c> and <c>toEnd</c> mean the right end. The blocking variants
+/// only validate their timeout here, and never wait. A <c>Try</c> method that returns false has written the error reply.
+/// </summary>
 internal static class ListPops
 {
     private static readonly (string First, string Second) Ends = ("LEFT", "RIGHT");
 
+    /// <summary><c>LPOP key [count]</c> and <c>RPOP key [count]</c>.</summary>
     public static void Pop(DataRun call, bool atEnd)
     {
-        if (!(call.Count <= 3 || call.FailForCount())
-            || !Pops.TryCount(call, out var count)
-            || !call.TryOpen(1, RecordType.List, out var list))
+        if (call.Count > 3)
+        {
+            _ = call.FailForCount();
+            return;
+        }
+
+        if (!Pops.TryCount(call, out var count) || !call.TryOpen(1, RecordType.List, out var list))
         {
             return;
         }
 
-        if (call.Count == 2)
+        var hasCount = call.Count == 3;
+        if (!hasCount)
         {
             call.Reply.BytesOrNull(list.Existed ? Take(list, atEnd) : default(ReadOnlyMemory<byte>?));
         }
@@ -53,7 +62,7 @@ internal static class ListPops
         }
     }
 
-    /// <summary>LMOVE and BLMOVE.</summary>
+    /// <summary><c>LMOVE source destination LEFT|RIGHT LEFT|RIGHT</c>, and <c>BLMOVE</c>, which adds a timeout.</summary>
     public static void Move(DataRun call)
     {
         if (call.TryEither(3, Ends, out var fromEnd)
@@ -64,7 +73,7 @@ internal static class ListPops
         }
     }
 
-    /// <summary>RPOPLPUSH and BRPOPLPUSH.</summary>
+    /// <summary><c>RPOPLPUSH source destination</c>, and <c>BRPOPLPUSH</c>, which adds a timeout.</summary>
     public static void MoveLast(DataRun call)
     {
         if (call.Count == 3 || Pops.TryTimeout(call, 3))
@@ -102,7 +111,7 @@ internal static class ListPops
 
     private static void TakeMany(DataRun call, Collection list, bool atEnd, long count)
     {
-        var range = new IndexRange(0, list.Count).Part(0, count, atEnd);
+        var range = new IndexRange(0, list.Count).Part(skipped: 0, count, atEnd);
         ListCommands.Write(call, list, range, atEnd);
         list.RemoveRange(range.From, range.To);
     }

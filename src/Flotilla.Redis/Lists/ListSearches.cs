@@ -39,9 +39,11 @@ internal static class ListSearches
         // Remove each run of adjacent matches as one range. Start with the last run, so that the indexes of earlier ones stay valid.
         var found = Find(list, call[3], rank: count < 0 ? -1 : 1, Math.Abs(count));
         found.Sort();
-        for (var (first, last) = (found.Count - 1, found.Count - 1); first >= 0; first--)
+        var last = found.Count - 1;
+        for (var first = last; first >= 0; first--)
         {
-            if (first == 0 || found[first - 1] != found[first] - 1)
+            var beginsRun = first == 0 || found[first - 1] != found[first] - 1;
+            if (beginsRun)
             {
                 list.RemoveRange(found[first], found[last] + 1);
                 last = first - 1;
@@ -56,10 +58,14 @@ internal static class ListSearches
     /// </summary>
     public static void Position(DataRun call)
     {
-        var (rank, count, maxScanned, isValid) = (1L, -1L, 0L, true);
+        var rank = 1L;
+        var count = -1L;
+        var maxScanned = 0L;
+        var isValid = true;
         for (var at = 3; isValid && at < call.Count; at += 2)
         {
-            isValid = (at + 1 < call.Count ? call.Option(at) : "") switch
+            var optionWithValue = at + 1 < call.Count ? call.Option(at) : "";
+            isValid = optionWithValue switch
             {
                 "RANK" => call.TrySigned(at + 1, out rank) && (rank != 0 || call.Fail(ZeroRank)),
                 "COUNT" => call.TryAtLeast(at + 1, 0, out count, "ERR COUNT can't be negative"),
@@ -73,8 +79,10 @@ internal static class ListSearches
             return;
         }
 
-        var found = Find(list, call[2], rank, count < 0 ? 1 : count, maxScanned);
-        if (count >= 0)
+        // With COUNT, the reply is an array. Without it, the reply is one index, or null.
+        var hasCount = count >= 0;
+        var found = Find(list, call[2], rank, hasCount ? count : 1, maxScanned);
+        if (hasCount)
         {
             call.Reply.Array(found.Count);
         }
@@ -92,14 +100,23 @@ internal static class ListSearches
     /// </summary>
     private static List<long> Find(Collection list, ReadOnlyMemory<byte> item, long rank, long count, long maxScanned = 0)
     {
-        var (found, scanned, matches) = (new List<long>(), 0L, 0L);
-        var range = new IndexRange(0, list.Count).Part(0, maxScanned == 0 ? list.Count : maxScanned, fromEnd: rank < 0);
-        foreach (var (_, value) in list.Read(range.From, range.To, backwards: rank < 0))
+        var backwards = rank < 0;
+        var range = new IndexRange(0, list.Count).Part(skipped: 0, maxScanned == 0 ? list.Count : maxScanned, fromEnd: backwards);
+        var found = new List<long>();
+        var scanned = 0L;
+        var matches = 0L;
+        foreach (var (_, value) in list.Read(range.From, range.To, backwards))
         {
             scanned++;
-            if (value.Span.SequenceEqual(item.Span) && ++matches >= Math.Abs(rank))
+            if (!value.Span.SequenceEqual(item.Span))
             {
-                found.Add(rank < 0 ? list.Count - scanned : scanned - 1);
+                continue;
+            }
+
+            matches++;
+            if (matches >= Math.Abs(rank))
+            {
+                found.Add(backwards ? list.Count - scanned : scanned - 1);
                 if (found.Count == count)
                 {
                     break;

@@ -57,7 +57,7 @@ internal sealed class CommandEvents(
                 NotifyOf(call[2], "sadd");
                 break;
             case "ltrim" when changeOf(call[1]) is { Existed: true, IsChanged: false }:
-                notify(KeyEventKinds.Lists, Name, call[1]);
+                notify(KeyEventKinds.Lists, Name, call[1]); // Redis reports a trim even if it removes nothing.
                 break;
             case "bitfield" when call.HasOnlyPadded:
                 NotifyIf(!changeOf(call[1]).Existed, KeyEventKinds.NewKeys, "new");
@@ -65,7 +65,9 @@ internal sealed class CommandEvents(
             case "xreadgroup" or "xclaim" or "xautoclaim":
                 call.NewConsumersIn?.ForEach(key => notify(KeyEventKinds.Streams, "xgroup-createconsumer", key));
                 break;
-            case not ("xack" or "flushdb"):
+            case "xack" or "flushdb":
+                break; // Redis sends no events for these.
+            default:
                 NotifyOfEachKey();
                 break;
         }
@@ -82,11 +84,12 @@ internal sealed class CommandEvents(
             }
             else if (Name is "mset" or "msetnx" && changeOf(key).IsChanged)
             {
-                notify(KeyEventKinds.Strings, "set", key);
+                notify(KeyEventKinds.Strings, "set", key); // A key that is named again is also set again.
             }
         }
 
-        if (Name is "setex" or "psetex" || (Name == "set" && !HasOption("KEEPTTL", from: 3)))
+        var mayHaveSetExpiry = Name is "setex" or "psetex" || (Name == "set" && !HasOption("KEEPTTL", from: 3));
+        if (mayHaveSetExpiry)
         {
             NotifyIf(changeOf(call[1]) is { IsChanged: true, Expires: true }, KeyEventKinds.Generic, "expire");
         }
@@ -126,8 +129,9 @@ internal sealed class CommandEvents(
             notify(KeyEventKinds.NewKeys, "new", key);
         }
 
-        var hasTakenLastElement = Kind is not (KeyEventKinds.Generic or KeyEventKinds.Strings) && !call.Command.Copies;
-        if (change.Exists || hasTakenLastElement)
+        // A command that stores an empty result, such as SINTERSTORE, removes its key without taking elements from it.
+        var worksOnElements = Kind is not (KeyEventKinds.Generic or KeyEventKinds.Strings) && !call.Command.Copies;
+        if (change.Exists || worksOnElements)
         {
             notify(name is "expire" or "persist" ? KeyEventKinds.Generic : Kind, name, key);
         }

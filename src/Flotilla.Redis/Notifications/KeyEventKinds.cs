@@ -65,13 +65,19 @@ public static class KeyEventSetting
         var kinds = KeyEventKinds.None;
         foreach (var letter in text ?? "")
         {
+            if (letter == 'A')
+            {
+                kinds |= KeyEventKinds.All;
+                continue;
+            }
+
             var bit = Letters.IndexOf(letter, StringComparison.Ordinal);
-            if (bit < 0 && letter != 'A')
+            if (bit < 0)
             {
                 return null;
             }
 
-            kinds |= bit < 0 ? KeyEventKinds.All : (KeyEventKinds)(1 << bit);
+            kinds |= (KeyEventKinds)(1 << bit);
         }
 
         return kinds;
@@ -80,8 +86,10 @@ public static class KeyEventSetting
     /// <summary>The text for some kinds, in the order of Redis.</summary>
     public static string TextOf(KeyEventKinds kinds)
     {
-        var others = kinds.HasFlag(KeyEventKinds.All) ? kinds & ~KeyEventKinds.All : kinds;
-        return (others == kinds ? "" : "A") + string.Concat(Letters.Where((_, bit) => others.HasFlag((KeyEventKinds)(1 << bit))));
+        var hasAll = kinds.HasFlag(KeyEventKinds.All);
+        var listedKinds = hasAll ? kinds & ~KeyEventKinds.All : kinds;
+        var letters = string.Concat(Letters.Where((_, bit) => listedKinds.HasFlag((KeyEventKinds)(1 << bit))));
+        return hasAll ? "A" + letters : letters;
     }
 
     /// <summary>Whether anything is published. That needs a kind of channel, and a kind of event.</summary>

@@ -35,54 +35,82 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
     /// </summary>
     private int[] BySize => field ??= [.. Enumerable.Range(0, sets.Length).OrderBy(set => Members.CountOf(sets[set]))];
 
-    public static double Sum(double a, double b) => OrZero(a + b);
+    public static double Sum(double a, double b) => ZeroIfNaN(a + b);
 
     public List<Combined> Combine(SetOperation operation) => operation switch
     {
         SetOperation.Union => Unite(),
         SetOperation.Intersection => Intersect(0, long.MaxValue),
-        _ => Enumerable.Range(1, sets.Length - 1).Aggregate(Read(0), (left, set) => Filter(left, set, keepsCommon: false)),
+        _ => Subtract(),
     };
 
     /// <summary>The size of the intersection, up to a limit unless that is 0. Checks growing batches, and stops at the limit.</summary>
     public long CountCommon(long limit)
     {
-        var (length, count) = (Members.CountOf(sets[BySize[0]]), 0L);
-        limit = limit == 0 ? length : Math.Min(limit, length);
-        for (var (from, to) = (0L, limit); from < length && count < limit; (from, to) = (to, 2 * to))
+        var smallestLength = Members.CountOf(sets[BySize[0]]);
+        limit = limit == 0 ? smallestLength : Math.Min(limit, smallestLength);
+
+        // Each batch is an index range of the smallest set, and is as long as all earlier batches together.
+        var count = 0L;
+        var from = 0L;
+        var to = limit;
+        while (from < smallestLength && count < limit)
         {
             count += Intersect(from, to).Count;
+            from = to;
+            to *= 2;
         }
 
         return Math.Min(count, limit);
     }
 
-    private static double OrZero(double score) => double.IsNaN(score) ? 0 : score;
+    private static double ZeroIfNaN(double score) => double.IsNaN(score) ? 0 : score;
 
     private List<Combined> Unite()
     {
-        var (all, indexes) = (new List<Combined>(), new Dictionary<ReadOnlyMemory<byte>, int>(SameBytes.Instance));
+        var union = new List<Combined>();
+        var indexInUnion = new Dictionary<ReadOnlyMemory<byte>, int>(SameBytes.Instance);
         foreach (var member in BySize.SelectMany(set => Read(set)))
         {
             call.Spend(1);
-            ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(indexes, member.Key, out var isKnown);
+            ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(indexInUnion, member.Key, out var isKnown);
             if (isKnown)
             {
-                all[index] = member with { Score = Aggregate(all[index].Score, member.Score) };
+                union[index] = member with { Score = Aggregate(union[index].Score, member.Score) };
             }
             else
             {
-                index = all.Count;
-                all.Add(member);
+                index = union.Count;
+                union.Add(member);
             }
         }
 
-        return all;
+        return union;
     }
 
     /// <summary>Intersects the members in an index range of the smallest set with all other sets.</summary>
-    private List<Combined> Intersect(long from, long to) =>
-        BySize.Skip(1).Aggregate(Read(BySize[0], from, to), (left, set) => Filter(left, set, keepsCommon: true));
+    private List<Combined> Intersect(long from, long to)
+    {
+        var members = Read(BySize[0], from, to);
+        foreach (var set in BySize.AsSpan(1))
+        {
+            members = Filter(members, set, keepsCommon: true);
+        }
+
+        return members;
+    }
+
+    /// <summary>The members of the first set that are in no other set.</summary>
+    private List<Combined> Subtract()
+    {
+        var members = Read(0);
+        for (var set = 1; set < sets.Length; set++)
+        {
+            members = Filter(members, set, keepsCommon: false);
+        }
+
+        return members;
+    }
 
     private List<Combined> Read(int set, long from = 0, long to = long.MaxValue)
     {
@@ -90,7 +118,7 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
         foreach (var (key, value) in sets[set].Read(from, Math.Min(to, Members.CountOf(sets[set]))))
         {
             call.Spend(key.Length / Members.BytesOfStep);
-            members.Add(new Combined(key, OrZero(ScoreOf(set, value))));
+            members.Add(new Combined(key, ZeroIfNaN(ScoreOf(set, value))));
         }
 
         return members;
@@ -108,7 +136,9 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
         }
 
         call.Spend(members.Sum(static member => 1L + (member.Key.Length / Members.BytesOfStep)));
-        var (kept, others, at) = (new List<Combined>(), Candidates(members, sets[set]), 0);
+        var kept = new List<Combined>();
+        var others = Candidates(members, sets[set]);
+        var at = 0;
         foreach (var member in members)
         {
             while (at < others.Count && others[at].Key.Span.SequenceCompareTo(member.Key.Span) < 0)
@@ -129,7 +159,8 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
     // Returns elements of a set, including all of these members that it has. Reads their range or searches each, whichever is cheaper.
     private List<Element> Candidates(List<Combined> members, Collection set)
     {
-        var (from, to) = (set.RankOf(members[0].Key.Span), set.RankOf(members[^1].Key.Span) + 1);
+        var from = set.RankOf(members[0].Key.Span);
+        var to = set.RankOf(members[^1].Key.Span) + 1;
         if (to - from <= (long)members.Count * Collection.StepsOfSearch)
         {
             return [.. set.Read(from, to)];

@@ -17,7 +17,13 @@ internal static class SetCommands
     {
         if (call.TryOpen(1, RecordType.Set, out var set))
         {
-            call.Reply.Number(Members.Expect(call, set, 2).Count(key => set.Add(key, [])));
+            var added = 0;
+            foreach (var key in Members.Expect(call, set, first: 2))
+            {
+                added += set.Add(key, []) ? 1 : 0;
+            }
+
+            call.Reply.Number(added);
         }
     }
 
@@ -25,7 +31,13 @@ internal static class SetCommands
     {
         if (call.TryOpen(1, RecordType.Set, out var set))
         {
-            call.Reply.Number(Members.Expect(call, set, 2).Count(key => set.Remove(key)));
+            var removed = 0;
+            foreach (var key in Members.Expect(call, set, first: 2))
+            {
+                removed += set.Remove(key) ? 1 : 0;
+            }
+
+            call.Reply.Number(removed);
         }
     }
 
@@ -86,11 +98,17 @@ internal static class SetCommands
         }
     }
 
+    /// <summary><c>SRANDMEMBER key [count]</c>.</summary>
     public static void Pick(DataRun call)
     {
         var count = 1L;
-        if ((call.Count == 2 || (call.Count == 3 ? call.TrySigned(2, out count) : call.Fail(DataErrors.Syntax)))
-            && call.TryOpen(1, RecordType.Set, out var set))
+        var isValid = call.Count switch
+        {
+            2 => true,
+            3 => call.TrySigned(2, out count),
+            _ => call.Fail(DataErrors.Syntax),
+        };
+        if (isValid && call.TryOpen(1, RecordType.Set, out var set))
         {
             var picked = Picks.Of(call, set, count);
             Picks.BeginReply(call, picked.Count);
@@ -98,6 +116,7 @@ internal static class SetCommands
         }
     }
 
+    /// <summary><c>SPOP key [count]</c>. Without a count, the reply is one member or null.</summary>
     public static void Pop(DataRun call)
     {
         if (!Pops.TryCount(call, out var count) || !call.TryOpen(1, RecordType.Set, out var set))
@@ -121,7 +140,8 @@ internal static class SetCommands
         }
         else
         {
-            Write(call, set.Count == 0 ? NamesInRedisOrder(keys) : keys.ConvertAll(Members.NameOf));
+            var hasTakenAll = set.Count == 0; // The reply then has the order of SMEMBERS.
+            Write(call, hasTakenAll ? NamesInRedisOrder(keys) : keys.ConvertAll(Members.NameOf));
         }
     }
 
@@ -130,8 +150,9 @@ internal static class SetCommands
         var scan = new MemberScan(call);
         if (scan.TryCursor() && call.TryOpen(1, RecordType.Set, out var set) && scan.TryOptions(set.Existed))
         {
-            var isWhole = MemberScan.IsSmall(set) || HasFewIntegers(set);
-            foreach (var member in isWhole ? MembersOf(set) : scan.Page(set).Select(static element => Members.NameOf(element.Key)))
+            var isReturnedInOneCall = MemberScan.IsSmall(set) || HasFewIntegers(set);
+            var members = isReturnedInOneCall ? MembersOf(set) : scan.Page(set).Select(static element => Members.NameOf(element.Key));
+            foreach (var member in members)
             {
                 scan.Offer(member);
             }
@@ -158,6 +179,7 @@ internal static class SetCommands
         }
     }
 
+    /// <summary><c>SINTERCARD numkeys key … [LIMIT limit]</c>.</summary>
     public static void CountCommon(DataRun call)
     {
         var limit = 0L;
@@ -178,7 +200,7 @@ internal static class SetCommands
 
     /// <summary>All members, in the order of SMEMBERS.</summary>
     public static List<ReadOnlyMemory<byte>> MembersOf(Collection set) =>
-        NamesInRedisOrder(set.Read(0, set.Count).Select(static one => one.Key));
+        NamesInRedisOrder(set.Read(0, set.Count).Select(static member => member.Key));
 
     /// <summary>Whether Redis would store this set as an intset: a sorted array of integers.</summary>
     public static bool HasFewIntegers(Collection set) => MemberScan.IsSmall(set, MostSortedIntegers)

@@ -61,22 +61,24 @@ internal sealed class Combination(DataRun call, SetOperation operation)
     /// <summary>Parses <c>[destination] numkeys key … [options]</c>, and opens the sets. Returns null after writing an error.</summary>
     private SetAlgebra? Open(Result result)
     {
-        var first = result == Result.Stored ? 3 : 2;
-        var hasKeys = call.TryInteger(call[first - 1], out var keys)
-            && (keys > 0 || call.Fail($"ERR at least 1 input key is needed for '{DataCommand.Find(call[0].Span)!.Name}' command"))
-            && (keys <= call.Count - first || call.Fail(DataErrors.Syntax));
-        if (!hasKeys || !call.TryOpenSets(first, (int)keys, maybeSorted: true, out var sets))
+        var numKeysAt = result == Result.Stored ? 2 : 1;
+        var firstKeyAt = numKeysAt + 1;
+        var hasKeys = call.TryInteger(call[numKeysAt], out var keyCount)
+            && (keyCount > 0 || call.Fail($"ERR at least 1 input key is needed for '{DataCommand.Find(call[0].Span)!.Name}' command"))
+            && (keyCount <= call.Count - firstKeyAt || call.Fail(DataErrors.Syntax));
+        if (!hasKeys || !call.TryOpenSets(firstKeyAt, (int)keyCount, maybeSorted: true, out var sets))
         {
             return null;
         }
 
         var algebra = new SetAlgebra(call, sets);
-        return TryOptions(algebra, result, first + sets.Length) ? algebra : null;
+        return TryOptions(algebra, result, firstKeyAt + sets.Length) ? algebra : null;
     }
 
     private bool TryOptions(SetAlgebra algebra, Result result, int at)
     {
-        var (acceptsWeights, isValid) = (operation != SetOperation.Difference && result != Result.Counted, true);
+        var acceptsWeights = operation != SetOperation.Difference && result != Result.Counted;
+        var isValid = true;
         for (; isValid && at < call.Count; at++)
         {
             switch (call.Option(at))
@@ -89,7 +91,8 @@ internal sealed class Combination(DataRun call, SetOperation operation)
 
                     break;
                 case "AGGREGATE" when acceptsWeights && at + 1 < call.Count && AggregateOf(call.Option(at + 1)) is { } aggregate:
-                    (algebra.Aggregate, at) = (aggregate, at + 1);
+                    algebra.Aggregate = aggregate;
+                    at++;
                     break;
                 case "WITHSCORES" when result == Result.Listed:
                     _withScores = true;

@@ -20,51 +20,72 @@ internal static class RangeBounds
     public static (ScoredSet Set, IndexRange Ranks)? Open(DataRun call, int at, RangeKind kind, bool backwards = false)
     {
         var (low, high) = backwards ? (call[at + 2], call[at + 1]) : (call[at + 1], call[at + 2]);
-        switch (kind)
+        return kind switch
         {
-            case RangeKind.Rank when call.TryInteger(low, out var first) && call.TryInteger(high, out var last)
-                && ScoredSet.TryOpen(call, at, out var set):
-                // Rank n from the end is rank -1 - n from the start.
-                return (set, backwards ? IndexRange.Of(-1 - first, -1 - last, set.Count) : IndexRange.Of(first, last, set.Count));
+            RangeKind.Rank => OpenByRank(call, at, low, high, backwards),
+            RangeKind.Score => OpenByScore(call, at, low.Span, high.Span),
+            _ => OpenByName(call, at, low.Span, high.Span),
+        };
+    }
 
-            case RangeKind.Score when TryScore(call, low.Span, out var min) && TryScore(call, high.Span, out var max)
-                && ScoredSet.TryOpen(call, at, out var set):
-                var rankOfMin = set.CountBelow(min, orEqual: IsExclusive(low.Span));
-                var rankAfterMax = set.CountBelow(max, orEqual: !IsExclusive(high.Span));
-                return (set, Between(rankOfMin, rankAfterMax));
-
-            case RangeKind.Name when TryName(call, low.Span) && TryName(call, high.Span) && ScoredSet.TryOpen(call, at, out var set):
-                var rankOfLow = CountBelow(set, low.Span, orEqual: IsExclusive(low.Span));
-                var rankAfterHigh = CountBelow(set, high.Span, orEqual: !IsExclusive(high.Span));
-                return (set, Between(rankOfLow, rankAfterHigh));
-
-            default:
-                return null; // A condition above has written its error.
+    private static (ScoredSet Set, IndexRange Ranks)? OpenByRank(
+        DataRun call, int keyAt, ReadOnlyMemory<byte> low, ReadOnlyMemory<byte> high, bool backwards)
+    {
+        if (!call.TryInteger(low, out var first) || !call.TryInteger(high, out var last) || !ScoredSet.TryOpen(call, keyAt, out var set))
+        {
+            return null;
         }
+
+        // Rank n from the end is rank -1 - n from the start.
+        return (set, backwards ? IndexRange.Of(-1 - first, -1 - last, set.Count) : IndexRange.Of(first, last, set.Count));
+    }
+
+    private static (ScoredSet Set, IndexRange Ranks)? OpenByScore(DataRun call, int keyAt, ReadOnlySpan<byte> low, ReadOnlySpan<byte> high)
+    {
+        if (!TryScore(call, low, out var min) || !TryScore(call, high, out var max) || !ScoredSet.TryOpen(call, keyAt, out var set))
+        {
+            return null;
+        }
+
+        var rankOfMin = set.CountBelow(min, orEqual: IsExclusive(low));
+        var rankAfterMax = set.CountBelow(max, orEqual: !IsExclusive(high));
+        return (set, Between(rankOfMin, rankAfterMax));
+    }
+
+    private static (ScoredSet Set, IndexRange Ranks)? OpenByName(DataRun call, int keyAt, ReadOnlySpan<byte> low, ReadOnlySpan<byte> high)
+    {
+        if (!TryName(call, low) || !TryName(call, high) || !ScoredSet.TryOpen(call, keyAt, out var set))
+        {
+            return null;
+        }
+
+        var rankOfLow = CountBelow(set, low, orEqual: IsExclusive(low));
+        var rankAfterHigh = CountBelow(set, high, orEqual: !IsExclusive(high));
+        return (set, Between(rankOfLow, rankAfterHigh));
     }
 
     private static IndexRange Between(long from, long to) => new(from, Math.Max(from, to));
 
-    private static bool IsExclusive(ReadOnlySpan<byte> end) => end is [(byte)'(', ..];
+    private static bool IsExclusive(ReadOnlySpan<byte> bound) => bound is [(byte)'(', ..];
 
-    private static bool TryScore(DataRun call, ReadOnlySpan<byte> end, out double score) =>
-        Doubles.TryParseLoosely(IsExclusive(end) ? end[1..] : end, out score, out _) || call.Fail("ERR min or max is not a float");
+    private static bool TryScore(DataRun call, ReadOnlySpan<byte> bound, out double score) =>
+        Doubles.TryParseLoosely(IsExclusive(bound) ? bound[1..] : bound, out score, out _) || call.Fail("ERR min or max is not a float");
 
-    private static bool TryName(DataRun call, ReadOnlySpan<byte> end) =>
-        end is [(byte)'-' or (byte)'+'] or [(byte)'(' or (byte)'[', ..] || call.Fail("ERR min or max not valid string range item");
+    private static bool TryName(DataRun call, ReadOnlySpan<byte> bound) =>
+        bound is [(byte)'-' or (byte)'+'] or [(byte)'(' or (byte)'[', ..] || call.Fail("ERR min or max not valid string range item");
 
     /// <summary>
     /// Counts the members whose names sort before a <c>BYLEX</c> bound: <c>-</c>, <c>+</c>, <c>[name</c> or <c>(name</c>.
     /// </summary>
-    private static long CountBelow(ScoredSet set, ReadOnlySpan<byte> end, bool orEqual)
+    private static long CountBelow(ScoredSet set, ReadOnlySpan<byte> bound, bool orEqual)
     {
-        if (end is [(byte)'-' or (byte)'+'] || set.Count == 0)
+        if (bound is [(byte)'-' or (byte)'+'] || set.Count == 0)
         {
-            return end[0] == '-' ? 0 : set.Count;
+            return bound[0] == '-' ? 0 : set.Count;
         }
 
         // Appending a zero byte gives the next possible name.
-        byte[] name = orEqual ? [.. end[1..], 0] : [.. end[1..]];
+        byte[] name = orEqual ? [.. bound[1..], 0] : [.. bound[1..]];
         var score = set.At(0).Score;
         if (score == set.At(set.Count - 1).Score)
         {
@@ -76,7 +97,14 @@ internal static class RangeBounds
         while (from < to)
         {
             var middle = (from + to) / 2;
-            (from, to) = set.At(middle).Member.Span.SequenceCompareTo(name) < 0 ? (middle + 1, to) : (from, middle);
+            if (set.At(middle).Member.Span.SequenceCompareTo(name) < 0)
+            {
+                from = middle + 1;
+            }
+            else
+            {
+                to = middle;
+            }
         }
 
         return from;

@@ -60,6 +60,7 @@ internal static class RangeCommands
             return null;
         }
 
+        // As in Redis, a range by rank ignores the offset, and a negative offset gives an empty result.
         var skipped = query.Kind == RangeKind.Rank ? 0 : query.Offset;
         return skipped < 0 ? [] : set.Read(ranks.Part(skipped, query.Count, query.Backwards), query.Backwards);
     }
@@ -70,7 +71,9 @@ internal static class RangeCommands
     /// </summary>
     private static Query? ReadQuery(DataRun call, int keyAt, RangeKind? kind, bool? backwards)
     {
-        var (withScores, offset, count, isValid) = (false, 0L, -1L, true);
+        var withScores = false;
+        var (offset, count) = (0L, -1L);
+        var isValid = true;
         for (var at = keyAt + 3; isValid && at < call.Count; at++)
         {
             switch (call.Option(at))

@@ -26,10 +26,10 @@ internal static class ScoreWrites
 
     private static void Run(DataRun call, Options options)
     {
-        var first = 2;
-        for (; first < call.Count; first++)
+        var firstScoreAt = 2;
+        for (; firstScoreAt < call.Count; firstScoreAt++)
         {
-            var option = OptionOf(call.Option(first));
+            var option = OptionOf(call.Option(firstScoreAt));
             if (option == Options.None)
             {
                 break; // The first score.
@@ -38,18 +38,18 @@ internal static class ScoreWrites
             options |= option;
         }
 
-        if (RefusalOf(options, call.Count - first) is { } refusal)
+        if (RefusalOf(options, call.Count - firstScoreAt) is { } refusal)
         {
             _ = call.Fail(refusal);
             return;
         }
 
-        if (!TryMembers(call, first, out var members) || !ScoredSet.TryOpen(call, 1, out var set))
+        if (!TryMembers(call, firstScoreAt, out var members) || !ScoredSet.TryOpen(call, 1, out var set))
         {
             return;
         }
 
-        var keys = Members.Expect(call, set.Elements, first + 1, step: 2);
+        var keys = Members.Expect(call, set.Elements, firstScoreAt + 1, step: 2);
         if (options.HasFlag(Options.Increments))
         {
             Increment(call, set, options, keys[0], members[0].Score);
@@ -60,23 +60,27 @@ internal static class ScoreWrites
         }
     }
 
+    /// <summary>Writes the scores. Returns the number of added members, and with <c>CH</c> also counts the changed ones.</summary>
     private static int Add(ScoredSet set, Options options, byte[][] keys, Scored[] members)
     {
-        var stored = Array.ConvertAll(keys, key => set.ScoreOf(key)); // The runtime is slow to make a delegate of a struct's method.
-        Dictionary<ReadOnlyMemory<byte>, double>? written = null; // A member may be named twice.
+        var storedScores = Array.ConvertAll(keys, key => set.ScoreOf(key)); // The runtime is slow to make a delegate of a struct's method.
+
+        // The scores that this command has written. A member may be named twice, and its second write must see the first.
+        Dictionary<ReadOnlyMemory<byte>, double>? written = null;
         if (keys.Length > 1)
         {
             written = new(SameBytes.Instance);
 
             // Prefetch the pages for each member's new score and for its old one.
-            set.Expect(members.Concat(members.Zip(stored, static (one, old) => one with { Score = old ?? one.Score })));
+            var withOldScores = members.Zip(storedScores, static (added, oldScore) => added with { Score = oldScore ?? added.Score });
+            set.Expect(members.Concat(withOldScores));
         }
 
         var count = 0;
         for (var i = 0; i < keys.Length; i++)
         {
             var (member, score) = members[i];
-            var old = written is not null && written.TryGetValue(member, out var latest) ? latest : stored[i];
+            var old = written is not null && written.TryGetValue(member, out var latest) ? latest : storedScores[i];
             if (score != old && Allows(options, old, score))
             {
                 set.Set(keys[i], old, score);
@@ -107,10 +111,17 @@ internal static class ScoreWrites
         }
     }
 
-    private static bool Allows(Options options, double? old, double score) =>
-        !options.HasFlag(old is null ? Options.IfPresent : Options.IfAbsent)
-        && !(options.HasFlag(Options.IfGreater) && score <= old)
-        && !(options.HasFlag(Options.IfLess) && score >= old);
+    private static bool Allows(Options options, double? old, double score)
+    {
+        if (old is not { } oldScore)
+        {
+            return !options.HasFlag(Options.IfPresent);
+        }
+
+        var violatesGreater = options.HasFlag(Options.IfGreater) && score <= oldScore;
+        var violatesLess = options.HasFlag(Options.IfLess) && score >= oldScore;
+        return !options.HasFlag(Options.IfAbsent) && !violatesGreater && !violatesLess;
+    }
 
     private static Options OptionOf(string word) => word switch
     {
@@ -145,17 +156,17 @@ internal static class ScoreWrites
         return options.HasFlag(Options.Increments) && arguments > 2 ? "ERR INCR option supports a single increment-element pair" : null;
     }
 
-    private static bool TryMembers(DataRun call, int first, out Scored[] members)
+    private static bool TryMembers(DataRun call, int firstScoreAt, out Scored[] members)
     {
-        members = new Scored[(call.Count - first) / 2];
-        for (var at = first; at < call.Count; at += 2)
+        members = new Scored[(call.Count - firstScoreAt) / 2];
+        for (var at = firstScoreAt; at < call.Count; at += 2)
         {
             if (!Doubles.TryParse(call[at].Span, out var score))
             {
                 return call.Fail(Doubles.Invalid);
             }
 
-            members[(at - first) / 2] = new Scored(call[at + 1], score);
+            members[(at - firstScoreAt) / 2] = new Scored(call[at + 1], score);
         }
 
         return true;

@@ -48,7 +48,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         call.Reply.Number(members.Count);
     }
 
-    /// <summary>Decodes a score that <see cref="OrderOf"/> has encoded.</summary>
+    /// <summary>Decodes a score that <see cref="EncodeScore"/> has encoded.</summary>
     public static double ScoreIn(ReadOnlySpan<byte> value)
     {
         var order = BinaryPrimitives.ReadUInt64BigEndian(value);
@@ -65,7 +65,11 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
     public long RankOf(Scored scored) => elements.RankOf(RankKeyOf(scored)) - Count;
 
     /// <summary>The number of members with lower scores, or also with this one.</summary>
-    public long CountBelow(double score, bool orEqual) => elements.RankOf(RankKeyOf(OrderOf(score) + (orEqual ? 1UL : 0), [])) - Count;
+    public long CountBelow(double score, bool orEqual)
+    {
+        var firstExcluded = EncodeScore(score) + (orEqual ? 1UL : 0); // Adding 1 gives the code of the next higher score.
+        return elements.RankOf(RankKeyOf(firstExcluded, member: [])) - Count;
+    }
 
     public Scored At(long rank) => Ranked(elements[Count + rank]);
 
@@ -84,7 +88,8 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         }
 
         var rankKey = RankKeyOf(new Scored(Members.NameOf(key), score));
-        elements.Set(key, rankKey.AsSpan(1..MemberAt));
+        var encodedScore = rankKey.AsSpan(1..MemberAt);
+        elements.Set(key, encodedScore);
         elements.Set(rankKey, []);
     }
 
@@ -111,6 +116,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         Members.RequireSearches(call, Math.Min(ranks.Count, Count - ranks.Count));
         if (ranks.Count > Count / 2)
         {
+            // Most members go, so it is cheaper to rebuild the set from those that stay.
             List<Scored> kept = [.. Read(new(0, ranks.From)), .. Read(new(ranks.To, Count))];
             elements.RemoveRange(0, elements.Count);
             Fill(kept);
@@ -130,11 +136,11 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
     /// Encodes a score as an unsigned number that sorts as the scores do: a negative score has all bits inverted, and any other has its
     /// sign bit set. 0 and -0 get the same code.
     /// </summary>
-    private static ulong OrderOf(double score) =>
+    private static ulong EncodeScore(double score) =>
         score < 0 ? ~BitConverter.DoubleToUInt64Bits(score) : BitConverter.DoubleToUInt64Bits(score) | Sign;
 
     /// <summary>A member's key in the second half, which is ordered by score.</summary>
-    private static byte[] RankKeyOf(Scored scored) => RankKeyOf(OrderOf(scored.Score), scored.Member.Span);
+    private static byte[] RankKeyOf(Scored scored) => RankKeyOf(EncodeScore(scored.Score), scored.Member.Span);
 
     private static byte[] RankKeyOf(ulong order, ReadOnlySpan<byte> member)
     {
@@ -154,11 +160,13 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         }
     }
 
+    /// <summary>Writes both halves into an empty tree.</summary>
     private void Fill(List<Scored> members)
     {
-        var ranked = members.ConvertAll(static scored => new Element(RankKeyOf(scored), default));
-        var named = ranked.ConvertAll(static one => new Element(Members.KeyOf(one.Key[MemberAt..]), one.Key[1..MemberAt]));
-        Members.Append(call, elements, named);
-        Members.Append(call, elements, ranked);
+        var secondHalf = members.ConvertAll(static scored => new Element(RankKeyOf(scored), default));
+        var firstHalf = secondHalf.ConvertAll(
+            static byScore => new Element(Key: Members.KeyOf(byScore.Key[MemberAt..]), Value: byScore.Key[1..MemberAt]));
+        Members.Append(call, elements, firstHalf);
+        Members.Append(call, elements, secondHalf);
     }
 }

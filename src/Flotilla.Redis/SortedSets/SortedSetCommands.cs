@@ -33,12 +33,17 @@ internal static class SortedSetCommands
         }
     }
 
+    /// <summary><c>ZRANK key member [WITHSCORE]</c>, and <c>ZREVRANK</c>. A <c>Fail</c> method writes an error and returns false.</summary>
     public static void Rank(DataRun call, bool backwards)
     {
         var withScore = call.Count == 4;
-        if (!(call.Count <= 4 || call.FailForCount())
-            || !(!withScore || call.Option(3) == "WITHSCORE" || call.Fail(DataErrors.Syntax))
-            || !ScoredSet.TryOpen(call, 1, out var set))
+        var isValid = call.Count switch
+        {
+            > 4 => call.FailForCount(),
+            4 => call.Option(3) == "WITHSCORE" || call.Fail(DataErrors.Syntax),
+            _ => true,
+        };
+        if (!isValid || !ScoredSet.TryOpen(call, 1, out var set))
         {
             return;
         }
@@ -76,6 +81,7 @@ internal static class SortedSetCommands
         }
     }
 
+    /// <summary><c>ZPOPMIN key [count]</c> and <c>ZPOPMAX</c>. Without a count, the reply is one flat pair.</summary>
     public static void Pop(DataRun call, bool atEnd)
     {
         if (!Pops.TryCount(call, out var count) || !ScoredSet.TryOpen(call, 1, out var set))
@@ -120,6 +126,7 @@ internal static class SortedSetCommands
         }
     }
 
+    /// <summary><c>ZRANDMEMBER key [count [WITHSCORES]]</c>.</summary>
     public static void Pick(DataRun call)
     {
         if (Picks.TryCount(call, "WITHSCORES", out var count) && ScoredSet.TryOpen(call, 1, out var set))

@@ -14,12 +14,12 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
     private const int StepsOfLookup = 16;
     private const int RequestedAhead = 256;
 
-    private readonly int _star = text.Span.IndexOf((byte)'*');
+    private readonly int _starAt = text.Span.IndexOf((byte)'*');
 
-    public bool NamesKeys => _star >= 0;
+    public bool NamesKeys => _starAt >= 0;
 
     /// <summary>The prefix of all keys that the pattern names.</summary>
-    public ReadOnlyMemory<byte> Prefix => text[.._star];
+    public ReadOnlyMemory<byte> Prefix => text[.._starAt];
 
     /// <summary>The value for each item, or null.</summary>
     public ReadOnlyMemory<byte>?[] ValuesOf(DataRun call, List<ReadOnlyMemory<byte>> items)
@@ -30,18 +30,24 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
             return text.Span is [(byte)'#'] ? [.. items] : new ReadOnlyMemory<byte>?[items.Count];
         }
 
-        var rest = text[(_star + 1)..];
-        var arrow = rest.Span.IndexOf("->"u8);
-        var namesField = arrow >= 0 && arrow + 2 < rest.Length;
-        var suffix = namesField ? rest[..arrow] : rest;
-        var field = namesField ? rest[(arrow + 2)..] : default;
+        // The pattern is prefix*suffix, or prefix*suffix->field.
+        var afterStar = text[(_starAt + 1)..];
+        var arrowAt = afterStar.Span.IndexOf("->"u8);
+        var namesField = arrowAt >= 0 && arrowAt + 2 < afterStar.Length;
+        var suffix = namesField ? afterStar[..arrowAt] : afterStar;
+        var field = namesField ? afterStar[(arrowAt + 2)..] : default;
         var keys = new List<byte[]>();
         foreach (var item in items)
         {
             call.Spend(StepsOfLookup);
             call.SpendRead(text.Length + item.Length);
             byte[] key = [.. Prefix.Span, .. item.Span, .. suffix.Span];
-            keys.Add(call.Records.MayUse(key) ? key : throw new CommandInterruptedException(OtherSlot));
+            if (!call.Records.MayUse(key))
+            {
+                throw new CommandInterruptedException(OtherSlot);
+            }
+
+            keys.Add(key);
         }
 
         return FindAll(call, keys, field);

@@ -20,14 +20,23 @@ internal static class SortCommand
             return;
         }
 
-        if (Choose(call, source, options) is not { } items)
+        if (SortedItems(call, source, options) is not { } items)
         {
             return;
         }
 
         // Each GET pattern gives a column with one value for each item. The result lists these values row by row.
+        // Without GET, the only column has the items themselves.
         var columns = options.Gets.Count == 0 ? [[.. items]] : options.Gets.ConvertAll(pattern => pattern.ValuesOf(call, items));
-        var values = Enumerable.Range(0, items.Count).SelectMany(_ => columns, static (row, column) => column[row]).ToList();
+        var values = new List<ReadOnlyMemory<byte>?>();
+        for (var row = 0; row < items.Count; row++)
+        {
+            foreach (var column in columns)
+            {
+                values.Add(column[row]);
+            }
+        }
+
         if (options.StoreAt > 0)
         {
             call.Create(options.StoreAt, RecordType.List).Append(values.Select(static value => new Element(default, value ?? default)));
@@ -41,7 +50,7 @@ internal static class SortCommand
     }
 
     /// <summary>Returns the items in their final order, after <c>LIMIT</c>. Returns null after writing an error.</summary>
-    private static List<ReadOnlyMemory<byte>>? Choose(DataRun call, Collection source, SortOptions options)
+    private static List<ReadOnlyMemory<byte>>? SortedItems(DataRun call, Collection source, SortOptions options)
     {
         var all = new IndexRange(0, Members.CountOf(source));
         if (options.KeepsOrder && source.Type != RecordType.Set)
@@ -49,9 +58,11 @@ internal static class SortCommand
             return Read(call, source, all.Part(options.Offset, options.Count, options.IsDescending), options.IsDescending);
         }
 
-        // A set has no order to keep, so Redis sorts it for STORE and for scripts.
         var items = source.Type == RecordType.Set ? SetCommands.MembersOf(source) : Read(call, source, all, backwards: false);
-        var (by, isByText) = options.KeepsOrder ? (null, true) : (options.By, options.IsByText);
+
+        // A set has no order to keep. So with BY nosort it is sorted by text, as Redis does for STORE and for scripts.
+        var by = options.KeepsOrder ? null : options.By;
+        var isByText = options.KeepsOrder || options.IsByText;
         var sorted = Sort(call, items, by, isByText, options.IsDescending);
         var (from, to) = all.Part(options.Offset, options.Count, fromEnd: false);
         return sorted?.Take((int)from..(int)to).ToList();
@@ -71,19 +82,19 @@ internal static class SortCommand
     {
         call.Spend(items.Count * StepsOfItem);
 
-        // The sort keys compare by number, and then by text. An item's weight is its value under the BY pattern, or the item itself.
-        var (weights, keys) = (by?.ValuesOf(call, items) ?? [.. items], new Scored[items.Count]);
-        for (var i = 0; i < keys.Length; i++)
+        var weights = by?.ValuesOf(call, items) ?? [.. items];
+        var sortKeys = new Scored[items.Count];
+        for (var i = 0; i < sortKeys.Length; i++)
         {
             // A missing text comes before an empty one, and a missing number is 0.
             var weight = weights[i].GetValueOrDefault();
             if (isByText)
             {
-                keys[i] = new Scored(weight, weights[i] is null ? 0 : 1);
+                sortKeys[i] = new Scored(weight, weights[i] is null ? 0 : 1);
             }
             else if (Doubles.TryParseLoosely(weight.Span, out var number, out var isInRange) && isInRange)
             {
-                keys[i] = new Scored(items[i], number);
+                sortKeys[i] = new Scored(items[i], number);
             }
             else
             {
@@ -92,8 +103,10 @@ internal static class SortCommand
             }
         }
 
-        var indexes = Enumerable.Range(0, keys.Length);
-        indexes = isDescending ? indexes.OrderByDescending(i => keys[i], Scored.Order) : indexes.OrderBy(i => keys[i], Scored.Order);
+        var indexes = Enumerable.Range(0, sortKeys.Length);
+        indexes = isDescending
+            ? indexes.OrderByDescending(i => sortKeys[i], Scored.Order)
+            : indexes.OrderBy(i => sortKeys[i], Scored.Order);
         return indexes.Select(i => items[i]);
     }
 }

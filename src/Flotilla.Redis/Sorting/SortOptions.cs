@@ -26,8 +26,10 @@ internal sealed class SortOptions
                     IsByText = true;
                     break;
                 case ("LIMIT", >= 2):
-                    Refusal = IntegerText.TryParse(arguments[++at].Span, out _offset)
-                        && IntegerText.TryParse(arguments[++at].Span, out _count) ? null : DataErrors.NotInteger;
+                    var areNumbers = IntegerText.TryParse(arguments[at + 1].Span, out _offset)
+                        && IntegerText.TryParse(arguments[at + 2].Span, out _count);
+                    Refusal = areNumbers ? null : DataErrors.NotInteger;
+                    at += 2;
                     break;
                 case ("STORE", >= 1) when Ascii.EqualsIgnoreCase(arguments[0].Span, "sort"u8):
                     StoreAt = ++at;
@@ -72,6 +74,8 @@ internal sealed class SortOptions
     public static KeyPositions KeysAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         var storeAt = new SortOptions(arguments).StoreAt;
+
+        // The step leads from the source, which is argument 1, directly to the destination.
         return storeAt > 0 ? new(First: 1, Last: storeAt, Step: storeAt - 1) : new(First: 1, Last: 1);
     }
 
@@ -79,6 +83,8 @@ internal sealed class SortOptions
     public static IEnumerable<ReadOnlyMemory<byte>> PrefixesAmong(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         var options = new SortOptions(arguments);
-        return options.Gets.Append(options.By).Where(static one => one is { NamesKeys: true }).Select(static one => one!.Prefix);
+        return options.Gets.Append(options.By)
+            .Where(static pattern => pattern is { NamesKeys: true })
+            .Select(static pattern => pattern!.Prefix);
     }
 }

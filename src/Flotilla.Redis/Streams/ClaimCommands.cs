@@ -32,8 +32,9 @@ internal sealed class ClaimCommands(DataRun call)
     /// <summary><c>XCLAIM key group consumer min-idle-time id … [options]</c>.</summary>
     private void ClaimNamed()
     {
-        var ids = call.IdsFrom(5);
-        if (!call.TryOpenGroup(out var group) || !TryLeastIdle() || !TryOptions(5 + ids.Count, out var lastId))
+        const int firstIdAt = 5;
+        var ids = call.IdsFrom(firstIdAt);
+        if (!call.TryOpenGroup(out var group) || !TryLeastIdle() || !TryClaimOptions(firstIdAt + ids.Count, out var lastId))
         {
             return;
         }
@@ -50,15 +51,19 @@ internal sealed class ClaimCommands(DataRun call)
     /// <summary><c>XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]</c>.</summary>
     private void ClaimRange()
     {
-        if (!TryLeastIdle() || !call.TryBound(5, isEnd: false, out var first) || !TryCount(out var most)
+        if (!TryLeastIdle()
+            || !call.TryBound(5, isEnd: false, out var first)
+            || !TryAutoClaimOptions(out var maxCount)
             || !call.TryOpenGroup(out var group))
         {
             return;
         }
 
-        var visits = (int)Math.Min(most * VisitsPerClaim, DataRun.MaxSteps);
-        var ids = group.Pending.Between(first, StreamId.Max, visits + 1).Select(static pending => pending.Id).ToList();
-        var examined = Claim(group, [.. ids.Take(visits)], most);
+        var maxExamined = (int)Math.Min(maxCount * VisitsPerClaim, DataRun.MaxSteps);
+
+        // One more id is read than may be examined. That id can become the cursor.
+        var ids = group.Pending.Between(first, StreamId.Max, maxExamined + 1).Select(static pending => pending.Id).ToList();
+        var examined = Claim(group, [.. ids.Take(maxExamined)], maxCount);
         call.Reply.Array(3);
         call.Reply.Id(ids.ElementAtOrDefault(examined)); // The cursor: the first id that was not examined, or 0-0 at the end.
         ReplyClaimed();
@@ -66,17 +71,19 @@ internal sealed class ClaimCommands(DataRun call)
     }
 
     // Goes through the ids until the limit is reached by claimed and deleted entries. Returns how many ids it has examined.
-    private int Claim(ConsumerGroup group, List<StreamId> ids, long most)
+    private int Claim(ConsumerGroup group, List<StreamId> ids, long maxCount)
     {
         group.Pending.Expect(ids);
         group.Stream.Entries.Expect(ids);
-        var (consumer, examined) = (group.ConsumerOf(call[3]), 0);
-        for (; examined < ids.Count && _claimed.Count + _deleted.Count < most; examined++)
+        var consumer = group.ConsumerOf(call[3]);
+        var examined = 0;
+        for (; examined < ids.Count && _claimed.Count + _deleted.Count < maxCount; examined++)
         {
-            var (id, pending) = (ids[examined], group.FindPending(ids[examined]));
+            var id = ids[examined];
+            var pending = group.FindPending(id);
             if (!group.Stream.Entries.TryGet(id, out var fields))
             {
-                _ = group.Acknowledge(id);
+                _ = group.Acknowledge(id); // The entry was deleted from the stream, so it must not stay pending.
                 _deleted.Add(id);
             }
             else if (MayClaim(pending))
@@ -100,44 +107,63 @@ internal sealed class ClaimCommands(DataRun call)
 
     private bool TryLeastIdle() => call.TryInteger(call[4], out _leastIdleMs, $"ERR Invalid min-idle-time argument for {call.Option(0)}");
 
-    private bool TryOptions(int from, out StreamId lastId)
+    private bool TryClaimOptions(int from, out StreamId lastId)
     {
-        (lastId, var isValid) = (StreamId.Zero, true);
+        lastId = StreamId.Zero;
+        var isValid = true;
         for (var at = from; isValid && at < call.Count; at++)
         {
-            var (option, hasValue) = (call.Option(at), at + 1 < call.Count);
+            var option = call.Option(at);
+            var hasValue = at + 1 < call.Count;
             var invalid = $"ERR Invalid {option} option argument for XCLAIM";
-            isValid = option switch
+            switch (option)
             {
-                "FORCE" => _isForced = true,
-                "JUSTID" => _wantsOnlyIds = true,
-                "IDLE" or "TIME" when hasValue => call.TryInteger(call[++at], out _deliveredMs, invalid),
-                "RETRYCOUNT" when hasValue => call.TryInteger(call[++at], out _deliveries, invalid),
-                "LASTID" when hasValue => call.TryId(call[++at], out lastId),
-                _ => call.Fail($"ERR Unrecognized XCLAIM option '{call.Quote(at)}'"),
-            };
-            if (option == "IDLE")
-            {
-                _deliveredMs = _nowMs - _deliveredMs; // IDLE gives an age, and TIME a point in time.
+                case "FORCE":
+                    _isForced = true;
+                    break;
+                case "JUSTID":
+                    _wantsOnlyIds = true;
+                    break;
+                case "IDLE" when hasValue:
+                    isValid = call.TryInteger(call[++at], out var idleMs, invalid);
+                    _deliveredMs = _nowMs - idleMs;
+                    break;
+                case "TIME" when hasValue:
+                    isValid = call.TryInteger(call[++at], out _deliveredMs, invalid);
+                    break;
+                case "RETRYCOUNT" when hasValue:
+                    isValid = call.TryInteger(call[++at], out _deliveries, invalid);
+                    break;
+                case "LASTID" when hasValue:
+                    isValid = call.TryId(call[++at], out lastId);
+                    break;
+                default:
+                    return call.Fail($"ERR Unrecognized XCLAIM option '{call.Quote(at)}'");
             }
         }
 
         return isValid;
     }
 
-    private bool TryCount(out long count)
+    private bool TryAutoClaimOptions(out long count)
     {
         const string invalid = "ERR COUNT must be > 0";
-        (count, var isValid) = (DefaultCount, true);
+        count = DefaultCount;
+        var isValid = true;
         for (var at = 6; isValid && at < call.Count; at++)
         {
-            isValid = call.Option(at) switch
+            switch (call.Option(at))
             {
-                "JUSTID" => _wantsOnlyIds = true,
-                "COUNT" when at + 1 < call.Count => call.TryInteger(call[++at], out count, invalid)
-                    && (count is > 0 and <= long.MaxValue / StreamId.Size || call.Fail(invalid)),
-                _ => call.Fail(DataErrors.Syntax),
-            };
+                case "JUSTID":
+                    _wantsOnlyIds = true;
+                    break;
+                case "COUNT" when at + 1 < call.Count:
+                    isValid = call.TryInteger(call[++at], out count, invalid)
+                        && (count is > 0 and <= long.MaxValue / StreamId.Size || call.Fail(invalid));
+                    break;
+                default:
+                    return call.Fail(DataErrors.Syntax);
+            }
         }
 
         return isValid;

@@ -10,8 +10,8 @@ internal readonly record struct Consumer(ReadOnlyMemory<byte> Name, long Number,
 {
     public static Consumer Decode(ReadOnlyMemory<byte> name, ReadOnlyMemory<byte> value)
     {
-        var from = new EncodedReader<MalformedPayloadException>(value);
-        return new(name, (long)from.Varint(long.MaxValue), from.Int64(), from.Int64());
+        var reader = new EncodedReader<MalformedPayloadException>(value);
+        return new(name, (long)reader.Varint(long.MaxValue), reader.Int64(), reader.Int64());
     }
 }
 
@@ -20,8 +20,11 @@ internal readonly record struct PendingEntry(StreamId Id, long Owner, long Deliv
 {
     public static PendingEntry Decode(StreamId id, ReadOnlyMemory<byte> value)
     {
-        var from = new EncodedReader<MalformedPayloadException>(value);
-        return new(id, (long)from.Varint(long.MaxValue), (long)from.Varint(ulong.MaxValue), from.Int64(), from.Take(from.Remaining));
+        var reader = new EncodedReader<MalformedPayloadException>(value);
+        var owner = (long)reader.Varint(long.MaxValue);
+        var deliveredMs = (long)reader.Varint(ulong.MaxValue);
+        var deliveries = reader.Int64();
+        return new(id, owner, deliveredMs, deliveries, OwnerName: reader.Take(reader.Remaining));
     }
 
     public long IdleMs(IDataRecords records) => records.ElapsedSince(DeliveredMs);
@@ -59,6 +62,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     {
         get
         {
+            // A group that is still before the first entry has the whole stream ahead of it.
             if (stream.Length == 0 || (LastId < stream.FirstId && !stream.HasGapFrom(StreamId.Zero)))
             {
                 return stream.Length;
@@ -80,8 +84,8 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     /// <summary>The numbers in the value of a group's element.</summary>
     public static (long Number, long EntriesRead) Read(ReadOnlyMemory<byte> value)
     {
-        var from = new EncodedReader<MalformedPayloadException>(value);
-        return ((long)from.Varint(long.MaxValue), from.Int64());
+        var reader = new EncodedReader<MalformedPayloadException>(value);
+        return ((long)reader.Varint(long.MaxValue), reader.Int64());
     }
 
     /// <summary>Stores the group with a new last delivered id and a new count of delivered entries.</summary>
@@ -99,14 +103,18 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     /// </summary>
     public void Pass(List<StreamId> ids)
     {
-        var (first, last, read) = (stream.FirstId, LastId, EntriesRead);
+        var firstOfStream = stream.FirstId;
+        var lastDelivered = LastId;
+        var entriesRead = EntriesRead;
         foreach (var id in ids)
         {
-            var skipsNone = read != StreamValue.Unknown && last >= first && !stream.HasGapFrom(last);
-            (last, read) = (id, skipsNone ? read + 1 : stream.AddedUpTo(id));
+            // The counter may simply advance if no trimmed or deleted entries can lie between the last delivery and this one.
+            var skipsNone = entriesRead != StreamValue.Unknown && lastDelivered >= firstOfStream && !stream.HasGapFrom(lastDelivered);
+            entriesRead = skipsNone ? entriesRead + 1 : stream.AddedUpTo(id);
+            lastDelivered = id;
         }
 
-        MoveTo(last, read);
+        MoveTo(lastDelivered, entriesRead);
     }
 
     public void Destroy()
@@ -121,7 +129,8 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         Consumers.TryGet(consumer, out var value) ? Consumer.Decode(consumer, value) : null;
 
     /// <summary>The consumer of a name, or a new one that <see cref="See"/> will store.</summary>
-    public Consumer ConsumerOf(ReadOnlyMemory<byte> consumer) => FindConsumer(consumer) ?? new(consumer, stream.NewConsumer(), 0, -1);
+    public Consumer ConsumerOf(ReadOnlyMemory<byte> consumer) =>
+        FindConsumer(consumer) ?? new(consumer, stream.NewConsumer(), SeenMs: 0, ActiveMs: -1);
 
     /// <summary>Stores a consumer, and records that it has asked for entries now. <c>isActive</c> says that it also got some.</summary>
     public void See(in Consumer consumer, long nowMs, bool isActive)
@@ -149,40 +158,52 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     public PendingEntry? FindPending(StreamId id) => Pending.TryGet(id, out var value) ? PendingEntry.Decode(id, value) : null;
 
     /// <summary>A limited number of pending entries between two ids, of one consumer or of all. They are read lazily.</summary>
-    public IEnumerable<PendingEntry> PendingBetween(StreamId first, StreamId last, long most, Consumer? owner = null)
+    public IEnumerable<PendingEntry> PendingBetween(StreamId first, StreamId last, long maxCount, Consumer? owner = null)
     {
         const int idsPerPrefetch = 512;
-        return owner is { } consumer
-            ? _pendingByConsumer[consumer.Number].Between(first, last, most)
-                .Select(static one => one.Id).Chunk(idsPerPrefetch).SelectMany(FindAll)
-            : Pending.Between(first, last, most).Select(static one => PendingEntry.Decode(one.Id, one.Value));
+        if (owner is not { } consumer)
+        {
+            return Pending.Between(first, last, maxCount).Select(static element => PendingEntry.Decode(element.Id, element.Value));
+        }
+
+        // The consumer's index has only the ids. Their entries are looked up in chunks.
+        var ids = _pendingByConsumer[consumer.Number].Between(first, last, maxCount).Select(static element => element.Id);
+        return ids.Chunk(idsPerPrefetch).SelectMany(FindAll);
     }
 
     /// <summary>Makes an entry pending for a consumer, and for no other.</summary>
-    public void Deliver(StreamId id, in Consumer to, long atMs, long deliveries)
+    public void Deliver(StreamId id, in Consumer newOwner, long atMs, long deliveries)
     {
         var owner = FindPending(id)?.Owner;
-        if (owner != to.Number)
+        if (owner != newOwner.Number)
         {
             if (owner is { } previousOwner)
             {
                 _ = _pendingByConsumer[previousOwner].Remove(id);
             }
 
-            _pendingByConsumer[to.Number].Set(id, []);
+            _pendingByConsumer[newOwner.Number].Set(id, []);
         }
 
         var value = new EncodedWriter();
-        value.Varint((ulong)to.Number);
+        value.Varint((ulong)newOwner.Number);
         value.Varint((ulong)atMs);
         value.Int64(deliveries);
-        value.Append(to.Name.Span);
+        value.Append(newOwner.Name.Span);
         Pending.Set(id, value.Written.Span);
     }
 
     /// <summary>Removes an entry from the pending entries and from its consumer's index. False if the entry was not pending.</summary>
-    public bool Acknowledge(StreamId id) =>
-        FindPending(id) is { } pending && Pending.Remove(id) && _pendingByConsumer[pending.Owner].Remove(id);
+    public bool Acknowledge(StreamId id)
+    {
+        if (FindPending(id) is not { } pending)
+        {
+            return false;
+        }
+
+        _ = Pending.Remove(id);
+        return _pendingByConsumer[pending.Owner].Remove(id);
+    }
 
     private IEnumerable<PendingEntry> FindAll(StreamId[] ids)
     {

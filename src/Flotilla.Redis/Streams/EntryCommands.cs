@@ -14,10 +14,26 @@ internal static class EntryCommands
     public static void Add(DataRun call)
     {
         var options = new TrimOptions();
-        if (!options.TryRead(call, isAdd: true) || !TryAllowedIds(call, options.End, out var lowest, out var highest)
-            || !options.TryCombine(call, isAdd: true) || !TryFields(call, options.End + 1, out var fields)
-            || !(highest > StreamId.Zero || call.Fail("ERR The ID specified in XADD must be greater than 0-0"))
-            || !call.TryOpenStream(1, out var stream))
+        if (!options.TryRead(call, isAdd: true))
+        {
+            return;
+        }
+
+        var idAt = options.End;
+        if (!TryAllowedIds(call, idAt, out var lowest, out var highest)
+            || !options.TryCombine(call, isAdd: true)
+            || !TryFields(call, idAt + 1, out var fields))
+        {
+            return;
+        }
+
+        if (highest == StreamId.Zero)
+        {
+            _ = call.Fail("ERR The ID specified in XADD must be greater than 0-0");
+            return;
+        }
+
+        if (!call.TryOpenStream(1, out var stream))
         {
             return;
         }
@@ -57,7 +73,13 @@ internal static class EntryCommands
         if (call.TryOpenStream(1, out var stream) && (!stream.Exists || call.TryIds(2, out ids)))
         {
             stream.Entries.Expect(ids);
-            call.Reply.Number(ids.Count(stream.Delete));
+            var deleted = 0;
+            foreach (var id in ids)
+            {
+                deleted += stream.Delete(id) ? 1 : 0;
+            }
+
+            call.Reply.Number(deleted);
         }
     }
 
@@ -72,13 +94,14 @@ internal static class EntryCommands
     /// <summary><c>XRANGE key start end [COUNT count]</c>, and <c>XREVRANGE</c>, which has the end before the start.</summary>
     public static void Range(DataRun call, bool backwards)
     {
-        var (last, most) = (StreamId.Max, long.MaxValue);
-        var isValid = call.TryBound(backwards ? 3 : 2, isEnd: false, out var first)
-            && call.TryBound(backwards ? 2 : 3, isEnd: true, out last);
+        var (startAt, endAt) = backwards ? (3, 2) : (2, 3);
+        var last = StreamId.Max;
+        var maxCount = long.MaxValue;
+        var isValid = call.TryBound(startAt, isEnd: false, out var first) && call.TryBound(endAt, isEnd: true, out last);
         for (var at = 4; isValid && at < call.Count; at += 2)
         {
             isValid = call.Option(at) == "COUNT" && at + 1 < call.Count
-                ? call.TryInteger(call[at + 1], out most)
+                ? call.TryInteger(call[at + 1], out maxCount)
                 : call.Fail(DataErrors.Syntax);
         }
 
@@ -87,13 +110,13 @@ internal static class EntryCommands
             return;
         }
 
-        if (most <= 0 && stream.Exists)
+        if (maxCount <= 0 && stream.Exists)
         {
             call.Reply.NullArray();
         }
         else
         {
-            call.ReplyEach([.. stream.Entries.Between(first, last, Math.Max(0, most), backwards)], call.ReplyEntry);
+            call.ReplyEach([.. stream.Entries.Between(first, last, Math.Max(0, maxCount), backwards)], call.ReplyEntry);
         }
     }
 
@@ -101,10 +124,13 @@ internal static class EntryCommands
     public static void SetId(DataRun call)
     {
         const string smaller = "ERR The ID specified in XSETID is smaller than";
-        var (added, deleted, isValid) = (-1L, StreamId.Zero, call.TryId(call[2], out var id));
+        var added = -1L; // Negative if the option is omitted.
+        var deleted = StreamId.Zero; // Zero if the option is omitted.
+        var isValid = call.TryId(call[2], out var id);
         for (var at = 3; isValid && at < call.Count; at += 2)
         {
-            isValid = (at + 1 < call.Count ? call.Option(at) : null) switch
+            var optionWithValue = at + 1 < call.Count ? call.Option(at) : null;
+            isValid = optionWithValue switch
             {
                 "ENTRIESADDED" => call.TryInteger(call[at + 1], out added)
                     && (added >= 0 || call.Fail("ERR entries_added must be positive")),
@@ -120,11 +146,15 @@ internal static class EntryCommands
         }
 
         var head = stream.Head;
-        var refusal = !stream.Exists ? StreamCalls.NoSuchKey
-            : id < head.MaxDeletedId ? $"{smaller} current max_deleted_entry_id"
-            : id < stream.TopId ? $"{smaller} the target stream top item"
-            : added >= 0 && added < head.Length ? "ERR The entries_added specified in XSETID is smaller than the target stream length"
-            : null;
+        var refusal = stream switch
+        {
+            { Exists: false } => StreamCalls.NoSuchKey,
+            _ when id < head.MaxDeletedId => $"{smaller} current max_deleted_entry_id",
+            _ when id < stream.TopId => $"{smaller} the target stream top item",
+            _ when added >= 0 && added < head.Length =>
+                "ERR The entries_added specified in XSETID is smaller than the target stream length",
+            _ => null,
+        };
         if (refusal is null || call.Fail(refusal))
         {
             deleted = deleted == StreamId.Zero ? head.MaxDeletedId : deleted;
@@ -139,7 +169,10 @@ internal static class EntryCommands
     /// </summary>
     private static bool TryAllowedIds(DataRun call, int at, out StreamId lowest, out StreamId highest)
     {
-        (lowest, highest) = (new StreamId((ulong)call.Records.WallMs, 0), StreamId.Max);
+        lowest = new StreamId((ulong)call.Records.WallMs, 0);
+        highest = StreamId.Max;
+
+        // If the id is missing, so are the fields, and their check reports the error.
         if (at == call.Count || call[at].Span is [(byte)'*'])
         {
             return true;

@@ -1,8 +1,8 @@
 namespace Flotilla.Redis.Streams;
 
 /// <summary>
-/// <c>XGROUP subcommand key group …</c>: creates and removes the consumer groups of a stream, and their consumers. Argument 4 is an id or a
-/// consumer's name. The <c>Try</c> and <c>Fail</c> methods write the error reply when they return false.
+/// <c>XGROUP subcommand key group …</c>: creates and removes the consumer groups of a stream, and their consumers. Argument 4 is an id or
+/// a consumer's name. The <c>Try</c> and <c>Fail</c> methods write the error reply when they return false.
 /// </summary>
 internal static class GroupCommand
 {
@@ -11,16 +11,23 @@ internal static class GroupCommand
 
     public static void Run(DataRun call)
     {
-        var name = call.Option(1);
+        var subcommand = call.Option(1);
 
         // As in Redis, a negative arity is a minimum number of arguments. 0 stands for an unknown subcommand.
-        var arity = name switch { "CREATE" or "SETID" => -5, "CREATECONSUMER" or "DELCONSUMER" => 5, "DESTROY" => 4, "HELP" => 2, _ => 0 };
-        if (!call.TrySubcommand(arity) || !TryOptions(call, name, out var makesStream, out var entriesRead))
+        var arity = subcommand switch
+        {
+            "CREATE" or "SETID" => -5,
+            "CREATECONSUMER" or "DELCONSUMER" => 5,
+            "DESTROY" => 4,
+            "HELP" => 2,
+            _ => 0,
+        };
+        if (!call.TrySubcommand(arity) || !TryOptions(call, subcommand, out var makesStream, out var entriesRead))
         {
             return;
         }
 
-        if (name == "HELP")
+        if (subcommand == "HELP")
         {
             call.ReplyHelp(
                 "CREATE <key> <group> <id|$> [MKSTREAM] [ENTRIESREAD <count>]",
@@ -31,48 +38,53 @@ internal static class GroupCommand
         }
         else if (call.TryOpenStream(2, out var stream) && (stream.Exists || makesStream || call.Fail(NeedsKey)))
         {
-            Run(call, name, stream, entriesRead);
+            Run(call, subcommand, stream, entriesRead);
         }
     }
 
-    private static void Run(DataRun call, string name, StreamValue stream, long entriesRead)
+    private static void Run(DataRun call, string subcommand, StreamValue stream, long entriesRead)
     {
-        switch (name)
+        switch (subcommand)
         {
-            case "CREATE" when call.Count <= 8 || call.FailForOptions():
+            case "CREATE":
                 Create(call, stream, entriesRead);
                 break;
-            case "SETID" when call.TryFindGroup(stream, out var group) && (call.Count <= 7 || call.FailForOptions()):
-                SetId(call, group, entriesRead);
+            case "SETID":
+                SetId(call, stream, entriesRead);
                 break;
             case "DESTROY":
                 var destroyed = stream.FindGroup(call[3]);
                 destroyed?.Destroy();
                 call.Reply.Number(destroyed is not null);
                 break;
-            case "CREATECONSUMER" when call.TryFindGroup(stream, out var group):
-                CreateConsumer(call, group);
+            case "CREATECONSUMER":
+                CreateConsumer(call, stream);
                 break;
-            case "DELCONSUMER" when call.TryFindGroup(stream, out var group):
-                call.Reply.Number(group.FindConsumer(call[4]) is { } consumer ? group.Remove(consumer) : 0);
+            default: // DELCONSUMER
+                DeleteConsumer(call, stream);
                 break;
-            default:
-                break; // A condition above has written its error.
         }
     }
 
-    private static bool TryOptions(DataRun call, string name, out bool makesStream, out long entriesRead)
+    private static bool TryOptions(DataRun call, string subcommand, out bool makesStream, out long entriesRead)
     {
-        (makesStream, entriesRead, var isValid) = (false, StreamValue.Unknown, true);
+        makesStream = false;
+        entriesRead = StreamValue.Unknown;
+        var isValid = true;
         for (var at = 5; isValid && at < call.Count; at++)
         {
-            isValid = call.Option(at) switch
+            switch (call.Option(at))
             {
-                "MKSTREAM" when name == "CREATE" => makesStream = true,
-                "ENTRIESREAD" when at + 1 < call.Count => call.TryInteger(call[++at], out entriesRead)
-                    && (entriesRead >= StreamValue.Unknown || call.Fail("ERR value for ENTRIESREAD must be positive or -1")),
-                _ => call.FailForOptions(),
-            };
+                case "MKSTREAM" when subcommand == "CREATE":
+                    makesStream = true;
+                    break;
+                case "ENTRIESREAD" when at + 1 < call.Count:
+                    isValid = call.TryInteger(call[++at], out entriesRead)
+                        && (entriesRead >= StreamValue.Unknown || call.Fail("ERR value for ENTRIESREAD must be positive or -1"));
+                    break;
+                default:
+                    return call.FailForOptions();
+            }
         }
 
         return isValid;
@@ -80,8 +92,10 @@ internal static class GroupCommand
 
     private static void Create(DataRun call, StreamValue stream, long entriesRead)
     {
-        var id = stream.Head.LastId;
-        if ((call[4].Span is [(byte)'$'] || call.TryId(call[4], out id))
+        const int maxArguments = 8;
+        var id = stream.Head.LastId; // This is what "$" stands for.
+        if ((call.Count <= maxArguments || call.FailForOptions())
+            && (call[4].Span is [(byte)'$'] || call.TryId(call[4], out id))
             && (stream.FindGroup(call[3]) is null || call.Fail("BUSYGROUP Consumer Group name already exists")))
         {
             new ConsumerGroup(stream, call[3], stream.NewNumber()).MoveTo(id, entriesRead);
@@ -89,9 +103,16 @@ internal static class GroupCommand
         }
     }
 
-    private static void SetId(DataRun call, ConsumerGroup group, long entriesRead)
+    private static void SetId(DataRun call, StreamValue stream, long entriesRead)
     {
-        var id = group.Stream.Head.LastId;
+        const int maxArguments = 7;
+        var isValid = call.TryFindGroup(stream, out var group) && (call.Count <= maxArguments || call.FailForOptions());
+        if (!isValid)
+        {
+            return;
+        }
+
+        var id = stream.Head.LastId; // This is what "$" stands for.
         if (call[4].Span is [(byte)'$'] || call.TryIdOrSign(call[4], out id))
         {
             group.MoveTo(id, entriesRead);
@@ -99,8 +120,22 @@ internal static class GroupCommand
         }
     }
 
-    private static void CreateConsumer(DataRun call, ConsumerGroup group)
+    private static void DeleteConsumer(DataRun call, StreamValue stream)
     {
+        if (call.TryFindGroup(stream, out var group))
+        {
+            var removedPendingEntries = group.FindConsumer(call[4]) is { } consumer ? group.Remove(consumer) : 0;
+            call.Reply.Number(removedPendingEntries);
+        }
+    }
+
+    private static void CreateConsumer(DataRun call, StreamValue stream)
+    {
+        if (!call.TryFindGroup(stream, out var group))
+        {
+            return;
+        }
+
         var isNew = group.FindConsumer(call[4]) is null;
         if (isNew)
         {

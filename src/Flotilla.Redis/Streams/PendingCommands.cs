@@ -23,7 +23,13 @@ internal static class PendingCommands
         else if (call.TryIds(3, out var ids))
         {
             group.Pending.Expect(ids);
-            call.Reply.Number(ids.Count(group.Acknowledge));
+            var acknowledged = 0;
+            foreach (var id in ids)
+            {
+                acknowledged += group.Acknowledge(id) ? 1 : 0;
+            }
+
+            call.Reply.Number(acknowledged);
         }
     }
 
@@ -42,7 +48,8 @@ internal static class PendingCommands
     /// <summary><c>XPENDING key group</c>: the count, the lowest and the highest id, and the count of each consumer.</summary>
     private static void Summarize(DataRun call, ConsumerGroup group)
     {
-        var (reply, count) = (call.Reply, group.Pending.Count);
+        var reply = call.Reply;
+        var count = group.Pending.Count;
         reply.Array(4);
         reply.Number(count);
         if (count == 0)
@@ -67,25 +74,31 @@ internal static class PendingCommands
     /// <summary><c>XPENDING key group [IDLE min-idle-time] start end count [consumer]</c>.</summary>
     private static void ListRange(DataRun call)
     {
-        var startAt = call.Option(3) == "IDLE" ? 5 : 3;
+        var hasIdle = call.Option(3) == "IDLE";
+        var startAt = hasIdle ? 5 : 3;
+        var (endAt, countAt, consumerAt) = (startAt + 1, startAt + 2, startAt + 3);
         var leastIdleMs = 0L;
         var hasRange = (call.Count is >= 6 and <= 9 || call.Fail(DataErrors.Syntax))
-            && (startAt == 3 || call.TryInteger(call[4], out leastIdleMs))
-            && (startAt + 2 < call.Count || call.Fail(DataErrors.Syntax));
-        if (!hasRange || !call.TryInteger(call[startAt + 2], out var count) || !call.TryBound(startAt, isEnd: false, out var first)
-            || !call.TryBound(startAt + 1, isEnd: true, out var last) || !call.TryOpenGroup(out var group))
+            && (!hasIdle || call.TryInteger(call[4], out leastIdleMs))
+            && (countAt < call.Count || call.Fail(DataErrors.Syntax));
+        if (!hasRange
+            || !call.TryInteger(call[countAt], out var count)
+            || !call.TryBound(startAt, isEnd: false, out var first)
+            || !call.TryBound(endAt, isEnd: true, out var last)
+            || !call.TryOpenGroup(out var group))
         {
             return;
         }
 
-        var namesConsumer = startAt + 3 < call.Count;
-        var owner = namesConsumer ? group.FindConsumer(call[startAt + 3]) : null;
+        var namesConsumer = consumerAt < call.Count;
+        var owner = namesConsumer ? group.FindConsumer(call[consumerAt]) : null;
         var isUnknownConsumer = namesConsumer && owner is null;
-        var most = isUnknownConsumer ? 0 : (int)Math.Clamp(count, 0, int.MaxValue);
+        var maxCount = isUnknownConsumer ? 0 : (int)Math.Clamp(count, 0, int.MaxValue);
 
         // With IDLE, the count applies only after the filter below.
-        var range = group.PendingBetween(first, last, leastIdleMs > 0 ? long.MaxValue : most, owner);
-        call.ReplyEach([.. range.Where(pending => pending.IdleMs(call.Records) >= leastIdleMs).Take(most)], pending =>
+        var range = group.PendingBetween(first, last, leastIdleMs > 0 ? long.MaxValue : maxCount, owner);
+        var listed = range.Where(pending => pending.IdleMs(call.Records) >= leastIdleMs).Take(maxCount).ToList();
+        call.ReplyEach(listed, pending =>
         {
             call.Reply.Array(4);
             call.Reply.Id(pending.Id);

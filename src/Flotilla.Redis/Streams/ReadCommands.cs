@@ -26,7 +26,7 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     /// <summary>Whether the client gave <c>COUNT</c>, and the cluster's format level lets that count raise the default limits.</summary>
     private bool HonorsCount => options.Count != long.MaxValue && call.Records.Level >= FormatLevel.RedisCounts;
 
-    // Delivering an entry to a group takes several searches, which a command can't afford for more entries.
+    // COUNT raises this limit only for XREAD. XREADGROUP needs several tree searches for each entry, and would exceed its work limit.
     private long MaxEntriesPerStream => HonorsCount && options.GroupAt == 0
         ? options.Count
         : Math.Min(options.Count, Math.Max(1, MostEntries / options.Keys.Count));
@@ -57,7 +57,7 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         foreach (var (at, stream, after) in sources)
         {
             var group = options.GroupAt == 0 ? null : stream.FindGroup(call[options.GroupAt]);
-            var isHistory = group is not null && after != StreamId.Max;
+            var isHistory = group is not null && after != StreamId.Max; // XREADGROUP with an id instead of ">".
             var entries = group switch
             {
                 null => EntriesAfter(stream, after),
@@ -80,8 +80,9 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     private bool TryReadStartId(int keyAt, StreamValue stream, out StreamId after)
     {
         after = StreamId.Max;
-        var (text, ofGroup) = (call[keyAt + options.Keys.Count], options.GroupAt > 0);
-        if (ofGroup && stream.FindGroup(call[options.GroupAt]) is null)
+        var text = call[keyAt + options.Keys.Count]; // The ids follow the keys, in the same order.
+        var isGroupRead = options.GroupAt > 0;
+        if (isGroupRead && stream.FindGroup(call[options.GroupAt]) is null)
         {
             return call.Fail($"{call.NoGroup(keyAt, options.GroupAt)} in XREADGROUP with GROUP option");
         }
@@ -89,14 +90,14 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         switch (text.Span)
         {
             case [(byte)'>']:
-                return ofGroup
+                return isGroupRead
                     || call.Fail("ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.");
             case [(byte)'$']:
-                return !ofGroup || call.Fail(
+                return !isGroupRead || call.Fail(
                     "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying "
                     + "a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.");
-            case [(byte)'+'] when !ofGroup:
-                after = stream.TopId.Previous;
+            case [(byte)'+'] when !isGroupRead:
+                after = stream.TopId.Previous; // "+" asks for the last entry.
                 return true;
             default:
                 return call.TryId(text, out after);
@@ -125,12 +126,21 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
         return taken;
     }
 
-    private int SizeOf(ReadOnlyMemory<byte> fields) => !HonorsCount ? fields.Length
-        : fields.Length + BytesBesideEntry + (fields.IsEmpty ? 0 : BytesBesideField * StreamCalls.CountOf(fields));
+    private int SizeOf(ReadOnlyMemory<byte> fields)
+    {
+        if (!HonorsCount)
+        {
+            return fields.Length; // The default limit is far below the longest reply, so the overhead does not matter.
+        }
+
+        var fieldCount = fields.IsEmpty ? 0 : StreamCalls.CountOf(fields);
+        return fields.Length + BytesBesideEntry + (BytesBesideField * fieldCount);
+    }
 
     private Entries DeliverNew(ConsumerGroup group)
     {
-        var (consumer, entries) = (group.ConsumerOf(call[options.GroupAt + 1]), EntriesAfter(group.Stream, group.LastId));
+        var consumer = group.ConsumerOf(call[options.GroupAt + 1]);
+        var entries = EntriesAfter(group.Stream, group.LastId);
         var ids = entries.ConvertAll(static entry => entry.Id);
         if (ids.Count > 0)
         {
@@ -152,13 +162,18 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     /// </summary>
     private Entries DeliverAgain(ConsumerGroup group, StreamId after)
     {
-        var (consumer, stored) = (group.ConsumerOf(call[options.GroupAt + 1]), group.Stream.Entries);
+        var consumer = group.ConsumerOf(call[options.GroupAt + 1]);
+        var stored = group.Stream.Entries;
         var pending = group.PendingBetween(after.Next, StreamId.Max, MaxEntriesPerStream, consumer).ToList();
-        stored.Expect(pending.ConvertAll(static one => one.Id));
-        var entries = TakeWhatFits(pending.Select(one => (one.Id, stored.TryGet(one.Id, out var fields) ? fields : default)));
-        foreach (var (one, _) in pending.Zip(entries).Where(static pair => !pair.Second.Fields.IsEmpty))
+        stored.Expect(pending.ConvertAll(static entry => entry.Id));
+        var entries = TakeWhatFits(pending.Select(entry => (entry.Id, stored.TryGet(entry.Id, out var fields) ? fields : default)));
+        for (var i = 0; i < entries.Count; i++)
         {
-            group.Deliver(one.Id, consumer, call.Records.WallMs, one.Deliveries + 1);
+            var isDeleted = entries[i].Fields.IsEmpty;
+            if (!isDeleted)
+            {
+                group.Deliver(pending[i].Id, consumer, call.Records.WallMs, pending[i].Deliveries + 1);
+            }
         }
 
         group.See(consumer, call.Records.WallMs, isActive: false);

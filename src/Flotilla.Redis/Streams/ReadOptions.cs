@@ -6,20 +6,25 @@ namespace Flotilla.Redis.Streams;
 /// <summary>The arguments of <c>XREAD</c> and <c>XREADGROUP</c>.</summary>
 internal sealed class ReadOptions
 {
-    private const long LongestBlockMs = long.MaxValue - (1L << 42); // Redis adds the time of its clock.
+    private const long LongestBlockMs = long.MaxValue - (1L << 42); // Redis adds the present time, and the sum must not overflow.
 
     private readonly IReadOnlyList<ReadOnlyMemory<byte>> _arguments;
 
     public ReadOptions(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         _arguments = arguments;
-        var ofGroup = Is(0, "XREADGROUP"u8);
+        var isGroupRead = Is(0, "XREADGROUP"u8);
+
+        // STREAMS is the last option, and sets Keys. If it is missing, the parser runs past the arguments and reports a syntax error.
         for (var at = 1; Error is null && Keys.Count == 0; at++)
         {
-            Error = Read(ref at, ofGroup);
+            Error = ReadOption(ref at, isGroupRead);
         }
 
-        Error ??= ofGroup && GroupAt == 0 ? "ERR Missing GROUP option for XREADGROUP" : null;
+        if (Error is null && isGroupRead && GroupAt == 0)
+        {
+            Error = "ERR Missing GROUP option for XREADGROUP";
+        }
     }
 
     /// <summary>The error for invalid arguments; null if they are valid.</summary>
@@ -56,14 +61,14 @@ internal sealed class ReadOptions
     /// <summary>
     /// Parses one option, and moves <c>at</c> to the last value that it takes. Returns the error, or null if the option is valid.
     /// </summary>
-    private string? Read(ref int at, bool ofGroup)
+    private string? ReadOption(ref int at, bool isGroupRead)
     {
         if (Is(at, "STREAMS"u8, values: 1))
         {
             var (keyCount, leftOver) = Math.DivRem(_arguments.Count - at - 1, 2);
             if (leftOver != 0)
             {
-                var (name, id) = ofGroup ? ("xreadgroup", ">") : ("xread", "$");
+                var (name, id) = isGroupRead ? ("xreadgroup", ">") : ("xread", "$");
                 return $"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{id}' must be specified.";
             }
 
@@ -92,8 +97,9 @@ internal sealed class ReadOptions
 
         if (Is(at, "GROUP"u8, values: 2))
         {
-            (GroupAt, at) = (at + 1, at + 2);
-            return ofGroup ? null : OnlyOfGroup("GROUP");
+            GroupAt = at + 1;
+            at += 2;
+            return isGroupRead ? null : OnlyOfGroup("GROUP");
         }
 
         NeedsNoAck = Is(at, "NOACK"u8);
@@ -102,6 +108,6 @@ internal sealed class ReadOptions
             return DataErrors.Syntax;
         }
 
-        return ofGroup ? null : OnlyOfGroup("NOACK");
+        return isGroupRead ? null : OnlyOfGroup("NOACK");
     }
 }

@@ -19,8 +19,8 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
     {
         get
         {
-            var skipped = prefix.Length;
-            return elements.Read(Start, End).Select(element => element with { Key = element.Key[skipped..] });
+            var prefixLength = prefix.Length;
+            return elements.Read(Start, End).Select(element => element with { Key = element.Key[prefixLength..] });
         }
     }
 
@@ -35,8 +35,9 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
     {
         get
         {
-            Span<byte> digits = stackalloc byte[Encoded.MaxVarintBytes];
-            return new(call, elements, [.. prefix, .. digits[..Encoded.WriteVarint(digits, 0, (ulong)number)]]);
+            Span<byte> varint = stackalloc byte[Encoded.MaxVarintBytes];
+            var length = Encoded.WriteVarint(varint, 0, (ulong)number);
+            return new(call, elements, [.. prefix, .. varint[..length]]);
         }
     }
 
@@ -66,12 +67,14 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
     }
 
     /// <summary>A limited number of elements between two ids, both inclusive.</summary>
-    public IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Value)> Between(StreamId first, StreamId last, long most, bool backwards = false)
+    public IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Value)> Between(
+        StreamId first, StreamId last, long maxCount, bool backwards = false)
     {
-        var (from, to) = (elements.RankOf(KeyOf(first)), last == StreamId.Max ? End : elements.RankOf(KeyOf(last.Next)));
-        var count = Math.Clamp(to - from, 0, most);
-        return (backwards ? elements.Read(to - count, to, backwards) : elements.Read(from, from + count))
-            .Select(static element => (StreamId.AtEndOf(element.Key), element.Value));
+        var from = elements.RankOf(KeyOf(first));
+        var to = last == StreamId.Max ? End : elements.RankOf(KeyOf(last.Next));
+        var count = Math.Clamp(to - from, 0, maxCount);
+        var found = backwards ? elements.Read(to - count, to, backwards) : elements.Read(from, from + count);
+        return found.Select(static element => (StreamId.AtEndOf(element.Key), element.Value));
     }
 
     private byte[] KeyOf(ReadOnlyMemory<byte> name)

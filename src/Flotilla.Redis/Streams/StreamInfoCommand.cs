@@ -5,14 +5,18 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
 {
     private const int DefaultCount = 10;
 
-    private long _most = DefaultCount; // the most items in each list of entries
+    /// <summary>The most items in each list of entries or pending entries in the reply of <c>XINFO STREAM FULL</c>.</summary>
+    private long _maxListed = DefaultCount;
 
     private ReplyWriter Reply => call.Reply;
 
     public static void Run(DataRun call)
     {
         var name = call.Option(1);
-        if (!call.TrySubcommand(name switch { "STREAM" => -3, "GROUPS" => 3, "CONSUMERS" => 4, "HELP" => 2, _ => 0 }))
+
+        // As in Redis, a negative arity is a minimum number of arguments. 0 stands for an unknown subcommand.
+        var arity = name switch { "STREAM" => -3, "GROUPS" => 3, "CONSUMERS" => 4, "HELP" => 2, _ => 0 };
+        if (!call.TrySubcommand(arity))
         {
             return;
         }
@@ -40,12 +44,12 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
             case "STREAM" when call.Count == 3:
                 DescribeHead(furtherFields: 3);
                 Field("groups"u8).Number(stream.Groups.Count);
-                DescribeEnd("first-entry"u8, stream.FirstId);
-                DescribeEnd("last-entry"u8, stream.TopId);
+                DescribeEntry("first-entry"u8, stream.FirstId);
+                DescribeEntry("last-entry"u8, stream.TopId);
                 break;
             case "STREAM" when TryFullOptions():
                 DescribeHead(furtherFields: 2);
-                Field("entries"u8, [.. stream.Entries.Between(StreamId.Zero, StreamId.Max, _most)], call.ReplyEntry);
+                Field("entries"u8, [.. stream.Entries.Between(StreamId.Zero, StreamId.Max, _maxListed)], call.ReplyEntry);
                 Field("groups"u8, AllGroups(), DescribeFully);
                 break;
             default:
@@ -62,12 +66,12 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
             return call.FailForOptions();
         }
 
-        var isValid = !hasCount || call.TryInteger(call[5], out _most);
-        _most = _most switch
+        var isValid = !hasCount || call.TryInteger(call[5], out _maxListed);
+        _maxListed = _maxListed switch
         {
             < 0 => DefaultCount,
             0 => long.MaxValue, // COUNT 0 means no limit.
-            _ => _most,
+            _ => _maxListed,
         };
         return isValid;
     }
@@ -80,7 +84,8 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
     /// </summary>
     private void DescribeHead(int furtherFields)
     {
-        var (head, blocks) = (stream.Head, (stream.Length + TrimOptions.BlockEntries - 1) / TrimOptions.BlockEntries);
+        var head = stream.Head;
+        var blocks = (stream.Length + TrimOptions.BlockEntries - 1) / TrimOptions.BlockEntries;
         Reply.Map(7 + furtherFields);
         Field("length"u8).Number(head.Length);
         Field("radix-tree-keys"u8).Number(blocks);
@@ -91,7 +96,7 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
         Field("recorded-first-entry-id"u8).Id(stream.FirstId);
     }
 
-    private void DescribeEnd(ReadOnlySpan<byte> name, StreamId id)
+    private void DescribeEntry(ReadOnlySpan<byte> name, StreamId id)
     {
         Reply.Bytes(name);
         if (stream.Entries.TryGet(id, out var fields))
@@ -150,7 +155,7 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
     }
 
     private void DescribePending(ConsumerGroup group, Consumer? owner) =>
-        Field("pending"u8, [.. group.PendingBetween(StreamId.Zero, StreamId.Max, _most, owner)], pending =>
+        Field("pending"u8, [.. group.PendingBetween(StreamId.Zero, StreamId.Max, _maxListed, owner)], pending =>
         {
             Reply.Array(owner is null ? 4 : 3);
             Reply.Id(pending.Id);

@@ -97,7 +97,8 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     /// <summary>Allocates the number of a new consumer, and records its creation for the keyspace notifications.</summary>
     public long NewConsumer()
     {
-        (call.NewConsumersIn ??= []).Add(elements.Name);
+        call.NewConsumersIn ??= [];
+        call.NewConsumersIn.Add(elements.Name);
         return NewNumber();
     }
 
@@ -107,8 +108,16 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     /// <summary>
     /// Whether <c>XDEL</c> may have left a gap at or after an id. Deletions before the first remaining entry leave no gap.
     /// </summary>
-    public bool HasGapFrom(StreamId id) =>
-        Head is { Length: > 0, MaxDeletedId: var deleted } && deleted != StreamId.Zero && id <= deleted && FirstId <= deleted;
+    public bool HasGapFrom(StreamId id)
+    {
+        var head = Head;
+        if (head.Length <= 0 || head.MaxDeletedId == StreamId.Zero)
+        {
+            return false;
+        }
+
+        return id <= head.MaxDeletedId && FirstId <= head.MaxDeletedId;
+    }
 
     /// <summary>How many entries were ever added up to an id. It is <see cref="Unknown"/> wherever Redis does not know it.</summary>
     public long AddedUpTo(StreamId id)

@@ -8,7 +8,7 @@ internal static class CommonSubsequence
 
     public static void Run(DataRun call)
     {
-        if (!TryText(call, 1, out var a) || !TryText(call, 2, out var b) || ReadOptions(call) is not var (onlyLength, withIndexes, shown))
+        if (!TryText(call, 1, out var a) || !TryText(call, 2, out var b) || ReadOptions(call) is not { } options)
         {
             return;
         }
@@ -16,15 +16,15 @@ internal static class CommonSubsequence
         call.Spend((a.Length + 1L) * (b.Length + 1) / CellsOfStep);
         var matches = MatchesOf(a.Span, b.Span);
         var length = matches.Sum(static match => match.Length);
-        if (withIndexes)
+        if (options.WithIndexes)
         {
             call.Reply.Map(2);
             call.Reply.Bytes("matches"u8);
-            Write(call.Reply, matches.FindAll(match => match.Length >= shown.Shortest), shown.WithLengths);
+            Write(call.Reply, matches.FindAll(match => match.Length >= options.MinMatchLength), options.WithLengths);
             call.Reply.Bytes("len"u8);
             call.Reply.Number(length);
         }
-        else if (onlyLength)
+        else if (options.OnlyLength)
         {
             call.Reply.Number(length);
         }
@@ -41,24 +41,39 @@ internal static class CommonSubsequence
         return RecordTypes.Of(text.Span) == RecordType.String || call.Fail("ERR The specified keys must contain string values");
     }
 
-    private static (bool OnlyLength, bool WithIndexes, (long Shortest, bool WithLengths) Shown)? ReadOptions(DataRun call)
+    /// <summary>Parses <c>[LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]</c>. Returns null after writing an error.</summary>
+    private static Options? ReadOptions(DataRun call)
     {
-        var (onlyLength, withIndexes, shortest, withLengths, isValid) = (false, false, 0L, false, true);
+        var options = default(Options);
+        var isValid = true;
         for (var at = 3; isValid && at < call.Count; at++)
         {
-            isValid = call.Option(at) switch
+            switch (call.Option(at))
             {
-                "LEN" => onlyLength = true,
-                "IDX" => withIndexes = true,
-                "WITHMATCHLEN" => withLengths = true,
-                "MINMATCHLEN" when at + 1 < call.Count => call.TryInteger(call[++at], out shortest),
-                _ => call.Fail(DataErrors.Syntax),
-            };
+                case "LEN":
+                    options.OnlyLength = true;
+                    break;
+                case "IDX":
+                    options.WithIndexes = true;
+                    break;
+                case "WITHMATCHLEN":
+                    options.WithLengths = true;
+                    break;
+                case "MINMATCHLEN" when at + 1 < call.Count:
+                    isValid = call.TryInteger(call[++at], out options.MinMatchLength);
+                    break;
+                default:
+                    isValid = call.Fail(DataErrors.Syntax);
+                    break;
+            }
         }
 
-        return isValid && (!(onlyLength && withIndexes) || call.Fail("ERR If you want both the length and indexes, please just use IDX."))
-            ? (onlyLength, withIndexes, (shortest, withLengths))
-            : null;
+        if (isValid && options.OnlyLength && options.WithIndexes)
+        {
+            isValid = call.Fail("ERR If you want both the length and indexes, please just use IDX.");
+        }
+
+        return isValid ? options : null;
     }
 
     /// <summary>
@@ -71,8 +86,9 @@ internal static class CommonSubsequence
         var lengths = new ushort[(a.Length + 1) * rowLength];
         for (var i = 1; i <= a.Length; i++)
         {
-            for (var (j, at) = (1, (i * rowLength) + 1); j <= b.Length; j++, at++)
+            for (var j = 1; j <= b.Length; j++)
             {
+                var at = (i * rowLength) + j;
                 var above = at - rowLength;
                 lengths[at] = a[i - 1] == b[j - 1] ? (ushort)(lengths[above - 1] + 1) : Math.Max(lengths[above], lengths[at - 1]);
             }
@@ -94,7 +110,9 @@ internal static class CommonSubsequence
             }
             else
             {
-                (i, j) = lengths[((i - 1) * rowLength) + j] > lengths[(i * rowLength) + j - 1] ? (i - 1, j) : (i, j - 1);
+                var lengthAbove = lengths[((i - 1) * rowLength) + j];
+                var lengthToLeft = lengths[(i * rowLength) + j - 1];
+                (i, j) = lengthAbove > lengthToLeft ? (i - 1, j) : (i, j - 1);
             }
         }
 
@@ -122,4 +140,12 @@ internal static class CommonSubsequence
     }
 
     private readonly record struct Match(int InA, int InB, int Length);
+
+    private record struct Options
+    {
+        public bool OnlyLength;
+        public bool WithIndexes;
+        public bool WithLengths;
+        public long MinMatchLength;
+    }
 }

@@ -3,7 +3,10 @@ using System.Text;
 
 namespace Flotilla.Redis.Strings;
 
-/// <summary>Commands that add to a number.</summary>
+/// <summary>
+/// <c>INCR</c>, <c>DECR</c>, <c>INCRBY</c>, <c>DECRBY</c> and <c>INCRBYFLOAT</c>. <c>call[1]</c> is the key, and a missing key counts as 0.
+/// <c>call.Fail</c> and any <c>Try</c> method that takes the call have written the error reply if they return false.
+/// </summary>
 internal static class NumberCommands
 {
     public static void Add(DataRun call)
@@ -40,7 +43,8 @@ internal static class NumberCommands
         }
 
         var number = Fraction.Zero;
-        if ((text is { } stored && !Fraction.TryParse(stored.Value.Span, out number)) || !Fraction.TryParse(call[2].Span, out var amount))
+        var isStoredValid = text is not { } stored || Fraction.TryParse(stored.Value.Span, out number);
+        if (!isStoredValid || !Fraction.TryParse(call[2].Span, out var amount))
         {
             _ = call.Fail("ERR value is not a valid float");
         }

@@ -34,15 +34,24 @@ internal static class StringCommands
     {
         if (call.TryFindText(1, out var text))
         {
-            Write(call, text, text?.Value.Length ?? 0, call[2]);
+            WriteAt(call, text, text?.Value.Length ?? 0, call[2]);
         }
     }
 
     public static void SetRange(DataRun call)
     {
-        if (!call.TryInteger(call[2], out var offset)
-            || !(offset >= 0 || call.Fail("ERR offset is out of range"))
-            || !call.TryFindText(1, out var text))
+        if (!call.TryInteger(call[2], out var offset))
+        {
+            return;
+        }
+
+        if (offset < 0)
+        {
+            _ = call.Fail("ERR offset is out of range");
+            return;
+        }
+
+        if (!call.TryFindText(1, out var text))
         {
             return;
         }
@@ -53,7 +62,7 @@ internal static class StringCommands
         }
         else
         {
-            Write(call, text, offset, call[3]);
+            WriteAt(call, text, offset, call[3]);
         }
     }
 
@@ -65,13 +74,16 @@ internal static class StringCommands
         }
 
         var bytes = text is { } stored ? stored.Value.Span : [];
-        var isEmpty = start < 0 && end < 0 && start > end;
-        start = Math.Max(0, start < 0 ? start + bytes.Length : start);
-        end = Math.Min(bytes.Length - 1, Math.Max(0, end < 0 ? end + bytes.Length : end));
-        call.Reply.Bytes(isEmpty || start > end ? [] : bytes[(int)start..((int)end + 1)]);
+
+        // Both indexes are inclusive, and negative ones count from the end. As in Redis, an index before the string means its first byte.
+        var endsBeforeStart = start < 0 && end < 0 && start > end;
+        var first = Math.Max(0, start < 0 ? start + bytes.Length : start);
+        var last = Math.Max(0, end < 0 ? end + bytes.Length : end);
+        last = Math.Min(last, bytes.Length - 1);
+        call.Reply.Bytes(endsBeforeStart || first > last ? [] : bytes[(int)first..((int)last + 1)]);
     }
 
-    /// <summary>A value that is no string counts as missing.</summary>
+    /// <summary><c>MGET</c>. A value that is not a string counts as missing.</summary>
     public static void GetMany(DataRun call)
     {
         call.Reply.Array(call.Count - 1);
@@ -138,7 +150,7 @@ internal static class StringCommands
     }
 
     // Puts a part into a string, with zeros before it if the string is too short.
-    private static void Write(DataRun call, Record? text, long offset, ReadOnlyMemory<byte> part)
+    private static void WriteAt(DataRun call, Record? text, long offset, ReadOnlyMemory<byte> part)
     {
         var old = text?.Value ?? default;
         if (offset > int.MaxValue)

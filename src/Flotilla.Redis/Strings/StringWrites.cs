@@ -9,15 +9,19 @@ internal static class StringWrites
     {
         None = 0,
         IsAbsent = 1,
-        IsThere = 2,
+        IsPresent = 2,
         IsEqual = 3,
     }
 
     public static void Set(DataRun call)
     {
-        if (!TryOptions(call, 3, out var options)
-            || !TryExpiry(call, in options, out var expiresAtMs)
-            || (options.WantsOld && !call.TryFindText(1, out _)))
+        if (!TryOptions(call, isSet: true, out var options) || !TryExpiry(call, in options, out var expiresAtMs))
+        {
+            return;
+        }
+
+        // SET overwrites a value of any type. But GET and IFEQ read the old value, so they need a string.
+        if (options.WantsOld && !call.TryFindText(1, out _))
         {
             return;
         }
@@ -28,14 +32,19 @@ internal static class StringWrites
             return;
         }
 
-        var holds = options.Condition switch
+        var conditionHolds = options.Condition switch
         {
             Condition.IsAbsent => old is null,
-            Condition.IsThere => old is not null,
+            Condition.IsPresent => old is not null,
             Condition.IsEqual => old is { } stored && stored.Value.Span.SequenceEqual(options.Expected.Span),
             _ => true,
         };
-        if (holds && !call.TryPut(call[1], call[2], options.KeepsExpiry ? old?.ExpiresAtMs ?? 0 : expiresAtMs))
+        if (options.KeepsExpiry)
+        {
+            expiresAtMs = old?.ExpiresAtMs ?? 0;
+        }
+
+        if (conditionHolds && !call.TryPut(call[1], call[2], expiresAtMs))
         {
             return;
         }
@@ -44,7 +53,7 @@ internal static class StringWrites
         {
             call.Reply.ValueOf(in old);
         }
-        else if (holds)
+        else if (conditionHolds)
         {
             call.Reply.Ok();
         }
@@ -86,7 +95,7 @@ internal static class StringWrites
 
     public static void GetWithExpiry(DataRun call)
     {
-        if (!TryOptions(call, 2, out var options) || !call.TryFindText(1, out var text))
+        if (!TryOptions(call, isSet: false, out var options) || !call.TryFindText(1, out var text))
         {
             return;
         }
@@ -98,7 +107,8 @@ internal static class StringWrites
         else if (TryExpiry(call, in options, out var expiresAtMs))
         {
             call.Reply.ValueOf(in text);
-            if (options.Unit is not null || (options.Persists && stored.ExpiresAtMs != 0))
+            var changesExpiry = options.Unit is not null || (options.Persists && stored.ExpiresAtMs != 0);
+            if (changesExpiry)
             {
                 call.Put(call[1], stored.KeepValue(), expiresAtMs);
             }
@@ -109,11 +119,10 @@ internal static class StringWrites
     /// Parses the options of <c>SET</c>, which start at argument 3, or of <c>GETEX</c>, which start at 2. Redis lets an option repeat, but
     /// not contradict another one. Returns false after writing an error.
     /// </summary>
-    private static bool TryOptions(DataRun call, int from, out Options options)
+    private static bool TryOptions(DataRun call, bool isSet, out Options options)
     {
         options = default;
-        var isSet = from == 3; // The options of SET follow its key and value; those of GETEX follow its key.
-        for (var at = from; at < call.Count; at++)
+        for (var at = isSet ? 3 : 2; at < call.Count; at++)
         {
             var isLast = at == call.Count - 1;
             switch (call.Option(at))
@@ -121,8 +130,8 @@ internal static class StringWrites
                 case "NX" when isSet && options.Condition is Condition.None or Condition.IsAbsent:
                     options.Condition = Condition.IsAbsent;
                     break;
-                case "XX" when isSet && options.Condition is Condition.None or Condition.IsThere:
-                    options.Condition = Condition.IsThere;
+                case "XX" when isSet && options.Condition is Condition.None or Condition.IsPresent:
+                    options.Condition = Condition.IsPresent;
                     break;
                 case "IFEQ" when isSet && !isLast && options.Condition is Condition.None or Condition.IsEqual:
                     options.Condition = Condition.IsEqual;
@@ -137,8 +146,7 @@ internal static class StringWrites
                 case "PERSIST" when !isSet && options.Unit is null:
                     options.Persists = true;
                     break;
-                case ("EX" or "PX" or "EXAT" or "PXAT") and var unit
-                    when !isLast && !options.KeepsExpiry && !options.Persists && (options.Unit is null || options.Unit == unit):
+                case ("EX" or "PX" or "EXAT" or "PXAT") and var unit when !isLast && options.AllowsExpiryIn(unit):
                     options.Unit = unit;
                     options.Time = call[++at];
                     break;
@@ -184,5 +192,8 @@ internal static class StringWrites
         public bool Persists;
         public string? Unit; // EX, PX, EXAT or PXAT
         public ReadOnlyMemory<byte> Time;
+
+        /// <summary>Whether no earlier option contradicts an expiry with this unit.</summary>
+        public readonly bool AllowsExpiryIn(string unit) => !KeepsExpiry && !Persists && (Unit is null || Unit == unit);
     }
 }

@@ -16,6 +16,9 @@ internal static class Compiler
     /// <summary>The most jumps (and, or, elseif, break) in a script. Compile time is quadratic in the length of a chain of them.</summary>
     private const int MaxJumps = 4000;
 
+    private const int MaxQuotedLength = 80;
+
+    /// <summary>The tokens of more than one character, in the order in which LuaCSharp numbers them.</summary>
     private static readonly string[] Tokens = ("and break do else elseif end false for function goto if in local nil not or repeat return "
         + "then true until while .. ... == >= <= ~= :: <eof> <number> <name> <string>").Split(' ');
 
@@ -29,12 +32,17 @@ internal static class Compiler
         try
         {
             var translated = Translate(source, out var jumps);
-            var code = jumps > MaxJumps ? null : LuaState.Create().Load(translated.AsSpan(), name).Proto;
-            return code is null ? null : new Rewriter(code, source.Contains("__eq", StringComparison.Ordinal)).Rewrite();
+            if (jumps > MaxJumps)
+            {
+                return null; // The error is already set.
+            }
+
+            var code = LuaState.Create().Load(translated.AsSpan(), name).Proto;
+            return new Rewriter(code, definesEquality: source.Contains("__eq", StringComparison.Ordinal)).Rewrite();
         }
         catch (LuaCompileException e)
         {
-            var near = e.NearToken is { Length: > 0 } token ? $" near '{token[..Math.Min(token.Length, 80)].Trim('\'')}'" : "";
+            var near = e.NearToken is { Length: > 0 } token ? $" near '{token[..Math.Min(token.Length, MaxQuotedLength)].Trim('\'')}'" : "";
             error = $"{name}:{e.Position.Line}: {Reworded(e.MainMessage)}{near}";
         }
         catch (Exception e)
@@ -45,12 +53,22 @@ internal static class Compiler
         return null;
     }
 
-    public static int LongestConstant(Prototype code) => code.Constants.ToArray().Select(static value => value.AsString()?.Length ?? 0)
-        .Concat(code.ChildPrototypes.ToArray().Select(LongestConstant)).Append(0).Max();
+    /// <summary>The length of the longest string constant in a function and its nested functions; 0 if there is none.</summary>
+    public static int LongestConstant(Prototype code)
+    {
+        var ownLengths = code.Constants.ToArray().Select(static value => value.AsString()?.Length ?? 0);
+        var nestedLengths = code.ChildPrototypes.ToArray().Select(LongestConstant);
+        return ownLengths.Concat(nestedLengths).Append(0).Max();
+    }
 
-    /// <summary>About how many bytes the code takes, without its strings.</summary>
-    public static int SizeOf(Prototype code) => 256 + (8 * code.Code.Length) + code.ChildPrototypes.ToArray().Sum(SizeOf)
-        + (48 * (code.Constants.Length + code.LocalVariables.Length + code.UpValues.Length));
+    /// <summary>About how many bytes a function and its nested functions take, without their strings.</summary>
+    public static int SizeOf(Prototype code)
+    {
+        const int BytesPerFunction = 256, BytesPerInstruction = 8, BytesPerSymbol = 48;
+        var symbols = code.Constants.Length + code.LocalVariables.Length + code.UpValues.Length;
+        var ownBytes = BytesPerFunction + (BytesPerInstruction * code.Code.Length) + (BytesPerSymbol * symbols);
+        return ownBytes + code.ChildPrototypes.ToArray().Sum(SizeOf);
+    }
 
     /// <summary>
     /// Makes an error of LuaCSharp readable. It prints an expected token as the character whose code is 256 plus the token's index in
@@ -64,7 +82,8 @@ internal static class Compiler
     private static string Translate(ReadOnlySpan<char> source, out int jumps)
     {
         var translated = new StringBuilder(source.Length + 1);
-        for (jumps = 0; !source.IsEmpty;)
+        jumps = 0;
+        while (!source.IsEmpty)
         {
             if (source[0] is '"' or '\'')
             {
@@ -111,17 +130,24 @@ internal static class Compiler
     // The length of a comment, a long string or a name. Anything else is handled character by character.
     private static int TokenLength(ReadOnlySpan<char> source)
     {
-        var start = source.StartsWith("--") ? 2 : 0;
+        var isComment = source.StartsWith("--");
 
         // A long string or a long comment opens with [[, [=[, [==[ and so on, and closes with as many equals signs.
-        if (source[start..] is ['[', .. var rest] && rest.IndexOfAnyExcept('=') is >= 0 and var level && rest[level] == '[')
+        if (source[(isComment ? 2 : 0)..] is ['[', .. var afterBracket])
         {
-            return source.IndexOf($"]{rest[..level]}]") is >= 0 and var end ? end + level + 2 : source.Length;
+            var equalsSigns = afterBracket.IndexOfAnyExcept('=');
+            if (equalsSigns >= 0 && afterBracket[equalsSigns] == '[')
+            {
+                var closing = $"]{afterBracket[..equalsSigns]}]";
+                var closingAt = source.IndexOf(closing);
+                return closingAt >= 0 ? closingAt + closing.Length : source.Length;
+            }
         }
 
-        if (start > 0)
+        if (isComment)
         {
-            return source.IndexOfAny('\r', '\n') is >= 0 and var end ? end : source.Length;
+            var lineEnd = source.IndexOfAny('\r', '\n');
+            return lineEnd >= 0 ? lineEnd : source.Length;
         }
 
         var length = 0;
@@ -131,8 +157,11 @@ internal static class Compiler
         }
 
         // LuaCSharp would read "1or" as a number and an "or", which would escape the count of jumps.
-        return char.IsAsciiDigit(source[0]) && length > 1 && Numbers.Read(source, out _) < length
-            ? throw new FormatException($"malformed number near '{source[..Math.Min(length, 80)]}'")
-            : Math.Max(1, length);
+        if (char.IsAsciiDigit(source[0]) && length > 1 && Numbers.Read(source, out _) < length)
+        {
+            throw new FormatException($"malformed number near '{source[..Math.Min(length, MaxQuotedLength)]}'");
+        }
+
+        return Math.Max(1, length);
     }
 }

@@ -13,15 +13,11 @@ internal static class Operators
     public static LuaValue Concat { get; } = new LuaFunction(static (call, _) =>
         Join(call.Arguments) is { } text ? new(call.Return(text)) : ConcatInPairsAsync(call));
 
-    public static LuaValue Length { get; } = new LuaFunction(static (call, _) => new(call.Return(
-        call.At(0).AsString()?.Length ?? call.At(0).AsTable()?.Length() ?? throw Refusal(call, "get length of", 0, call.At(0)))));
+    public static LuaValue Length { get; } = new LuaFunction(static (call, _) => new(call.Return(LengthOfOperand(call))));
 
     public static LuaValue Modulo { get; } = Arithmetic("__mod", static (a, b) => a - (Math.Floor(a / b) * b)).Method;
 
-    /// <summary>The operator <c>==</c>. The metamethod <c>__eq</c> is called only if both operands have the same one.</summary>
-    public static LuaValue Equal { get; } = new LuaFunction(static async (call, _) => call.Return(call.At(0) == call.At(1)
-        || (call.At(0).Metamethod("__eq") is { Type: not LuaValueType.Nil } method && method == call.At(1).Metamethod("__eq")
-            && (await Sandbox.Current.CallAsync(method, call.At(0), call.At(1))).ToBoolean())));
+    public static LuaValue Equal { get; } = new LuaFunction(static (call, _) => EqualAsync(call));
 
     /// <summary>
     /// Runs before <c>table[key] = value</c>, and checks the memory that the table, or a table in its <c>__newindex</c> chain, may grow by.
@@ -29,9 +25,10 @@ internal static class Operators
     public static LuaValue MakeRoom { get; } = new LuaFunction(static (call, _) =>
     {
         var target = call.At(0);
-        for (var i = 0; i < MaxMetatables && target.AsTable() is { } table; i++, target = target.Metamethod("__newindex"))
+        for (var i = 0; i < MaxMetatables && target.AsTable() is { } table; i++)
         {
             table.MakeRoom(call.At(1));
+            target = target.Metamethod("__newindex");
         }
 
         return new(call.Return());
@@ -59,6 +56,26 @@ internal static class Operators
             -call.At(0).AsNumber() ?? throw Refusal(call, "perform arithmetic on", 0, call.At(0)))))),
     ];
 
+    private static int LengthOfOperand(Call call)
+    {
+        var operand = call.At(0);
+        return operand.AsString()?.Length ?? operand.AsTable()?.Length() ?? throw Refusal(call, "get length of", 0, operand);
+    }
+
+    /// <summary>The operator <c>==</c>. The metamethod <c>__eq</c> is called only if both operands have the same one.</summary>
+    private static async ValueTask<int> EqualAsync(Call call)
+    {
+        var (left, right) = (call.At(0), call.At(1));
+        if (left == right)
+        {
+            return call.Return(true);
+        }
+
+        var method = left.Metamethod("__eq");
+        var haveSameMethod = !method.IsNil() && method == right.Metamethod("__eq");
+        return call.Return(haveSameMethod && (await Sandbox.Current.CallAsync(method, left, right)).ToBoolean());
+    }
+
     private static (string Name, LuaValue Method) Arithmetic(string name, Func<double, double, double> operation)
     {
         return (name, new LuaFunction((call, _) =>
@@ -68,7 +85,7 @@ internal static class Operators
                 return new(call.Return(operation(a, b)));
             }
 
-            // LuaCSharp overlooks the error of a metamethod whose task has already failed.
+            // LuaCSharp overlooks the error of a task that has already failed. Reading the result of such a task throws the error here.
             var result = ReturnAsync(call, ByMetamethodAsync(call, name, 0, call.At(1), isLeftWrong: call.At(0).AsNumber() is null));
             return result.IsCompleted ? new(result.Result) : result;
         }));
@@ -79,7 +96,8 @@ internal static class Operators
     /// <summary>Concatenates strings and numbers. Returns null if any value has another type.</summary>
     private static string? Join(params ReadOnlySpan<LuaValue> values)
     {
-        var (parts, length) = (new string[values.Length], 0L);
+        var parts = new string[values.Length];
+        var length = 0L;
         for (var i = 0; i < parts.Length; i++)
         {
             if (values[i].AsText() is not { } part)
@@ -87,13 +105,15 @@ internal static class Operators
                 return null;
             }
 
-            (parts[i], length) = (part, length + part.Length);
+            parts[i] = part;
+            length += part.Length;
         }
 
         Budget.Current.ReserveText(length);
         return string.Concat(parts);
     }
 
+    /// <summary>Concatenates from right to left, and calls <c>__concat</c> for each pair that is not only strings and numbers.</summary>
     private static async ValueTask<int> ConcatInPairsAsync(Call call)
     {
         var right = call.Arguments[^1];
@@ -105,19 +125,26 @@ internal static class Operators
         return call.Return(right);
     }
 
-    private static ValueTask<LuaValue> ByMetamethodAsync(Call call, string name, int index, LuaValue right, bool isLeftWrong)
+    /// <summary>Calls the metamethod of the left operand, or else of the right one. If neither has one, throws Lua's error.</summary>
+    private static ValueTask<LuaValue> ByMetamethodAsync(Call call, string name, int leftIndex, LuaValue right, bool isLeftWrong)
     {
-        var (left, verb) = (call.At(index), name == "__concat" ? "concatenate" : "perform arithmetic on");
+        var left = call.At(leftIndex);
         var method = left.Metamethod(name).IsNil() ? right.Metamethod(name) : left.Metamethod(name);
-        return !method.IsNil() ? Sandbox.Current.CallAsync(method, left, right)
-            : throw (isLeftWrong ? Refusal(call, verb, index, left) : Refusal(call, verb, index + 1, right));
+        if (method.IsNil())
+        {
+            var verb = name == "__concat" ? "concatenate" : "perform arithmetic on";
+            throw isLeftWrong ? Refusal(call, verb, leftIndex, left) : Refusal(call, verb, leftIndex + 1, right);
+        }
+
+        return Sandbox.Current.CallAsync(method, left, right);
     }
 
     /// <summary>Builds the error for an operand of the wrong type, such as "attempt to concatenate local 'x' (a nil value)".</summary>
     private static ScriptError Refusal(Call call, string verb, int operand, LuaValue value)
     {
         var frames = call.State.GetCallStackFrames();
-        var (code, at) = (((LuaClosure)frames[^2].Function).Proto, frames[^1].CallerInstructionIndex);
+        var code = ((LuaClosure)frames[^2].Function).Proto; // The last frame is the operator's own, and the one before it the script's.
+        var at = frames[^1].CallerInstructionIndex;
         var instruction = code.Code[at];
 
         // The arguments of a call follow the function in register A. An arithmetic instruction has its operands in B and C.
@@ -131,10 +158,11 @@ internal static class Operators
     /// </summary>
     private static string NameOf(Prototype code, int at, int register)
     {
-        var locals = code.LocalVariables.ToArray().Where(one => one.StartPc <= at && at < one.EndPc).ToArray();
-        while (register >= locals.Length && --at >= 0)
+        // The first registers hold the local variables that are in scope. For a higher one, find the instruction that last wrote it.
+        var locals = code.LocalVariables.ToArray().Where(local => local.StartPc <= at && at < local.EndPc).ToArray();
+        for (var earlier = at - 1; earlier >= 0 && register >= locals.Length; earlier--)
         {
-            var instruction = code.Code[at];
+            var instruction = code.Code[earlier];
             if (instruction.A != register || !Instruction.TestAMode(instruction.OpCode))
             {
                 continue;

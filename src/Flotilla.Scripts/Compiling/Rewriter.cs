@@ -30,7 +30,8 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
         }
 
         // For each old instruction, the index at which its replacement begins.
-        var (newIndexes, lines) = (new int[function.Code.Length + 1], new List<int>());
+        var newIndexes = new int[function.Code.Length + 1];
+        var lines = new List<int>();
         for (var at = 0; at < function.Code.Length; at++)
         {
             Add(function.Code[at]);
@@ -44,18 +45,23 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
             if (function.Code[at] is { OpCode: OpCode.Jmp or OpCode.ForLoop or OpCode.ForPrep or OpCode.TForLoop } jump)
             {
                 var distance = newIndexes[at + 1 + jump.SBx] - newIndexes[at + 1];
-                jump.SBx = Math.Abs(distance) <= Instruction.MaxArgSBx ? distance : throw new FormatException("control structure too long");
+                if (Math.Abs(distance) > Instruction.MaxArgSBx)
+                {
+                    throw new FormatException("control structure too long");
+                }
+
+                jump.SBx = distance;
                 _code[newIndexes[at]] = jump;
             }
         }
 
+        var children = function.ChildPrototypes.ToArray().Select(child => new Rewriter(child, definesEquality).Rewrite());
+        var locals = function.LocalVariables.ToArray()
+            .Select(local => local with { StartPc = newIndexes[local.StartPc], EndPc = newIndexes[local.EndPc] });
         return new Prototype(
             function.ChunkName, function.LineDefined, function.LastLineDefined, function.ParameterCount,
-            function.MaxStackSize + SpareRegisters, function.HasVariableArguments, [.. _constants], [.. _code],
-            [.. function.ChildPrototypes.ToArray().Select(child => new Rewriter(child, definesEquality).Rewrite())], [.. lines],
-            [.. function.LocalVariables.ToArray()
-                .Select(local => local with { StartPc = newIndexes[local.StartPc], EndPc = newIndexes[local.EndPc] })],
-            [.. function.UpValues]);
+            function.MaxStackSize + SpareRegisters, function.HasVariableArguments,
+            [.. _constants], [.. _code], [.. children], [.. lines], [.. locals], [.. function.UpValues]);
     }
 
     /// <summary>Removes the suffix that the <see cref="Compiler"/> has appended to the names that only Lua 5.2 reserves.</summary>
@@ -84,10 +90,10 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
                 AddCall(Operators.Equal, spare, spare, old.B, old.C);
                 old = new() { OpCode = OpCode.Test, A = spare, C = old.A };
                 break;
-            case OpCode.SetTable when !IsName(old.B):
+            case OpCode.SetTable when !IsConstantString(old.B):
                 AddCall(Operators.MakeRoom, spare, null, old.A, old.B);
                 break;
-            case OpCode.SetTabUp when !IsName(old.B):
+            case OpCode.SetTabUp when !IsConstantString(old.B):
                 _code.Add(new() { OpCode = OpCode.GetUpVal, A = spare, B = old.A });
                 AddCall(Operators.MakeRoom, spare, null, spare, old.B);
                 _code.Add(new() { OpCode = OpCode.GetUpVal, A = spare, B = old.A });
@@ -120,7 +126,8 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
     }
 
     /// <summary>Whether an operand is a constant string. Setting such a key cannot grow the array part of a table.</summary>
-    private bool IsName(int key) => Instruction.IsConstant(key) && _constants[Instruction.ConstantIndex(key)].Type == LuaValueType.String;
+    private bool IsConstantString(int key) =>
+        Instruction.IsConstant(key) && _constants[Instruction.ConstantIndex(key)].Type == LuaValueType.String;
 
     /// <summary>
     /// Emits a call. The function goes into <c>register</c>, and the operands into the registers after it. <c>result</c> is the register
@@ -134,6 +141,8 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
         }
 
         _code.Add(new() { OpCode = OpCode.LoadK, A = register, Bx = _constants.LastIndexOf(callee) });
+
+        // In a call, B is the number of arguments plus one, and C the number of results plus one.
         _code.Add(new() { OpCode = OpCode.Call, A = register, B = operands.Length + 1, C = result is null ? 1 : 2 });
         if (result is { } target && target != register)
         {

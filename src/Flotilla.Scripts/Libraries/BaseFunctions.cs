@@ -57,9 +57,17 @@ internal static class BaseFunctions
     private static int Assert(Call call) => call.Any(0).ToBoolean() ? call.Return(call.Arguments)
         : throw ScriptError.Of(call.HasArgument(1) ? call.Text(1) : "assertion failed!");
 
-    private static LuaValue Error(Call call) => throw (call.Integer(1, 1) is > 0 and var level && call.At(0).AsText() is { } text
-        ? ScriptError.Of(text, level)
-        : ScriptError.With(call.At(0)));
+    /// <summary>Lua's <c>error(value, level)</c>. A text gets the position of that stack level as a prefix, except for level 0.</summary>
+    private static LuaValue Error(Call call)
+    {
+        var level = call.Integer(1, otherwise: 1);
+        if (level > 0 && call.At(0).AsText() is { } text)
+        {
+            throw ScriptError.Of(text, level);
+        }
+
+        throw ScriptError.With(call.At(0));
+    }
 
     private static int Next(Call call)
     {
@@ -97,8 +105,12 @@ internal static class BaseFunctions
         }
 
         Budget.Current.NoteMetatable();
-        table.Metatable = call.At(0).Metamethod("__metatable").IsNil() ? call.At(1).AsTable()
-            : throw ScriptError.Of("cannot change a protected metatable");
+        if (!call.At(0).Metamethod("__metatable").IsNil())
+        {
+            throw ScriptError.Of("cannot change a protected metatable");
+        }
+
+        table.Metatable = call.At(1).AsTable();
         return table;
     }
 
@@ -122,9 +134,16 @@ internal static class BaseFunctions
 
     private static int Unpack(Call call)
     {
-        var (table, first) = (call.Table(0), call.Integer(1, 1));
-        var count = Math.Max(0, (long)call.Integer(2, table.Length()) - first + 1);
-        var results = count <= Tables.MaxResults ? call.GetReturnBuffer((int)count) : throw ScriptError.Of("too many results to unpack");
+        var table = call.Table(0);
+        var first = call.Integer(1, otherwise: 1);
+        var last = call.Integer(2, otherwise: table.Length());
+        var count = Math.Max(0, (long)last - first + 1);
+        if (count > Tables.MaxResults)
+        {
+            throw ScriptError.Of("too many results to unpack");
+        }
+
+        var results = call.GetReturnBuffer((int)count);
         for (var i = 0; i < results.Length; i++)
         {
             Budget.Current.Spend(Budget.ValueSteps);
@@ -149,8 +168,14 @@ internal static class BaseFunctions
 
         var text = call.Text(0).AsSpan().Trim(Numbers.Spaces);
         var digits = text is ['+' or '-', .. var unsigned] ? unsigned : text;
+        if (radix == 16 && digits is ['0', 'x' or 'X', _, ..])
+        {
+            digits = digits[2..];
+        }
+
+        // As with C's strtoul, the number saturates at 64 bits, and a negative one wraps around.
         UInt128 number = 0;
-        foreach (var digit in radix == 16 && digits is ['0', 'x' or 'X', _, ..] ? digits[2..] : digits)
+        foreach (var digit in digits)
         {
             Budget.Current.Spend(1);
             if (Numbers.DigitOf(digit) >= radix)
@@ -161,7 +186,12 @@ internal static class BaseFunctions
             number = UInt128.Min((number * (uint)radix) + (uint)Numbers.DigitOf(digit), ulong.MaxValue);
         }
 
-        return digits.IsEmpty ? null : (ulong)(text[0] == '-' ? -number : number);
+        if (digits.IsEmpty)
+        {
+            return null;
+        }
+
+        return (ulong)(text[0] == '-' ? -number : number);
     }
 
     private static async ValueTask<int> ToStringAsync(Call call) => call.Return(
@@ -185,10 +215,13 @@ internal static class BaseFunctions
         }
         catch (ScriptError e) when (Budget.Current.Exceeded is null)
         {
+            if (handler is { } function)
+            {
+                return call.Return(false, await HandleAsync(function, e.ErrorObject));
+            }
+
             // Redis's pcall gives the text of an error reply, and not its table.
-            return call.Return(false, handler is { } function
-                ? await HandleAsync(function, e.ErrorObject)
-                : e.ErrorObject.AsTable()?["err"].AsString() ?? e.ErrorObject);
+            return call.Return(false, e.ErrorObject.AsTable()?["err"].AsString() ?? e.ErrorObject);
         }
     }
 
@@ -225,7 +258,8 @@ internal static class BaseFunctions
 
         var name = call.HasArgument(1) ? call.Text(1) : source;
         name = name[..Math.Min(name.Length, LongestName)];
-        var code = Compiler.Compile(source, name is ['=' or '@', .. var plain] ? plain : $"[string \"{name}\"]", out var error);
+        var shownName = name is ['=' or '@', .. var plain] ? plain : $"[string \"{name}\"]"; // Lua's convention for chunk names.
+        var code = Compiler.Compile(source, shownName, out var error);
         Budget.Current.Spend(ScriptError.Steps + (source.Length * Budget.ValueSteps));
         if (code is null && Script.NamesLimit(error))
         {

@@ -13,8 +13,8 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     private const string Text = "T_STRING", Number = "T_NUMBER", Boolean = "T_BOOLEAN", Null = "T_NULL";
     private const string Colon = "T_COLON", Comma = "T_COMMA", End = "T_END";
 
-    private readonly Stack<OpenTable> _open = new();
-    private string _token = End; // the current token, or a description of what is wrong with it
+    private readonly Stack<OpenTable> _openTables = new();
+    private string _token = End; // The current token's kind. For invalid input, a description that the next Take puts into its error.
     private LuaValue _value;
     private int _tokenStart;
     private int _at;
@@ -29,7 +29,7 @@ internal sealed class JsonReader(JsonSettings settings, string json)
 
         Advance();
         var value = TakeValue();
-        while (_open.TryPeek(out var innermost))
+        while (_openTables.TryPeek(out var innermost))
         {
             ReadNextOf(innermost);
             if (Budget.Current.MustPause)
@@ -64,26 +64,28 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     {
         if (_token is not (ObjectBegin or ArrayBegin))
         {
-            return Take(_token is Number or Boolean or Null ? _token : Text, "value");
+            // Any token that is no value fails as if a string had been expected.
+            var scalarKind = _token is Number or Boolean or Null ? _token : Text;
+            return Take(scalarKind, "value");
         }
 
-        var depth = _open.Count + 1;
+        var depth = _openTables.Count + 1;
         if (depth > settings.DecodeDepth)
         {
             throw ScriptError.Of($"Found too many nested data structures ({depth}) at character {_at}");
         }
 
         Sandbox.CheckDepth(depth, JsonSettings.MaxDepth);
-        _open.Push(new OpenTable(new LuaTable(0, 0), IsArray: _token == ArrayBegin));
+        _openTables.Push(new OpenTable(new LuaTable(0, 0), IsArray: _token == ArrayBegin));
         Advance();
-        return _open.Peek().Table;
+        return _openTables.Peek().Table;
     }
 
     private void ReadNextOf(OpenTable open)
     {
         if (_token == (open.IsArray ? ArrayEnd : ObjectEnd))
         {
-            _open.Pop();
+            _openTables.Pop();
             Advance();
             return;
         }
@@ -108,7 +110,8 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     {
         Budget.Current.Spend(Budget.ValueSteps / 4);
         var rest = json.AsSpan(_at).TrimStart(" \t\r\n");
-        _at = _tokenStart = json.Length - rest.Length;
+        _tokenStart = json.Length - rest.Length;
+        _at = _tokenStart;
         _token = rest switch
         {
             [] or ['\0', ..] => End,
@@ -129,7 +132,8 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     /// <summary>Moves past a token of the given length, stores its value, and returns its kind.</summary>
     private string Consume(int length, string token, LuaValue value = default)
     {
-        (_at, _value) = (_at + length, value);
+        _at += length;
+        _value = value;
         return token;
     }
 
@@ -166,27 +170,40 @@ internal sealed class JsonReader(JsonSettings settings, string json)
                 return Consume(1, Text, text?.Add(plain).Build() ?? Values.TextOf(plain));
             }
 
-            if (!rest.StartsWith('\\') || !TryUnescape(rest, (text ??= new()).Add(plain)))
+            if (!rest.StartsWith('\\'))
             {
                 _tokenStart = _at;
-                return rest.StartsWith("\\u") ? "invalid unicode escape code"
-                    : rest.StartsWith('\\') ? "invalid escape code" : "unexpected end of string";
+                return "unexpected end of string";
+            }
+
+            text ??= new();
+            text.Add(plain);
+            if (!TryUnescape(rest, text))
+            {
+                _tokenStart = _at;
+                return rest.StartsWith("\\u") ? "invalid unicode escape code" : "invalid escape code";
             }
         }
     }
 
     private bool TryUnescape(ReadOnlySpan<char> escape, TextBuilder text)
     {
-        if (escape.Length > 1 && JsonWriter.Escapes.IndexOf(escape[1], StringComparison.Ordinal) is >= 0 and var known)
+        if (escape.Length > 1 && JsonWriter.Escapes.IndexOf(escape[1], StringComparison.Ordinal) is >= 0 and var escapeIndex)
         {
-            text.Add(JsonWriter.Escaped[known]);
+            text.Add(JsonWriter.Escaped[escapeIndex]);
             _at += 2;
             return true;
         }
 
         // A code point is one \uXXXX escape of 6 characters, or a surrogate pair of two.
-        if (ParseUnicodeEscape(escape) is not { } unit
-            || !(Rune.TryCreate(unit, out var rune) || Rune.TryCreate(unit, ParseUnicodeEscape(escape[6..]) ?? '\0', out rune)))
+        if (ParseUnicodeEscape(escape) is not { } unit)
+        {
+            return false;
+        }
+
+        var isCodePoint = Rune.TryCreate(unit, out var rune)
+            || Rune.TryCreate(highSurrogate: unit, lowSurrogate: ParseUnicodeEscape(escape[6..]) ?? '\0', out rune);
+        if (!isCodePoint)
         {
             return false;
         }

@@ -56,9 +56,17 @@ internal sealed class JsonSettings
 
     private static Call WithOneArgument(Call call) => call.ArgumentCount == 1 ? call : throw call.BadArgument(0, "expected 1 argument");
 
-    private static int Integer(Call call, int index, int present, int least, int most = int.MaxValue) =>
-        call.Integer(index, present) is var value && value >= least && value <= most ? value
-        : throw call.BadArgument(0, $"expected integer between {least} and {most}");
+    /// <summary>Reads an integer argument within bounds. If it is missing, the result is the setting's <c>present</c> value.</summary>
+    private static int Integer(Call call, int index, int present, int least, int most = int.MaxValue)
+    {
+        var value = call.Integer(index, otherwise: present);
+        if (value < least || value > most)
+        {
+            throw call.BadArgument(0, $"expected integer between {least} and {most}");
+        }
+
+        return value;
+    }
 
     /// <summary>Reads the first argument as a boolean, "on" or "off". Null if it is missing, so that the setting stays.</summary>
     private static bool? ReadSwitch(Call call)
@@ -76,11 +84,26 @@ internal sealed class JsonSettings
         return call.Text(0) is "on" or "off" ? call.Text(0) == "on" : throw call.BadArgument(0, $"invalid option '{call.Text(0)}'");
     }
 
-    private LuaValue SetInvalid(Call call) => EncodesInvalid = call.At(0) == "null" ? call.At(0) : ReadSwitch(call) ?? EncodesInvalid;
+    private LuaValue SetInvalid(Call call)
+    {
+        if (call.At(0) == "null")
+        {
+            EncodesInvalid = call.At(0);
+        }
+        else if (ReadSwitch(call) is { } isOn)
+        {
+            EncodesInvalid = isOn;
+        }
+
+        return EncodesInvalid;
+    }
 
     private int SetSparse(Call call)
     {
-        Sparse = (ReadSwitch(call) ?? Sparse.Converts, Integer(call, 1, Sparse.Ratio, 0), Integer(call, 2, Sparse.Safe, 0));
+        var converts = ReadSwitch(call) ?? Sparse.Converts;
+        var ratio = Integer(call, 1, Sparse.Ratio, least: 0);
+        var safe = Integer(call, 2, Sparse.Safe, least: 0);
+        Sparse = (converts, ratio, safe);
         return call.Return(Sparse.Converts, Sparse.Ratio, Sparse.Safe);
     }
 }

@@ -2,7 +2,7 @@ using System.Buffers;
 
 namespace Flotilla.Scripts.Libraries;
 
-/// <summary><c>cjson.encode</c>.</summary>
+/// <summary>Implements <c>cjson.encode</c>: writes a Lua value as JSON, and charges the work to the script's limits.</summary>
 internal sealed class JsonWriter(JsonSettings settings)
 {
     /// <summary>
@@ -36,6 +36,7 @@ internal sealed class JsonWriter(JsonSettings settings)
 
     private string TextOf(double number)
     {
+        // The setting for NaN and infinity is a Lua value: true, false, or the text "null".
         if (double.IsFinite(number) || settings.EncodesInvalid == true)
         {
             return double.IsNaN(number) ? "nan" : Numbers.Format(number, settings.Precision);
@@ -74,7 +75,8 @@ internal sealed class JsonWriter(JsonSettings settings)
         var start = _json.Add('{').Length;
         foreach (var (key, value) in table)
         {
-            _json.Add(_json.Length > start ? "," : "");
+            var isFirst = _json.Length == start;
+            _json.Add(isFirst ? "" : ",");
             var name = key.IsNumber() ? TextOf(key.Read<double>()) : key.AsString();
             WriteString(name ?? throw Refusal(key, "table key must be a number or string")).Add(':');
             Write(value, depth);
@@ -86,15 +88,23 @@ internal sealed class JsonWriter(JsonSettings settings)
     /// <summary>The highest index of a table that is encoded as a JSON array, or 0 if the table must be encoded as an object.</summary>
     private double ArrayLength(LuaTable table)
     {
-        var (highest, count) = (0.0, 0L);
+        var highest = 0.0;
+        var count = 0L;
         foreach (var (key, _) in table)
         {
-            if (!key.IsNumber() || key.Read<double>() is not (>= 1 and var index) || !double.IsInteger(index))
+            if (!key.IsNumber())
             {
                 return 0;
             }
 
-            (highest, count) = (Math.Max(highest, index), count + 1);
+            var index = key.Read<double>();
+            if (!double.IsInteger(index) || index < 1)
+            {
+                return 0;
+            }
+
+            highest = Math.Max(highest, index);
+            count++;
         }
 
         var (converts, ratio, safe) = settings.Sparse;

@@ -53,7 +53,12 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         return false;
     }
 
-    public LuaValue[] Captures(bool orWhole = true) => [.. Enumerable.Range(0, Math.Max(_captures.Count, orWhole ? 1 : 0)).Select(Capture)];
+    /// <summary>The captures of the last match. If the pattern has none, <c>orWhole</c> returns the whole match instead.</summary>
+    public LuaValue[] Captures(bool orWhole = true)
+    {
+        var count = _captures.Count == 0 && orWhole ? 1 : _captures.Count;
+        return [.. Enumerable.Range(0, count).Select(Capture)];
+    }
 
     /// <summary>A capture of the last match. If the pattern has no captures, index 0 is the whole match.</summary>
     public LuaValue Capture(int index)
@@ -100,7 +105,8 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     // Where the pattern from this item on ends in the text, or None.
     private int Match(int at, int item, int depth)
     {
-        Sandbox.CheckDepth(depth++, MaxDepth);
+        Sandbox.CheckDepth(depth, MaxDepth);
+        depth++;
         while (at != None)
         {
             _budget.Spend(2);
@@ -117,13 +123,16 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
                 case (')', _):
                     return CloseCapture(at, item + 1, depth);
                 case ('%', 'b'):
-                    (at, item) = (MatchBalanced(at, PatternAt(item + 2), PatternAt(item + 3)), item + 4);
+                    at = MatchBalanced(at, opening: PatternAt(item + 2), closing: PatternAt(item + 3));
+                    item += 4;
                     break;
                 case ('%', 'f'):
-                    (at, item) = (IsFrontier(at, item + 2) ? at : None, EndOfClass(item + 2));
+                    at = IsFrontier(at, item + 2) ? at : None;
+                    item = EndOfClass(item + 2);
                     break;
                 case ('%', >= '0' and <= '9' and var digit):
-                    (at, item) = (MatchBackReference(at, digit - '1'), item + 2);
+                    at = MatchBackReference(at, digit - '1');
+                    item += 2;
                     break;
                 default:
                     var next = EndOfClass(item);
@@ -132,7 +141,8 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
                         return pattern[next] == '-' ? MatchLazily(at, item, next, depth) : MatchGreedily(at, item, next, depth);
                     }
 
-                    (at, item) = (FitsAt(at, item, next) ? at + 1 : None, next);
+                    at = ClassMatchesAt(at, item, next) ? at + 1 : None;
+                    item = next;
                     break;
             }
         }
@@ -142,7 +152,12 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
 
     private int OpenCapture(int at, int item, int kind, int depth)
     {
-        _captures.Add(_captures.Count < MaxCaptures ? (at, kind) : throw ScriptError.Of("too many captures"));
+        if (_captures.Count >= MaxCaptures)
+        {
+            throw ScriptError.Of("too many captures");
+        }
+
+        _captures.Add((at, kind));
         var end = Match(at, item, depth);
         if (end == None)
         {
@@ -158,7 +173,7 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
         var start = open >= 0 ? _captures[open].Start : throw ScriptError.Of("invalid pattern capture");
         _captures[open] = (start, at - start);
         var end = Match(at, item, depth);
-        _captures[open] = (start, end == None ? Unclosed : at - start);
+        _captures[open] = (start, end == None ? Unclosed : at - start); // Backtracking reopens the capture.
         return end;
     }
 
@@ -170,7 +185,13 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
             throw ScriptError.Of("unbalanced pattern");
         }
 
-        for (var (end, level) = (at + 1, 1); end < text.Length && text[at] == opening; end++)
+        if (at >= text.Length || text[at] != opening)
+        {
+            return None;
+        }
+
+        var level = 1;
+        for (var end = at + 1; end < text.Length; end++)
         {
             _budget.Spend(1);
             if (text[end] == closing)
@@ -195,13 +216,19 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     private bool IsFrontier(int at, int item)
     {
         var next = PatternAt(item) == '[' ? EndOfClass(item) : throw ScriptError.Of("missing '[' after '%f' in pattern");
-        return !IsInSet(at == 0 ? '\0' : text[at - 1], item, next) && IsInSet(at < text.Length ? text[at] : '\0', item, next);
+        var previous = at == 0 ? '\0' : text[at - 1];
+        var current = at < text.Length ? text[at] : '\0';
+        return !IsInSet(previous, item, next) && IsInSet(current, item, next);
     }
 
     private int MatchBackReference(int at, int index)
     {
-        var (start, length) = index >= 0 && index < _captures.Count && _captures[index].Length != Unclosed ? _captures[index]
-            : throw ScriptError.Of("invalid capture index");
+        if (index < 0 || index >= _captures.Count || _captures[index].Length == Unclosed)
+        {
+            throw ScriptError.Of("invalid capture index");
+        }
+
+        var (start, length) = _captures[index];
         _budget.SpendText(length);
         return length != PositionCapture && text.AsSpan(at).StartsWith(text.AsSpan(start, length)) ? at + length : None;
     }
@@ -210,7 +237,7 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     private int MatchLazily(int at, int item, int next, int depth)
     {
         var end = Match(at, next + 1, depth);
-        while (end == None && FitsAt(at, item, next))
+        while (end == None && ClassMatchesAt(at, item, next))
         {
             at++;
             end = Match(at, next + 1, depth);
@@ -224,13 +251,17 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     /// </summary>
     private int MatchGreedily(int at, int item, int next, int depth)
     {
-        var (count, end) = (0, None);
-        while ((count == 0 || pattern[next] != '?') && FitsAt(at + count, item, next))
+        var minCount = pattern[next] == '+' ? 1 : 0;
+        var maxCount = pattern[next] == '?' ? 1 : int.MaxValue;
+        var count = 0;
+        while (count < maxCount && ClassMatchesAt(at + count, item, next))
         {
             count++;
         }
 
-        for (; end == None && count >= (pattern[next] == '+' ? 1 : 0); count--)
+        // Give back one repetition at a time, until the rest of the pattern matches.
+        var end = None;
+        for (; end == None && count >= minCount; count--)
         {
             end = Match(at + count, next + 1, depth);
         }
@@ -239,25 +270,34 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
     }
 
     /// <summary>The index after the character class that starts at <c>item</c>: a single character, <c>%x</c> or <c>[set]</c>.</summary>
-    private int EndOfClass(int item)
+    private int EndOfClass(int item) => pattern[item] switch
     {
-        if (pattern[item] != '[')
-        {
-            return pattern[item] != '%' ? item + 1
-                : PatternAt(item + 1) != 0 ? item + 2 : throw ScriptError.Of("malformed pattern (ends with '%')");
-        }
+        '[' => EndOfSet(item),
+        '%' when PatternAt(item + 1) == 0 => throw ScriptError.Of("malformed pattern (ends with '%')"),
+        '%' => item + 2,
+        _ => item + 1,
+    };
 
+    private int EndOfSet(int item)
+    {
         item += PatternAt(item + 1) == '^' ? 2 : 1;
+
+        // The first character always belongs to the set, even if it is ']'.
         do
         {
             _budget.Spend(1);
-            item += PatternAt(item) == '%' ? 2 : PatternAt(item) != 0 ? 1 : throw ScriptError.Of("malformed pattern (missing ']')");
+            if (PatternAt(item) == 0)
+            {
+                throw ScriptError.Of("malformed pattern (missing ']')");
+            }
+
+            item += PatternAt(item) == '%' ? 2 : 1;
         }
         while (PatternAt(item) != ']');
         return item + 1;
     }
 
-    private bool FitsAt(int at, int item, int next)
+    private bool ClassMatchesAt(int at, int item, int next)
     {
         _budget.Spend(next - item);
         return at < text.Length && pattern[item] switch
@@ -271,8 +311,11 @@ internal sealed class Matcher(string text, string pattern, bool mayAnchor)
 
     private bool IsInSet(char character, int item, int next)
     {
-        var (isNegated, isFound) = (pattern[item + 1] == '^', false);
-        for (var set = pattern.AsSpan((item + (isNegated ? 2 : 1))..(next - 1)); !set.IsEmpty && !isFound;)
+        var isNegated = pattern[item + 1] == '^';
+        var firstMember = item + (isNegated ? 2 : 1);
+        var set = pattern.AsSpan(firstMember..(next - 1)); // Without the brackets.
+        var isFound = false;
+        while (!set.IsEmpty && !isFound)
         {
             (isFound, var length) = set switch
             {

@@ -51,9 +51,15 @@ internal static class MessagePack
 
     private static TextBuilder WriteString(this TextBuilder packed, string text)
     {
-        _ = text.Length is >= 32 and < 256
-            ? packed.WriteCode(Str8, text.Length, 1)
-            : packed.WriteLength(text.Length, FixStr, shortCounts: 32, Str16);
+        if (text.Length is >= 32 and < 256)
+        {
+            packed.WriteCode(Str8, text.Length, bytes: 1); // Only strings have a format with a length of one byte.
+        }
+        else
+        {
+            packed.WriteLength(text.Length, FixStr, shortCounts: 32, Str16);
+        }
+
         return packed.Add(text);
     }
 
@@ -103,7 +109,14 @@ internal static class MessagePack
         packed.WriteLength(count, isList ? FixArray : FixMap, shortCounts: 16, isList ? Array16 : Map16);
         foreach (var (index, (key, value)) in table.Index())
         {
-            _ = isList ? packed.Write(table[index + 1], depth) : packed.Write(key, depth).Write(value, depth);
+            if (isList)
+            {
+                packed.Write(table[index + 1], depth); // By index, because the enumeration may have another order.
+            }
+            else
+            {
+                packed.Write(key, depth).Write(value, depth);
+            }
         }
 
         return packed;
@@ -131,10 +144,15 @@ internal static class MessagePack
         var values = new List<LuaValue>();
         while (reader.At < packed.Length && (isAll || values.Count < limit))
         {
-            values.Add(values.Count < Tables.MaxResults ? await reader.ReadAsync()
-                : throw ScriptError.Of("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)"));
+            if (values.Count >= Tables.MaxResults)
+            {
+                throw ScriptError.Of("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)");
+            }
+
+            values.Add(await reader.ReadAsync());
         }
 
-        return isAll ? call.Return([.. values]) : call.Return([reader.At == packed.Length ? -1 : reader.At, .. values]);
+        var nextOffset = reader.At == packed.Length ? -1 : reader.At;
+        return isAll ? call.Return([.. values]) : call.Return([nextOffset, .. values]);
     }
 }

@@ -96,13 +96,20 @@ internal static class NumberFunctions
         var state = ((ScriptRun.Current.Seed * 0x5DEECE66D) + 11) & ((1UL << 48) - 1);
         ScriptRun.Current.Seed = state;
         var fraction = (double)((state >> 17) % int.MaxValue) / int.MaxValue;
-        if (call.ArgumentCount is 0 or > 2)
+        if (call.ArgumentCount == 0)
         {
-            return call.ArgumentCount == 0 ? fraction : throw ScriptError.Of("wrong number of arguments");
+            return fraction;
         }
 
-        var last = call.ArgumentCount - 1;
-        var (low, high) = (last == 0 ? 1 : call.Integer(0), call.Integer(last));
-        return low <= high ? Math.Floor(fraction * (1.0 + high - low)) + low : throw call.BadArgument(last, "interval is empty");
+        if (call.ArgumentCount > 2)
+        {
+            throw ScriptError.Of("wrong number of arguments");
+        }
+
+        // The arguments are the bounds of an integer: either only the upper one, or both.
+        var highAt = call.ArgumentCount - 1;
+        var low = highAt == 0 ? 1 : call.Integer(0);
+        var high = call.Integer(highAt);
+        return low <= high ? Math.Floor(fraction * (1.0 + high - low)) + low : throw call.BadArgument(highAt, "interval is empty");
     }
 }

@@ -51,7 +51,8 @@ internal static class RedisFunctions
         for (var i = 0; i < command.Length; i++)
         {
             var argument = call.At(i);
-            if ((argument.IsNumber() ? Numbers.Shortest(argument.Read<double>()) : argument.AsString()) is not { } text)
+            var text = argument.IsNumber() ? Numbers.Shortest(argument.Read<double>()) : argument.AsString();
+            if (text is null)
             {
                 return "Lua redis lib command arguments must be strings or integers";
             }
@@ -109,8 +110,15 @@ internal static class RedisFunctions
         }
     }
 
-    private static LuaValue CheckPermissions(Call call) => CommandRefusal(call, out var command) is { } refusal ? throw Error(refusal)
-        : ScriptRun.Current.Host.Allows(command) ?? throw Error("Invalid command passed to redis.acl_check_cmd()");
+    private static LuaValue CheckPermissions(Call call)
+    {
+        if (CommandRefusal(call, out var command) is { } refusal)
+        {
+            throw Error(refusal);
+        }
+
+        return ScriptRun.Current.Host.Allows(command) ?? throw Error("Invalid command passed to redis.acl_check_cmd()");
+    }
 
     private static LuaValue Sha(Call call)
     {
@@ -132,7 +140,8 @@ internal static class RedisFunctions
             throw Error("Invalid debug level.");
         }
 
-        if (ScriptRun.Current.LogLines++ < MaxLogLines)
+        var earlierLines = ScriptRun.Current.LogLines++;
+        if (earlierLines < MaxLogLines)
         {
             var words = call.Arguments[1..].ToArray().Select(Values.AsText).OfType<string>();
 

@@ -10,35 +10,45 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
 
     public static LuaValue Format(Call call)
     {
-        var (result, index) = (new TextBuilder(), 0);
+        var result = new TextBuilder();
+        var argumentIndex = 0; // The last argument that was used. Argument 0 is the format.
         var rest = call.Text(0).AsSpan();
         while (rest.IndexOf('%') is >= 0 and var at)
         {
-            var isLiteral = rest[(at + 1)..].StartsWith('%');
-            result.Add(rest[..(isLiteral ? at + 1 : at)]);
-            rest = rest[(isLiteral ? at + 2 : at + 1)..];
-            if (!isLiteral)
+            if (rest[at..].StartsWith("%%"))
             {
-                index++;
-                if (index >= call.ArgumentCount)
-                {
-                    throw call.BadArgument(index, "no value");
-                }
-
-                Budget.Current.Spend(Budget.ValueSteps);
-                result.Add(Take(ref rest).Apply(call, index));
+                result.Add(rest[..(at + 1)]); // Includes one of the two percent signs.
+                rest = rest[(at + 2)..];
+                continue;
             }
+
+            result.Add(rest[..at]);
+            rest = rest[(at + 1)..];
+            argumentIndex++;
+            if (argumentIndex >= call.ArgumentCount)
+            {
+                throw call.BadArgument(argumentIndex, "no value");
+            }
+
+            Budget.Current.Spend(Budget.ValueSteps);
+            result.Add(TakeDirective(ref rest).Apply(call, argumentIndex));
         }
 
         return result.Add(rest).Build();
     }
 
     /// <summary>Parses the directive after a <c>%</c>, and removes it from the rest of the format.</summary>
-    private static StringFormat Take(ref ReadOnlySpan<char> rest)
+    private static StringFormat TakeDirective(ref ReadOnlySpan<char> rest)
     {
-        var flags = rest[..^rest.TrimStart(AllFlags).Length];
-        rest = flags.Length <= AllFlags.Length ? rest[flags.Length..] : throw ScriptError.Of("invalid format (repeated flags)");
-        var (width, precision) = (TakeNumber(ref rest), (int?)null);
+        var flags = LeadingRun(rest, AllFlags);
+        if (flags.Length > AllFlags.Length)
+        {
+            throw ScriptError.Of("invalid format (repeated flags)");
+        }
+
+        rest = rest[flags.Length..];
+        var width = TakeNumber(ref rest);
+        int? precision = null;
         if (rest.StartsWith('.'))
         {
             rest = rest[1..];
@@ -52,10 +62,18 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
 
     private static int TakeNumber(scoped ref ReadOnlySpan<char> rest)
     {
-        var digits = rest[..^rest.TrimStart("0123456789").Length];
-        rest = digits.Length <= 2 ? rest[digits.Length..] : throw ScriptError.Of("invalid format (width or precision too long)");
+        var digits = LeadingRun(rest, "0123456789");
+        if (digits.Length > 2)
+        {
+            throw ScriptError.Of("invalid format (width or precision too long)");
+        }
+
+        rest = rest[digits.Length..];
         return digits.IsEmpty ? 0 : int.Parse(digits);
     }
+
+    /// <summary>The longest prefix of a text that consists only of the given characters.</summary>
+    private static ReadOnlySpan<char> LeadingRun(ReadOnlySpan<char> text, string characters) => text[..^text.TrimStart(characters).Length];
 
     private static string Quoted(string text)
     {
@@ -76,20 +94,28 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
 
     private bool Has(char flag) => Flags.Contains(flag, StringComparison.Ordinal);
 
-    private string Apply(Call call, int index) => Kind switch
+    private string Apply(Call call, int argumentIndex) => Kind switch
     {
-        'q' => Quoted(call.Text(index)),
-        's' => Padded("", call.Text(index) is var text && Precision < text.Length ? text[..Precision.Value] : text, mayHaveZeros: false),
-        'c' => Padded("", ((char)(byte)call.Integer(index)).ToString(), mayHaveZeros: false),
-        'd' or 'i' => Signed(Numbers.ToLong(call.Number(index))),
-        'u' or 'o' or 'x' or 'X' => Unsigned(Numbers.ToBits(call.Number(index))),
-        'e' or 'E' or 'f' or 'g' or 'G' => Fraction(call.Number(index)),
+        'q' => Quoted(call.Text(argumentIndex)),
+        's' => Padded("", Truncated(call.Text(argumentIndex)), mayHaveZeros: false),
+        'c' => Padded("", ((char)(byte)call.Integer(argumentIndex)).ToString(), mayHaveZeros: false),
+        'd' or 'i' => Signed(Numbers.ToLong(call.Number(argumentIndex))),
+        'u' or 'o' or 'x' or 'X' => Unsigned(Numbers.ToBits(call.Number(argumentIndex))),
+        'e' or 'E' or 'f' or 'g' or 'G' => Fraction(call.Number(argumentIndex)),
         _ => throw ScriptError.Of($"invalid option '%{Kind}' to 'format'"),
     };
 
-    private string SignOf(bool isNegative) => isNegative ? "-" : Has('+') ? "+" : Has(' ') ? " " : "";
+    private string Truncated(string text) => Precision < text.Length ? text[..Precision.Value] : text;
 
-    private string Signed(long number) => Whole(SignOf(number < 0), number.ToString().TrimStart('-'));
+    private string SignOf(bool isNegative) => isNegative switch
+    {
+        true => "-",
+        _ when Has('+') => "+",
+        _ when Has(' ') => " ",
+        _ => "",
+    };
+
+    private string Signed(long number) => PaddedInteger(SignOf(number < 0), number.ToString().TrimStart('-'));
 
     private string Unsigned(ulong number)
     {
@@ -106,20 +132,27 @@ internal readonly record struct StringFormat(string Flags, int Width, int? Preci
             'u' => number.ToString("d"),
             _ => number.ToString($"{Kind}"),
         };
-        return Whole(radixPrefix, digits);
+        return PaddedInteger(radixPrefix, digits);
     }
 
-    private string Whole(string prefix, string digits) =>
+    private string PaddedInteger(string prefix, string digits) =>
         Padded(prefix, digits.TrimStart('0').PadLeft(Precision ?? 1, '0'), mayHaveZeros: Precision is null);
 
     private string Fraction(double number)
     {
-        var (size, precision) = (Math.Abs(number), Precision ?? 6);
-        var digits = Kind is 'g' or 'G' || !double.IsFinite(number) ? Numbers.Format(size, Math.Max(1, precision))
-            : size.ToString($"{Kind}{precision}");
-        digits = digits is [.., '+' or '-', '0', _, _] ? digits.Remove(digits.Length - 3, 1) : digits; // C has two digits in an exponent.
+        var magnitude = Math.Abs(number);
+        var precision = Precision ?? 6;
+        var digits = Kind is 'g' or 'G' || !double.IsFinite(number)
+            ? Numbers.Format(magnitude, Math.Max(1, precision))
+            : magnitude.ToString($"{Kind}{precision}");
+        if (digits is [.., '+' or '-', '0', _, _])
+        {
+            digits = digits.Remove(digits.Length - 3, 1); // .NET pads an exponent to three digits, and C to two.
+        }
+
         Budget.Current.Spend(digits.Length * 8);
-        return Padded(SignOf(double.IsNegative(number)), Kind is 'E' or 'G' ? digits.ToUpperInvariant() : digits, double.IsFinite(number));
+        var body = Kind is 'E' or 'G' ? digits.ToUpperInvariant() : digits;
+        return Padded(SignOf(double.IsNegative(number)), body, mayHaveZeros: double.IsFinite(number));
     }
 
     /// <summary>Pads to the width: on the right for the flag '-', with zeros after the prefix for '0', and else on the left.</summary>

@@ -29,13 +29,15 @@ internal static class StringFunctions
         { "upper", static call => Map(call.Text(0), static (text, at) => Shifted(text[at], 'a', 'A')) },
     };
 
+    /// <summary>Changes the case of an ASCII letter. <c>from</c> and <c>to</c> are the first letters of the two alphabets.</summary>
     private static char Shifted(char letter, char from, char to) => letter - from is >= 0 and < 26 ? (char)(letter - from + to) : letter;
 
     private static int PositionOf(string text, int index) => index < 0 ? text.Length + index + 1 : index;
 
     private static ReadOnlySpan<char> Slice(string text, int first, int last)
     {
-        (first, last) = (Math.Max(1, PositionOf(text, first)), Math.Min(text.Length, PositionOf(text, last)));
+        first = Math.Max(1, PositionOf(text, first));
+        last = Math.Min(text.Length, PositionOf(text, last));
         return first > last ? [] : text.AsSpan((first - 1)..last);
     }
 
@@ -53,10 +55,12 @@ internal static class StringFunctions
 
     private static LuaValue Repeat(Call call)
     {
-        var (text, count) = (call.Text(0), Math.Max(0, call.Integer(1)));
+        var text = call.Text(0);
+        var count = Math.Max(0, call.Integer(1));
         Budget.Current.ReserveText((long)text.Length * count);
         return string.Create(text.Length * count, text, static (result, part) =>
         {
+            // Copy the text once, and then keep doubling what was written.
             part.CopyTo(result);
             for (var copied = part.Length; copied < result.Length; copied *= 2)
             {
@@ -68,8 +72,12 @@ internal static class StringFunctions
     private static int Bytes(Call call)
     {
         var bytes = Slice(call.Text(0), call.Integer(1, 1), call.Integer(2, call.Integer(1, 1)));
-        Budget.Current.Spend(bytes.Length <= Tables.MaxResults ? bytes.Length
-            : throw ScriptError.Of("stack overflow (string slice too long)"));
+        if (bytes.Length > Tables.MaxResults)
+        {
+            throw ScriptError.Of("stack overflow (string slice too long)");
+        }
+
+        Budget.Current.Spend(bytes.Length);
         var results = call.GetReturnBuffer(bytes.Length);
         for (var i = 0; i < bytes.Length; i++)
         {
@@ -84,12 +92,19 @@ internal static class StringFunctions
         var text = new TextBuilder();
         for (var i = 0; i < call.ArgumentCount; i++)
         {
-            text.Add(call.Integer(i) is >= 0 and <= byte.MaxValue and var code ? (char)code : throw call.BadArgument(i, "invalid value"));
+            var code = call.Integer(i);
+            if (code is < 0 or > byte.MaxValue)
+            {
+                throw call.BadArgument(i, "invalid value");
+            }
+
+            text.Add((char)code);
         }
 
         return text.Build();
     }
 
+    /// <summary><c>string.find(text, pattern, start, plain)</c> with positions, or <c>string.match</c> without.</summary>
     private static int Find(Call call, bool withPositions)
     {
         var (text, pattern) = (call.Text(0), call.Text(1));
@@ -100,8 +115,12 @@ internal static class StringFunctions
         }
 
         var matcher = new Matcher(text, pattern, mayAnchor: true);
-        return !matcher.TryFind(from) ? call.Return(LuaValue.Nil)
-            : call.Return(withPositions ? [matcher.Start + 1, matcher.End, .. matcher.Captures(orWhole: false)] : matcher.Captures());
+        if (!matcher.TryFind(from))
+        {
+            return call.Return(LuaValue.Nil);
+        }
+
+        return call.Return(withPositions ? [matcher.Start + 1, matcher.End, .. matcher.Captures(orWhole: false)] : matcher.Captures());
     }
 
     /// <summary>
@@ -137,23 +156,33 @@ internal static class StringFunctions
     /// </summary>
     private static async ValueTask<int> ReplaceAsync(Call call)
     {
-        var (text, by, most) = (call.Text(0), call.At(2), call.Integer(3, int.MaxValue));
-        var (matcher, result, copied, count) = (new Matcher(text, call.Text(1), mayAnchor: true), new TextBuilder(), 0, 0);
-        var template = by.Type is LuaValueType.Function or LuaValueType.Table ? null
-            : by.AsText() ?? throw call.BadArgument(2, "string/function/table expected");
-        for (; count < most && matcher.TryFindNext(); count++, copied = matcher.End)
+        var text = call.Text(0);
+        var replacement = call.At(2);
+        var maxCount = call.Integer(3, otherwise: int.MaxValue);
+        var matcher = new Matcher(text, call.Text(1), mayAnchor: true);
+        var result = new TextBuilder();
+        string? template = null;
+        if (replacement.Type is not (LuaValueType.Function or LuaValueType.Table))
+        {
+            template = replacement.AsText() ?? throw call.BadArgument(2, "string/function/table expected");
+        }
+
+        var count = 0;
+        var copied = 0; // The text before this index is already in the result.
+        for (; count < maxCount && matcher.TryFindNext(); count++)
         {
             result.Add(text.AsSpan(copied..matcher.Start));
+            copied = matcher.End;
             if (template is not null)
             {
                 Expand(template, matcher, result);
             }
             else
             {
-                var value = await (by.AsTable() is null ? Sandbox.Current.CallAsync(by, matcher.Captures())
-                    : GetAsync(by, matcher.Capture(0)));
-                result.Add(!value.ToBoolean() ? matcher.Whole
-                    : value.AsText() ?? throw ScriptError.Of($"invalid replacement value (a {value.TypeName()})"));
+                var value = replacement.Type == LuaValueType.Function
+                    ? await Sandbox.Current.CallAsync(replacement, matcher.Captures())
+                    : await GetAsync(replacement, matcher.Capture(0));
+                AddReplacement(value, matcher, result);
             }
 
             if (Budget.Current.MustPause)
@@ -163,6 +192,19 @@ internal static class StringFunctions
         }
 
         return call.Return(result.Add(text.AsSpan(copied)).Build(), count);
+    }
+
+    /// <summary>Appends what a function or table has given for a match. Nil and false keep the matched text.</summary>
+    private static void AddReplacement(LuaValue value, Matcher matcher, TextBuilder result)
+    {
+        if (value.ToBoolean())
+        {
+            result.Add(value.AsText() ?? throw ScriptError.Of($"invalid replacement value (a {value.TypeName()})"));
+        }
+        else
+        {
+            result.Add(matcher.Whole);
+        }
     }
 
     /// <summary>Appends a replacement template, in which <c>%0</c> is the whole match, and <c>%1</c> to <c>%9</c> are captures.</summary>

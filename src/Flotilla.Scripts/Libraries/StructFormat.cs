@@ -12,7 +12,7 @@ internal sealed class StructFormat(Call call)
     private const int MaxIntegerBytes = 32;
 
     private readonly string _format = call.Text(0);
-    private int _at;
+    private int _formatAt;
     private int _alignment = 1;
     private bool _isBigEndian;
 
@@ -35,7 +35,8 @@ internal sealed class StructFormat(Call call)
     private string Pack()
     {
         var packed = new TextBuilder();
-        for (var index = 1; TryReadNextField(); index += _kind == 'x' ? 0 : 1)
+        var index = 1; // The argument with the next field's value.
+        while (TryReadNextField())
         {
             packed.Add('\0', PaddingAt(packed.Length));
             _ = _kind switch
@@ -48,6 +49,7 @@ internal sealed class StructFormat(Call call)
                 'd' => packed.AddBits(BitConverter.DoubleToUInt64Bits(call.Number(index)), _size, _isBigEndian),
                 _ => packed.AddBits(Numbers.ToBits(call.Number(index)), _size, _isBigEndian),
             };
+            index += _kind == 'x' ? 0 : 1; // A padding byte takes no argument.
         }
 
         return packed.Build();
@@ -55,19 +57,31 @@ internal sealed class StructFormat(Call call)
 
     private int Unpack()
     {
-        var (packed, values) = (call.Text(1), new List<LuaValue>());
-        var at = call.Integer(2, 1) is > 0 and var first ? first - 1L : throw call.BadArgument(2, "offset must be 1 or greater");
+        var packed = call.Text(1);
+        var firstPosition = call.Integer(2, otherwise: 1);
+        if (firstPosition < 1)
+        {
+            throw call.BadArgument(2, "offset must be 1 or greater");
+        }
+
+        var values = new List<LuaValue>();
+        var at = firstPosition - 1L;
         for (; TryReadNextField(); at += _size)
         {
             at += PaddingAt(at);
             if (_kind == 'c' && _size == 0)
             {
+                // The field c0 takes its length from the previous value, which is then not returned.
                 _size = (int)(values.LastOrDefault().AsNumber() ?? throw ScriptError.Of("format 'c0' needs a previous size"));
                 values.RemoveAt(values.Count - 1);
             }
 
-            var rest = _size >= 0 && at + _size <= packed.Length ? packed.AsSpan((int)at)
-                : throw call.BadArgument(1, "data string too short");
+            if (_size < 0 || at + _size > packed.Length)
+            {
+                throw call.BadArgument(1, "data string too short");
+            }
+
+            var rest = packed.AsSpan((int)at);
             if (_kind == 's')
             {
                 var terminator = rest.IndexOf('\0');
@@ -98,9 +112,12 @@ internal sealed class StructFormat(Call call)
         var size = 0L;
         while (TryReadNextField())
         {
-            size += _size == 0 && _kind is 's' or 'c'
-                ? throw call.BadArgument(0, $"option '{(_kind == 's' ? "s" : "c0")}' has no fixed size")
-                : PaddingAt(size) + _size;
+            if (_size == 0 && _kind is 's' or 'c')
+            {
+                throw call.BadArgument(0, $"option '{(_kind == 's' ? "s" : "c0")}' has no fixed size");
+            }
+
+            size += PaddingAt(size) + _size;
         }
 
         return size;
@@ -110,15 +127,16 @@ internal sealed class StructFormat(Call call)
     private int PaddingAt(long offset)
     {
         var unit = _size == 0 || _kind == 'c' ? 1 : Math.Min(_size, _alignment);
-        return (int)(unit - (offset & (unit - 1))) & (unit - 1);
+        var mask = unit - 1; // As in Redis, the mask stands for "modulo unit", even if the unit is no power of two.
+        return (int)(unit - (offset & mask)) & mask;
     }
 
     /// <summary>Moves to the next field, and applies the options for byte order and alignment before it. False at the end.</summary>
     private bool TryReadNextField()
     {
-        while (_at < _format.Length)
+        while (_formatAt < _format.Length)
         {
-            _kind = _format[_at++];
+            _kind = _format[_formatAt++];
             if (_kind == '\0')
             {
                 break; // As in C, a zero ends the format.
@@ -155,16 +173,26 @@ internal sealed class StructFormat(Call call)
         'f' => 4,
         'l' or 'L' or 'T' or 'd' => 8,
         'c' => TakeNumber(1),
-        'i' or 'I' => TakeNumber(sizeof(int)) is var size && size <= MaxIntegerBytes ? size
-            : throw ScriptError.Of($"integral size {size} is larger than limit of {MaxIntegerBytes}"),
+        'i' or 'I' => TakeIntegerSize(),
         _ => throw call.BadArgument(0, $"invalid format option '{_kind}'"),
     };
 
+    private int TakeIntegerSize()
+    {
+        var size = TakeNumber(otherwise: sizeof(int));
+        return size <= MaxIntegerBytes ? size : throw ScriptError.Of($"integral size {size} is larger than limit of {MaxIntegerBytes}");
+    }
+
     private int TakeNumber(int otherwise)
     {
-        var rest = _format.AsSpan(_at);
+        var rest = _format.AsSpan(_formatAt);
         var digits = rest.IndexOfAnyExceptInRange('0', '9') is >= 0 and var length ? rest[..length] : rest;
-        _at += digits.Length;
-        return digits.IsEmpty ? otherwise : int.TryParse(digits, out var number) ? number : throw ScriptError.Of("integral size overflow");
+        if (digits.IsEmpty)
+        {
+            return otherwise;
+        }
+
+        _formatAt += digits.Length;
+        return int.TryParse(digits, out var number) ? number : throw ScriptError.Of("integral size overflow");
     }
 }

@@ -28,13 +28,17 @@ internal static class TableFunctions
 
     private static LuaValue Concat(Call call)
     {
-        var (between, table, text) = (call.HasArgument(1) ? call.Text(1) : "", call.Table(0), new TextBuilder());
-        for (long i = call.Integer(2, 1), last = call.Integer(3, table.Length()); i <= last; i++)
+        var separator = call.HasArgument(1) ? call.Text(1) : "";
+        var table = call.Table(0);
+        var first = call.Integer(2, otherwise: 1);
+        var last = call.Integer(3, otherwise: table.Length());
+        var text = new TextBuilder();
+        for (long i = first; i <= last; i++)
         {
             Budget.Current.Spend(MoveSteps);
             text.Add(table[i].AsText()
                 ?? throw ScriptError.Of($"invalid value ({table[i].TypeName()}) at index {i} in table for 'concat'"));
-            text.Add(i < last ? between : "");
+            text.Add(i < last ? separator : "");
         }
 
         return text.Build();
@@ -131,18 +135,25 @@ internal static class TableFunctions
 
         private async ValueTask<int> PartitionAsync(int low, int middle, int high)
         {
-            var (pivot, left, right) = (table[middle], low, high - 1);
+            var pivot = table[middle];
             Swap(middle, high - 1); // The pivot waits there until its final place is known.
+            var left = low;
+            var right = high - 1;
             while (true)
             {
-                while (await IsLessAsync(table[++left], pivot))
+                // With a consistent order function, both scans stop inside the range.
+                left++;
+                while (await IsLessAsync(table[left], pivot))
                 {
-                    Require(left <= high);
+                    RequireInRange(left <= high);
+                    left++;
                 }
 
-                while (await IsLessAsync(pivot, table[--right]))
+                right--;
+                while (await IsLessAsync(pivot, table[right]))
                 {
-                    Require(right >= low);
+                    RequireInRange(right >= low);
+                    right--;
                 }
 
                 if (right < left)
@@ -155,7 +166,13 @@ internal static class TableFunctions
             }
         }
 
-        private static void Require(bool isWithin) => _ = isWithin ? default : ScriptError.Throw("invalid order function for sorting");
+        private static void RequireInRange(bool isWithin)
+        {
+            if (!isWithin)
+            {
+                throw ScriptError.Of("invalid order function for sorting");
+            }
+        }
 
         private async ValueTask<bool> SwapIfReversedAsync(int first, int second)
         {

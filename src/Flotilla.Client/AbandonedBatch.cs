@@ -3,14 +3,14 @@ namespace Flotilla.Client;
 /// <summary>Cancelled when all callers of an automatic batch have given up, so that a slow node does not get that batch.</summary>
 internal sealed class AbandonedBatch : CancellationTokenSource
 {
-    private readonly CancellationTokenRegistration[] _links;
-    private int _callers;
+    private readonly CancellationTokenRegistration[] _registrations;
+    private int _waitingCallers;
 
     private AbandonedBatch(WaitingCall[] calls)
     {
-        _callers = calls.Length;
-        Action<object?> leave = Leave;
-        _links = Array.ConvertAll(calls, call => call.Caller.UnsafeRegister(leave, call));
+        _waitingCallers = calls.Length;
+        Action<object?> onCancelled = OnCallerCancelled;
+        _registrations = Array.ConvertAll(calls, call => call.Caller.UnsafeRegister(onCancelled, call));
     }
 
     /// <summary>Starts to monitor the callers' tokens. Returns null if one of the tokens cannot be cancelled.</summary>
@@ -20,15 +20,15 @@ internal sealed class AbandonedBatch : CancellationTokenSource
     /// <inheritdoc/>
     protected override void Dispose(bool disposing)
     {
-        Array.ForEach(_links, static link => link.Dispose());
+        Array.ForEach(_registrations, static registration => registration.Dispose());
         base.Dispose(disposing);
     }
 
-    private void Leave(object? call)
+    private void OnCallerCancelled(object? call)
     {
-        // The call must end by its own cancellation, and not by that of the batch.
+        // Interrupt the call before the batch is cancelled, so that the caller sees its own token as the cause, and not the batch's.
         ((WaitingCall)call!).Interrupt();
-        if (Interlocked.Decrement(ref _callers) == 0)
+        if (Interlocked.Decrement(ref _waitingCallers) == 0)
         {
             Cancel();
         }

@@ -8,8 +8,9 @@ namespace Flotilla.Client;
 
 /// <summary>One attempt of a request, at one endpoint.</summary>
 /// <remarks>
-/// A cancellation ends only the caller's wait. The attempt keeps its connection and its permit until the node has answered, because the
-/// node still works on the request. Otherwise callers that give up on a slow node would send it new requests on new connections.
+/// A cancellation ends only the caller's wait. The attempt keeps its connection and its permit (its share of the connection limit) until
+/// the node has answered, because the node still works on the request. Otherwise callers that give up on a slow node would send it new
+/// requests on new connections.
 /// </remarks>
 /// <param name="request">The request.</param>
 /// <param name="pool">The connections to the endpoint.</param>
@@ -20,9 +21,9 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
     private const string NoRoute = "there is no such route: is this a Flotilla node?";
     private const int NotJoinedPauseMs = 1000;
 
-    // A stopping node closes each connection after its answer for 0.25 s, and then finishes open requests for at most 1 s
-    // (docs/clients/retries.md). A client that kept using it would need a new connection for each request, and lose requests when the node
-    // stops listening.
+    // How long a node is avoided after it has closed a connection, which a stopping node does after each answer. Such a node accepts
+    // requests for 0.25 s, and then finishes open ones for at most 1 s (docs/clients/retries.md). A client that kept using it would need
+    // a new connection for each request, and lose requests when the node stops listening.
     private const int LeavingPauseMs = 1500;
 
     // The node's deadline is this much earlier than the client's, so that the node's last answer still arrives.
@@ -50,11 +51,11 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
     public WriteKeys? Keys { get; init; }
 
     /// <summary>Makes the attempt. If the reply is null, the attempt succeeded and has a value.</summary>
-    /// <param name="left">The time that the call has left; above zero.</param>
+    /// <param name="timeLeft">The time that the call has left; above zero.</param>
     /// <param name="cancel">Ends the wait.</param>
     /// <exception cref="OperationCanceledException">The token was cancelled, and no attempt of this request can have an effect.</exception>
-    public ValueTask<(Reply? Reply, T? Value)> RunAsync(TimeSpan left, CancellationToken cancel) =>
-        cancel.CanBeCanceled ? WaitAsync(SendAsync(left).AsTask(), cancel) : SendAsync(left);
+    public ValueTask<(Reply? Reply, T? Value)> RunAsync(TimeSpan timeLeft, CancellationToken cancel) =>
+        cancel.CanBeCanceled ? WaitAsync(SendAsync(timeLeft).AsTask(), cancel) : SendAsync(timeLeft);
 
     private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
 
@@ -93,15 +94,15 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
     }
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private async ValueTask<(Reply? Reply, T? Value)> SendAsync(TimeSpan left)
+    private async ValueTask<(Reply? Reply, T? Value)> SendAsync(TimeSpan timeLeft)
     {
         Http1Connection? connection = null;
         try
         {
             var began = options.TimeProvider.GetTimestamp();
-            var timeout = Min(LongestTime(), left);
-            connection = await pool.RentAsync(Min(options.ConnectTimeout, left), timeout);
-            timeout = Min(timeout, left - options.TimeProvider.GetElapsedTime(began));
+            var timeout = Min(AttemptTimeout(), timeLeft);
+            connection = await pool.RentAsync(Min(options.ConnectTimeout, timeLeft), timeout);
+            timeout = Min(timeout, timeLeft - options.TimeProvider.GetElapsedTime(began));
             if (timeout <= TimeSpan.Zero)
             {
                 throw new Http1Exception(Reached.NotSent, timedOut: true, $"{pool.Endpoint} did not answer in time", cause: null);
@@ -109,7 +110,7 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
 
             if (!TryEncode(connection, timeout))
             {
-                return default;
+                return default; // The caller has left, so nobody reads this result.
             }
 
             var response = await connection.ExchangeAsync(timeout);
@@ -127,7 +128,7 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
         }
         catch (Http1Exception failure)
         {
-            return (Failed(failure, wasConnected: connection is not null), default);
+            return (ReplyToFailure(failure, wasConnected: connection is not null), default);
         }
         finally
         {
@@ -140,10 +141,10 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
         }
     }
 
-    private TimeSpan LongestTime() => request switch
+    private TimeSpan AttemptTimeout() => request switch
     {
         { IsWrite: false } => options.ReadAttemptTimeout,
-        { IsAdministrative: true } => options.Timeout, // No other attempt may follow, so a late answer is the only one.
+        { IsAdministrative: true } => options.Timeout, // Such a request may not be retried, so it gets all the time.
         _ => options.WriteAttemptTimeout,
     };
 
@@ -215,8 +216,9 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
         };
     }
 
-    private Reply Failed(Http1Exception failure, bool wasConnected)
+    private Reply ReplyToFailure(Http1Exception failure, bool wasConnected)
     {
+        // Other endpoints are preferred at least for this long.
         var pause = TimeSpan.FromMilliseconds(failure switch
         {
             { TimedOut: true } => 2000,

@@ -10,7 +10,7 @@ namespace Flotilla.Client;
 internal sealed class AutoBatcher : IDisposable
 {
     // Longer commands are not batched: waiting calls are copied, and a batch saves little for long values.
-    private const int LongestCommand = 16 << 10;
+    private const int MaxCommandBytes = 16 << 10;
 
     // Reads are batched separately, because a batch with writes waits for the disk.
     private readonly ConcurrentDictionary<(int Shard, bool IsRead), WaitingCalls> _queues = new();
@@ -26,7 +26,7 @@ internal sealed class AutoBatcher : IDisposable
     public ValueTask<BatchResult> SendAsync(in BatchCommand command, CancellationToken cancel)
     {
         var started = _options.TimeProvider.GetTimestamp();
-        if (command.Key.Length + command.Value.Length > LongestCommand || _sender.MustRequestKey(command))
+        if (command.Key.Length + command.Value.Length > MaxCommandBytes || _sender.MustRequestKey(command))
         {
             return _client.SendAsync(command, stale: false, started, cancel);
         }
@@ -36,12 +36,15 @@ internal sealed class AutoBatcher : IDisposable
             return ValueTask.FromException<BatchResult>(new OperationCanceledException(cancel));
         }
 
+        var shard = _sender.Nodes.Routing.ShardOf(KeySlot.Of(command.Key.Span));
         var waiting = _queues.GetOrAdd(
-            (_sender.Nodes.Routing.ShardOf(KeySlot.Of(command.Key.Span)), command.Op == BatchOp.Get),
-            static (_, batcher) => new WaitingCalls(batcher._options.TimeProvider, batcher.Send),
+            (shard, IsRead: command.Op == BatchOp.Get),
+            static (_, batcher) => new WaitingCalls(batcher._options.TimeProvider, batcher.SendInBackground),
             this);
-        if (waiting.Add(command, started, out var turn, cancel) is not { } call)
+        var call = waiting.Add(command, started, out var turn, cancel);
+        if (call is null)
         {
+            // Nothing is in flight for this shard, so the command was not queued.
             return SendAtOnceAsync(command, waiting, turn, started, cancel);
         }
 
@@ -77,7 +80,8 @@ internal sealed class AutoBatcher : IDisposable
     }
 
     // Runs on the thread pool, because the caller whose answer ends the turn may continue on this thread for long.
-    private void Send(WaitingCalls waiting, int turn, WaitingCall[] calls) => _ = Task.Run(() => SendAsync(waiting, turn, calls));
+    private void SendInBackground(WaitingCalls waiting, int turn, WaitingCall[] calls) =>
+        _ = Task.Run(() => SendAsync(waiting, turn, calls));
 
     /// <summary>Sends calls as one batch, and ends their turn when all have been answered.</summary>
     private async Task SendAsync(WaitingCalls waiting, int turn, WaitingCall[] calls)
@@ -86,27 +90,29 @@ internal sealed class AutoBatcher : IDisposable
         try
         {
             var commands = Array.ConvertAll(calls, static call => call.Command);
-            var unended = calls.Length;
+            var callsWithoutResult = calls.Length;
             _ = await new BatchCall(_client, _sender, _options, commands, stale: false, abandoned?.Token ?? default)
             {
                 Started = calls[0].Started,
-                OnEnded = (index, result) =>
-                {
-                    if (result is { } end)
-                    {
-                        calls[index].End(end);
-                    }
-                    else
-                    {
-                        _ = SendAloneAsync(calls[index]);
-                    }
-
-                    if (Interlocked.Decrement(ref unended) == 0)
-                    {
-                        waiting.EndTurn(turn);
-                    }
-                },
+                OnEnded = OnCallEnded,
             }.RunAsync();
+
+            void OnCallEnded(int index, BatchResult? result)
+            {
+                if (result is null)
+                {
+                    _ = SendAloneAsync(calls[index]);
+                }
+                else
+                {
+                    calls[index].End(result.Value);
+                }
+
+                if (Interlocked.Decrement(ref callsWithoutResult) == 0)
+                {
+                    waiting.EndTurn(turn);
+                }
+            }
         }
         catch (Exception failure)
         {

@@ -25,7 +25,7 @@ internal sealed class BatchCall(
     bool stale,
     CancellationToken cancel)
 {
-    private const int SinglesAtOnce = 64;
+    private const int MaxConcurrentSingles = 64;
 
     // An attempt with less time would hardly get an answer.
     private static readonly TimeSpan ShortestAttempt = TimeSpan.FromMilliseconds(100);
@@ -62,9 +62,9 @@ internal sealed class BatchCall(
         return _results;
     }
 
-    private TimeSpan Left => options.Timeout - options.TimeProvider.GetElapsedTime(Started);
+    private TimeSpan TimeLeft => options.Timeout - options.TimeProvider.GetElapsedTime(Started);
 
-    // A node answers a batch when its slowest shard has, and independent callers must not wait for that.
+    // Makes one request for each shard. A node answers a batch only when its slowest shard has, which must not delay independent callers.
     private async ValueTask<IEnumerable<int[]>> ByShardAsync(int[] all)
     {
         await sender.Nodes.LearnShardsAsync();
@@ -72,6 +72,7 @@ internal sealed class BatchCall(
         return all.GroupBy(index => routing.ShardOf(_slots[index])).Select(static indexes => indexes.ToArray());
     }
 
+    // Makes one request for each leader. All commands of a shard stay in one request, so that the commands of a key keep their order.
     private async ValueTask<IEnumerable<int[]>> ByLeaderAsync(int[] all)
     {
         if (!options.DirectRouting)
@@ -81,28 +82,28 @@ internal sealed class BatchCall(
 
         await sender.Nodes.LearnLeadersAsync().WaitAsync(cancel);
         var routing = sender.Nodes.Routing;
-        var ofShard = new Dictionary<int, List<int>>();
-        var ofLeader = new Dictionary<string, List<int>>(StringComparer.Ordinal);
+        var requestOfShard = new Dictionary<int, List<int>>();
+        var requestOfLeader = new Dictionary<string, List<int>>(StringComparer.Ordinal);
         foreach (var index in all)
         {
             var slot = _slots[index];
             var shard = routing.ShardOf(slot);
-            if (!ofShard.TryGetValue(shard, out var indexes))
+            if (!requestOfShard.TryGetValue(shard, out var indexes))
             {
                 var leader = routing.LeaderOf(slot)?.ToString() ?? "";
-                if (!ofLeader.TryGetValue(leader, out indexes))
+                if (!requestOfLeader.TryGetValue(leader, out indexes))
                 {
                     indexes = [];
-                    ofLeader.Add(leader, indexes);
+                    requestOfLeader.Add(leader, indexes);
                 }
 
-                ofShard.Add(shard, indexes);
+                requestOfShard.Add(shard, indexes);
             }
 
             indexes.Add(index);
         }
 
-        return ofLeader.Values.Select(static indexes => indexes.ToArray());
+        return requestOfLeader.Values.Select(static indexes => indexes.ToArray());
     }
 
     // Each round sends the commands under a new idempotency key. The next round has those that were refused for now.
@@ -121,10 +122,10 @@ internal sealed class BatchCall(
                 Stale = stale,
                 IsRepeatable = Array.TrueForAll(indexes, index => commands[index].Op == BatchOp.Get),
             });
-            var isAnswered = await RequestAsync(request, indexes, indexes);
+            var isAnswered = await SendOneRequestAsync(request, indexes, indexes);
 
             // Within the round, repeat the writes that are in doubt. The key stays the same, so that none takes effect twice.
-            for (var again = 0; isAnswered && request.IdempotencyKey is not null; again++)
+            for (var retries = 0; isAnswered && request.IdempotencyKey is not null; retries++)
             {
                 var inDoubt = SelectForRetry(indexes, CallOutcome.Unknown);
                 if (inDoubt.Length == 0)
@@ -132,14 +133,14 @@ internal sealed class BatchCall(
                     break;
                 }
 
-                if (!await PauseAsync(again, ShortestAttempt))
+                if (!await TryPauseAsync(retries, ShortestAttempt))
                 {
                     ReportResults(inDoubt, isAnswered);
                     return;
                 }
 
                 request = request with { IsRetry = true };
-                isAnswered = await RequestAsync(request, indexes, inDoubt);
+                isAnswered = await SendOneRequestAsync(request, indexes, inDoubt);
             }
 
             if (!isAnswered)
@@ -153,8 +154,13 @@ internal sealed class BatchCall(
             }
 
             indexes = SelectForRetry(indexes, CallOutcome.Unavailable);
-            var least = request.IsRepeatable ? ShortestAttempt : RequestRetryPolicy.LeastForAnswer(options);
-            if (OnEnded is not null || (indexes.Length > 0 && !await PauseAsync(round, least)))
+            var leastForAttempt = request.IsRepeatable ? ShortestAttempt : RequestRetryPolicy.LeastForAnswer(options);
+            if (OnEnded is not null || indexes.Length == 0)
+            {
+                return; // Independent callers retry their refused commands alone.
+            }
+
+            if (!await TryPauseAsync(round, leastForAttempt))
             {
                 return;
             }
@@ -171,8 +177,8 @@ internal sealed class BatchCall(
             return Array.FindAll(indexes, HasOutcome);
         }
 
-        // Go backwards, and remember for each key the later writes that may have taken effect: the overtakers. The entry is Increment
-        // only if all of them are increments.
+        // Go backwards, and remember for each key the later writes that may have taken effect: the overtakers. A command that has been
+        // overtaken is not retried, unless it and all its overtakers are increments. Overtakers of mixed kinds are recorded as Put.
         var again = new HashSet<int>();
         var overtakers = new Dictionary<string, BatchOp>(StringComparer.Ordinal);
         foreach (var index in indexes.Reverse())
@@ -181,14 +187,17 @@ internal sealed class BatchCall(
             var key = KeyOf(index);
             if (HasOutcome(index))
             {
-                if (!overtakers.TryGetValue(key, out var overtaker) || (op == BatchOp.Increment && overtaker == op))
+                var isOvertaken = overtakers.TryGetValue(key, out var overtaker);
+                var areAllIncrements = op == BatchOp.Increment && overtaker == BatchOp.Increment;
+                if (!isOvertaken || areAllIncrements)
                 {
                     again.Add(index);
                 }
             }
             else if (op != BatchOp.Get && _results[index].Outcome is CallOutcome.Ok or CallOutcome.NotFound or CallOutcome.Unknown)
             {
-                overtakers[key] = overtakers.GetValueOrDefault(key, op) == op ? op : BatchOp.Put;
+                var isMixed = overtakers.GetValueOrDefault(key, op) != op;
+                overtakers[key] = isMixed ? BatchOp.Put : op;
             }
         }
 
@@ -212,10 +221,10 @@ internal sealed class BatchCall(
     }
 
     /// <summary>
-    /// Sends the wanted commands of a request, and stores their results. False if there was no answer in time, or the whole
-    /// request was refused.
+    /// Sends one request for the commands at <paramref name="indexes"/>, and stores the results. Only the <paramref name="wanted"/> ones
+    /// are executed; the others just keep their positions. False if there was no answer in time, or the whole request was refused.
     /// </summary>
-    private async Task<bool> RequestAsync(KvRequest request, int[] indexes, int[] wanted)
+    private async Task<bool> SendOneRequestAsync(KvRequest request, int[] indexes, int[] wanted)
     {
         using var body = new PooledBuffer();
         BatchJson.Write(body, commands, indexes, wanted);
@@ -227,7 +236,8 @@ internal sealed class BatchCall(
                 request with { Body = body.Written },
                 response =>
                 {
-                    if (BatchJson.Read(response.Body.Span, indexes, _results) is > 0 and var logTimeMs)
+                    var logTimeMs = BatchJson.Read(response.Body.Span, indexes, _results);
+                    if (logTimeMs > 0)
                     {
                         sender.LearnTime(logTimeMs);
                     }
@@ -268,21 +278,26 @@ internal sealed class BatchCall(
     // Passes results to OnEnded, if it is set.
     private void ReportResults(int[] indexes, bool isAnswered)
     {
-        foreach (var index in OnEnded is null ? [] : indexes)
+        if (OnEnded is null)
+        {
+            return;
+        }
+
+        foreach (var index in indexes)
         {
             // A command that was refused for now is retried alone. Without an answer the timeout has passed, so its result is final.
             var isRefusedForNow = isAnswered && _results[index].Outcome == CallOutcome.Unavailable;
-            OnEnded!(index, isRefusedForNow || MustBeSentAlone(index) ? null : _results[index]);
+            OnEnded(index, isRefusedForNow || MustBeSentAlone(index) ? null : _results[index]);
         }
     }
 
     private async Task SendSinglyAsync(int[] all)
     {
-        // Includes all gets of the same keys, because a get that follows such a put was answered as if the put did not exist.
+        // The gets of the same keys are sent again too, because the batch answered them without the writes that it had refused.
         var keys = all.Where(MustBeSentAlone).Select(KeyOf).ToHashSet(StringComparer.Ordinal);
         var ofKeys = all.Where(index => keys.Contains(KeyOf(index))
             && (commands[index].Op == BatchOp.Get || MustBeSentAlone(index))).GroupBy(KeyOf, StringComparer.Ordinal);
-        await Parallel.ForEachAsync(ofKeys, new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce }, async (indexes, _) =>
+        await Parallel.ForEachAsync(ofKeys, new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentSingles }, async (indexes, _) =>
         {
             foreach (var index in indexes)
             {
@@ -301,9 +316,12 @@ internal sealed class BatchCall(
 
     private bool IsInDoubt(int index) => _results[index] is { Outcome: CallOutcome.Unknown, Error: not { IsForgotten: true } };
 
+    // Whether the batch has refused a command that can succeed as a request of its own.
     private bool MustBeSentAlone(int index) => _results[index] is { Outcome: not CallOutcome.Unknown, Error.Code: { } code } && code switch
     {
-        "unknown_route" => commands[index].Op != BatchOp.Check,
+        "unknown_route" => commands[index].Op != BatchOp.Check, // The node's release has no batches.
+
+        // In the modes quorum and async, an unconditional put or delete needs an idempotency key that the shard has issued.
         "unsupported_in_mode" => options.ExactlyOnce
             && commands[index].Op is BatchOp.Put or BatchOp.Delete
             && commands[index].Options is null or { IfVersion: null, IfAbsent: false, KeepExpiry: false },
@@ -316,10 +334,11 @@ internal sealed class BatchCall(
     // Latin-1 maps each byte to one character.
     private string KeyOf(int index) => Encoding.Latin1.GetString(commands[index].Key.Span);
 
-    private async Task<bool> PauseAsync(int round, TimeSpan leastForAttempt)
+    // Waits before a retry. Returns false at once if the call is cancelled, or if too little time would be left for the retry.
+    private async Task<bool> TryPauseAsync(int round, TimeSpan leastForAttempt)
     {
         var pause = RequestRetryPolicy.Backoff(round, options.TimeProvider.Jitter());
-        if (pause + leastForAttempt >= Left || cancel.IsCancellationRequested)
+        if (pause + leastForAttempt >= TimeLeft || cancel.IsCancellationRequested)
         {
             return false;
         }

@@ -59,7 +59,7 @@ internal static class BatchJson
     /// <param name="body">The body of the answer.</param>
     /// <param name="indexes">Indexes of the commands in the request, in order.</param>
     /// <param name="results">Gets each result at the command's index; a null in the answer changes nothing.</param>
-    /// <returns>If a shard refused a key because its end time had passed, that shard's time in milliseconds since 1970; else 0.</returns>
+    /// <returns>If a shard refused the idempotency key as expired, that shard's time in milliseconds since 1970; else 0.</returns>
     /// <exception cref="JsonException">The body is malformed.</exception>
     public static long Read(ReadOnlySpan<byte> body, int[] indexes, BatchResult[] results)
     {
@@ -77,8 +77,7 @@ internal static class BatchJson
     {
         var logTimeMs = 0L;
         var reader = new Utf8JsonReader(body);
-        if (!reader.Read() || reader.TokenType != JsonTokenType.StartObject || !reader.Read() || !reader.ValueTextEquals("results"u8)
-            || !reader.Read() || reader.TokenType != JsonTokenType.StartArray)
+        if (!TryEnterResults(ref reader))
         {
             throw new JsonException("the answer has no results: is this a Flotilla node?");
         }
@@ -98,6 +97,12 @@ internal static class BatchJson
 
         return logTimeMs;
     }
+
+    // Reads the beginning of an answer, which must be {"results":[
+    private static bool TryEnterResults(ref Utf8JsonReader reader) =>
+        reader.Read() && reader.TokenType == JsonTokenType.StartObject
+        && reader.Read() && reader.ValueTextEquals("results"u8)
+        && reader.Read() && reader.TokenType == JsonTokenType.StartArray;
 
     private static void Write(Utf8JsonWriter writer, in BatchCommand command)
     {
@@ -158,7 +163,7 @@ internal static class BatchJson
     private static BatchResult ReadResult(ref Utf8JsonReader reader, ref long logTimeMs)
     {
         var status = 0;
-        var wasThere = true;
+        var recordExisted = true;
         var isForgotten = false;
         long? expiresAtMs = null;
         byte[]? value = null;
@@ -178,8 +183,9 @@ internal static class BatchJson
             else if (reader.ValueTextEquals("value"u8))
             {
                 reader.Read();
-                value = new byte[reader.ValueSpan.Length];
-                value = value[..reader.CopyString(value)];
+                var unescaped = new byte[reader.ValueSpan.Length];
+                var length = reader.CopyString(unescaped);
+                value = unescaped[..length];
             }
             else if (reader.ValueTextEquals("valueBase64"u8))
             {
@@ -199,7 +205,7 @@ internal static class BatchJson
             else if (reader.ValueTextEquals("deleted"u8))
             {
                 reader.Read();
-                wasThere = reader.GetBoolean();
+                recordExisted = reader.GetBoolean();
             }
             else if (reader.ValueTextEquals("code"u8))
             {
@@ -228,7 +234,7 @@ internal static class BatchJson
             }
         }
 
-        if (status == 200 && wasThere)
+        if (status == 200 && recordExisted)
         {
             return new BatchResult(CallOutcome.Ok, value, version, null) { Type = type, ExpiresAt = FlotillaRecord.ExpiryOf(expiresAtMs) };
         }
@@ -239,7 +245,7 @@ internal static class BatchJson
 
     private static CallOutcome OutcomeOf(int status, string? code) => status switch
     {
-        200 or 404 => CallOutcome.NotFound,
+        200 or 404 => CallOutcome.NotFound, // Here 200 is a delete that found no record.
         412 => CallOutcome.VersionMismatch,
         429 or 503 => CallOutcome.Unavailable,
         500 or 504 => CallOutcome.Unknown,

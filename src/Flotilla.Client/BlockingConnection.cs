@@ -15,10 +15,10 @@ internal sealed class BlockingConnection(HostPort to, Credentials? credentials, 
     /// <summary>The address of the server.</summary>
     public HostPort Endpoint => to;
 
-    /// <summary>The time limit of each step.</summary>
+    /// <summary>The timeout, which applies separately to connecting and to each read and write of the socket.</summary>
     public TimeSpan Timeout => timeout;
 
-    /// <summary>Connects if need be, and returns the answer. The time limit is that of each step.</summary>
+    /// <summary>Connects if necessary, sends the request, and returns a parser that holds the complete answer.</summary>
     public Http1ResponseParser Send(KvRequest request)
     {
         var stream = _stream ?? Open();
@@ -26,8 +26,11 @@ internal sealed class BlockingConnection(HostPort to, Credentials? credentials, 
         request.Encode(bytes, $"{to}", forward: true, timeout, credentials?.Token);
         stream.Write(bytes.WrittenSpan);
         var answer = new Http1ResponseParser();
-        while (!answer.Received(stream.Read(answer.Space.Span)))
+        var isComplete = false;
+        while (!isComplete)
         {
+            var receivedBytes = stream.Read(answer.Space.Span);
+            isComplete = answer.Received(receivedBytes);
         }
 
         if (!answer.KeepAlive)
@@ -57,11 +60,13 @@ internal sealed class BlockingConnection(HostPort to, Credentials? credentials, 
         return _stream;
     }
 
-    // A blocking connect has no time limit, hence the thread. A socket that has been non-blocking once may need the pool to wake a read.
+    // A blocking connect has no timeout, so it runs on a thread of its own. An asynchronous connect is no alternative: after it, even a
+    // blocking read of the socket may need the thread pool.
     private Socket? TryConnect(IPAddress address)
     {
         var socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        var connecting = Task.Factory.StartNew(Connects, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        var connecting = Task.Factory.StartNew(
+            ConnectBlocking, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
         if (connecting.Wait(timeout) && connecting.Result)
         {
             return socket;
@@ -70,7 +75,7 @@ internal sealed class BlockingConnection(HostPort to, Credentials? credentials, 
         socket.Dispose();
         return null;
 
-        bool Connects()
+        bool ConnectBlocking()
         {
             try
             {

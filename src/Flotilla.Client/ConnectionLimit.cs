@@ -27,7 +27,7 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
     private readonly Dictionary<RequestGroup, Usage> _groups = [];
 
     // The groups that have waiters. The one that was served last is at the end.
-    private readonly List<Usage> _queued = [];
+    private readonly List<Usage> _waitingGroups = [];
     private int _free = most;
     private int _heldByWideGroups;
 
@@ -78,30 +78,34 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
             return false;
         }
 
-        Count(UsageOf(group), 1);
+        AddInUse(UsageOf(group), 1);
         return true;
     }
 
-    private bool IsBelowThreshold(RequestGroup group, int inUse) => inUse < _free && (!group.IsWide || _heldByWideGroups < 3L * _free);
-
-    private void Count(Usage usage, int taken)
+    private bool IsBelowThreshold(RequestGroup group, int inUse)
     {
-        usage.InUse += taken;
-        _heldByWideGroups += usage.Group.IsWide ? taken : 0;
-        _free -= taken;
+        var wideGroupsHoldTooMany = group.IsWide && _heldByWideGroups >= 3L * _free;
+        return inUse < _free && !wideGroupsHoldTooMany;
+    }
+
+    private void AddInUse(Usage usage, int change)
+    {
+        usage.InUse += change;
+        _heldByWideGroups += usage.Group.IsWide ? change : 0;
+        _free -= change;
     }
 
     /// <summary>Returns the group with the fewest connections among those whose first waiter may take one; null if there is none.</summary>
-    private Usage? NextToServe() => _queued.Count == 0
+    private Usage? NextToServe() => _waitingGroups.Count == 0
         ? null
-        : _queued.Where(usage => IsBelowThreshold(usage.Group, usage.InUse)).MinBy(static usage => usage.InUse);
+        : _waitingGroups.Where(usage => IsBelowThreshold(usage.Group, usage.InUse)).MinBy(static usage => usage.InUse);
 
     private void Release(RequestGroup group)
     {
         lock (_gate)
         {
             var released = _groups[group];
-            Count(released, -1);
+            AddInUse(released, -1);
             while (NextToServe() is { } next)
             {
                 Serve(next);
@@ -113,9 +117,11 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
 
     private void Serve(Usage usage)
     {
-        Count(usage, 1);
-        _queued.Remove(usage);
-        _queued.Add(usage);
+        AddInUse(usage, 1);
+
+        // Move the group to the end of the list, so that groups with equally many connections take turns.
+        _waitingGroups.Remove(usage);
+        _waitingGroups.Add(usage);
 
         var waiter = usage.Waiters.First!;
         Dequeue(usage, waiter);
@@ -127,7 +133,7 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
         var usage = UsageOf(group);
         if (usage.Waiters.Count == 0)
         {
-            _queued.Add(usage);
+            _waitingGroups.Add(usage);
         }
 
         return usage.Waiters.AddLast(new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
@@ -138,7 +144,7 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
         usage.Waiters.Remove(waiter);
         if (usage.Waiters.Count == 0)
         {
-            _queued.Remove(usage);
+            _waitingGroups.Remove(usage);
         }
     }
 

@@ -4,7 +4,10 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client;
 
-/// <summary>Keeps idle connections to one endpoint, and remembers whether the endpoint works. Thread-safe.</summary>
+/// <summary>
+/// Keeps idle connections to one endpoint, and remembers whether the endpoint works. An endpoint that has failed is a suspect until it
+/// answers a probe, which is a small request without effect. Thread-safe.
+/// </summary>
 /// <param name="endpoint">The endpoint.</param>
 /// <param name="options">The client's options.</param>
 /// <param name="cluster">
@@ -13,7 +16,7 @@ namespace Flotilla.Client;
 /// </param>
 internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions options, Func<ValueTask<string?>>? cluster) : IDisposable
 {
-    private static readonly TimeSpan BeyondReachPause = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan UnreachablePause = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ProbePause = TimeSpan.FromMilliseconds(500);
     private const int CloseEveryMs = 10_000;
 
@@ -21,7 +24,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     private readonly Lock _gate = new();
     private readonly IdleConnections<Http1Connection> _idle = new(options.MaxIdleConnections);
     private readonly EndpointHealth _health = new();
-    private GuardedTimer? _closer; // Closes the connections that have been idle for too long. It runs only while some are idle.
+    private GuardedTimer? _idleTimer; // Closes the connections that have been idle for too long. It runs only while some are idle.
     private bool _disposed;
     private bool _isRetired;
     private bool _wasReached;
@@ -40,7 +43,9 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     /// No connection to this learned address has ever succeeded. The client may reach the cluster only through a tunnel, a proxy
     /// or a port forward. The endpoints then forward requests to this node.
     /// </summary>
-    public bool IsBeyondReach => _isLearned && !Volatile.Read(ref _wasReached) && !IsPreferred();
+    public bool IsBeyondReach => IsLearnedAndNeverReached && !IsPreferred();
+
+    private bool IsLearnedAndNeverReached => _isLearned && !Volatile.Read(ref _wasReached);
 
     private long NowMs => options.TimeProvider.MonotonicMs();
 
@@ -73,7 +78,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     /// <summary>
     /// Calls <see cref="Suspect"/> after a failed connect, with a longer time for a learned address that has never been reachable.
     /// </summary>
-    public void SuspectUnreached(TimeSpan time) => Suspect(_isLearned && !Volatile.Read(ref _wasReached) ? BeyondReachPause : time);
+    public void SuspectUnreached(TimeSpan time) => Suspect(IsLearnedAndNeverReached ? UnreachablePause : time);
 
     /// <summary>The endpoint has answered, so it is no longer suspect.</summary>
     public void Trust() => _health.Answered();
@@ -89,11 +94,11 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         while (true)
         {
             Http1Connection? idle;
-            bool mustAnswer;
+            bool needsProbe;
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, typeof(FlotillaClient));
-                _ = _idle.TryTake(NowMs, out idle, out mustAnswer);
+                _ = _idle.TryTake(NowMs, out idle, out needsProbe);
             }
 
             if (idle is null)
@@ -101,9 +106,10 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
                 return OpenAsync(connectTimeout, answerTimeout);
             }
 
+            // A connection is not reused once the certificates with which it was opened have been replaced.
             if (idle.IsFresh() && ReferenceEquals(idle.Certificates, options.Credentials?.Recent))
             {
-                return mustAnswer ? ProvenAsync(ValueTask.FromResult(idle), connectTimeout) : ValueTask.FromResult(idle);
+                return needsProbe ? RequireAnswerAsync(ValueTask.FromResult(idle), connectTimeout) : ValueTask.FromResult(idle);
             }
 
             idle.Dispose();
@@ -119,24 +125,10 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
             CloseIdle(requested);
         }
 
-        if (connection.IsReusable)
+        if (!connection.IsReusable || !TryKeepIdle(connection))
         {
-            lock (_gate)
-            {
-                if (!_disposed && !_isRetired && _idle.TryAdd(connection, connection.AnsweredAt))
-                {
-                    _closer ??= new GuardedTimer(() => CloseIdle(NowMs - IdleConnections<Http1Connection>.LongestMs), options.TimeProvider);
-                    if (_idle.Count == 1)
-                    {
-                        _closer.Change(CloseEveryMs, CloseEveryMs);
-                    }
-
-                    return;
-                }
-            }
+            connection.Dispose();
         }
-
-        connection.Dispose();
     }
 
     /// <summary>Closes the idle connections, and keeps none from now on. Calls that have chosen this pool can still use it.</summary>
@@ -145,8 +137,8 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         lock (_gate)
         {
             _isRetired = true;
-            _closer?.Dispose();
-            _closer = null;
+            _idleTimer?.Dispose();
+            _idleTimer = null;
         }
 
         CloseIdle(long.MaxValue);
@@ -159,6 +151,25 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         Retire();
     }
 
+    private bool TryKeepIdle(Http1Connection connection)
+    {
+        lock (_gate)
+        {
+            if (_disposed || _isRetired || !_idle.TryAdd(connection, connection.AnsweredAt))
+            {
+                return false;
+            }
+
+            _idleTimer ??= new GuardedTimer(() => CloseIdle(NowMs - IdleConnections<Http1Connection>.LongestMs), options.TimeProvider);
+            if (_idle.Count == 1)
+            {
+                _idleTimer.Change(CloseEveryMs, CloseEveryMs);
+            }
+
+            return true;
+        }
+    }
+
     /// <summary>Opens a new connection, with a probe first if it is in doubt whether the endpoint answers HTTP.</summary>
     private ValueTask<Http1Connection> OpenAsync(TimeSpan connectTimeout, TimeSpan answerTimeout)
     {
@@ -166,7 +177,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         // TLS needs no probe, because its handshake is an answer already.
         if (options.Endpoints.Count > 1 && options.Credentials is null && !IsSuspect)
         {
-            return ProvenAsync(ConnectAsync(connectTimeout), connectTimeout);
+            return RequireAnswerAsync(ConnectAsync(connectTimeout), connectTimeout);
         }
 
         var isKnownAsHttp = _isLearned || Volatile.Read(ref _speaksHttp);
@@ -184,7 +195,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
             silent = _idle.TakeSilentSince(silentSince);
             if (_idle.Count == 0)
             {
-                _closer?.Change(Timeout.Infinite, Timeout.Infinite);
+                _idleTimer?.Change(Timeout.Infinite, Timeout.Infinite);
             }
         }
 
@@ -198,7 +209,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     {
         try
         {
-            Return(await ProvenAsync(ConnectAsync(options.ConnectTimeout), options.ConnectTimeout));
+            Return(await RequireAnswerAsync(ConnectAsync(options.ConnectTimeout), options.ConnectTimeout));
             Trust();
         }
         catch (Exception)
@@ -214,7 +225,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     /// <summary>
     /// Returns the connection once the server has answered on it, whatever the answer is. Takes at most a quarter of a call's time.
     /// </summary>
-    private async ValueTask<Http1Connection> ProvenAsync(ValueTask<Http1Connection> connecting, TimeSpan timeout)
+    private async ValueTask<Http1Connection> RequireAnswerAsync(ValueTask<Http1Connection> connecting, TimeSpan timeout)
     {
         var connection = await connecting;
         timeout = timeout < options.Timeout / 4 ? timeout : options.Timeout / 4;
@@ -282,14 +293,14 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
 
     private async ValueTask<Http1Connection> ConnectAsync(TimeSpan timeout)
     {
-        var isFirst = _isLearned && !Volatile.Read(ref _wasReached);
-        if (isFirst)
+        var isFirstContact = IsLearnedAndNeverReached;
+        if (isFirstContact)
         {
             Suspect(timeout); // Only this caller waits for the first connection; the others use another endpoint.
         }
 
         var connection = await Http1Connection.ConnectAsync(Endpoint, options, timeout);
-        if (isFirst)
+        if (isFirstContact)
         {
             await CheckClusterAsync(connection, timeout);
             Volatile.Write(ref _wasReached, true);

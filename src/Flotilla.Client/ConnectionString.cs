@@ -11,7 +11,7 @@ internal static partial class ConnectionString
     private const string Names =
         "timeout, connectTimeout, maxConnections, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce, name";
 
-    private const string Commas = "separate addresses and options by commas, as in kv1:8001,kv2:8001,timeout=5s";
+    private const string CommaAdvice = "separate addresses and options by commas, as in kv1:8001,kv2:8001,timeout=5s";
     private const string Authentication = "use token, tokenFile or certificate, which also name the user";
     private const string HttpPort = "name the HTTP port of a node, as in 127.0.0.1:8001";
 
@@ -32,45 +32,49 @@ internal static partial class ConnectionString
             var words = part.Split('=', 2, StringSplitOptions.TrimEntries);
             if (words is not [var name, var value] || name.Contains(':', StringComparison.Ordinal))
             {
+                // This part is an address. If a colon comes before the "=", the part is a URL with a query.
                 hasTls |= part.StartsWith("https://", StringComparison.OrdinalIgnoreCase);
-                endpoints.Add(Address(part));
+                endpoints.Add(ParseAddress(part));
                 continue;
             }
 
+            // These characters suggest that options were separated by something other than commas, unless they are in a file's path.
             if (value.AsSpan().ContainsAny(";&=") && !File.Exists(value))
             {
-                throw Wrong(Commas);
+                throw Invalid(CommaAdvice);
             }
 
             switch (name.ToLowerInvariant())
             {
-                case "timeout": options = options with { Timeout = Time(name, value) }; break;
-                case "connecttimeout": options = options with { ConnectTimeout = Time(name, value) }; break;
-                case "maxconnections": options = options with { MaxConnections = Connections(name, value) }; break;
-                case "directrouting": options = options with { DirectRouting = Switch(name, value) }; break;
-                case "autobatch": options = options with { AutoBatch = Switch(name, value) }; break;
-                case "exactlyonce": options = options with { ExactlyOnce = Switch(name, value) }; break;
-                case "name" when !FlotillaClientOptions.IsName(value): throw Wrong($"name can have {FlotillaClientOptions.NameRule}");
+                case "timeout": options = options with { Timeout = ParseTime(name, value) }; break;
+                case "connecttimeout": options = options with { ConnectTimeout = ParseTime(name, value) }; break;
+                case "maxconnections": options = options with { MaxConnections = ParseConnections(name, value) }; break;
+                case "directrouting": options = options with { DirectRouting = ParseBool(name, value) }; break;
+                case "autobatch": options = options with { AutoBatch = ParseBool(name, value) }; break;
+                case "exactlyonce": options = options with { ExactlyOnce = ParseBool(name, value) }; break;
+                case "name" when !FlotillaClientOptions.IsName(value):
+                    throw Invalid($"name can have {FlotillaClientOptions.NameRule}");
                 case "name": options = options with { Name = value }; break;
                 case "ca": ca = value; break;
                 case "certificate": certificate = value; break;
-                case "tokenfile" when Secret.IsMatch(value) && !File.Exists(value): throw Wrong("tokenFile needs a path; use token=");
+                case "tokenfile" when Secret.IsMatch(value) && !File.Exists(value):
+                    throw Invalid("tokenFile needs a path; use token=");
                 case "tokenfile": tokenFile = value; break;
                 case "token": token = value; break;
 
                 // The value is not shown, since it may be a password that was meant for another system.
-                default: throw Wrong($"there is no option '{name}'; {AdviceFor(name)}");
+                default: throw Invalid($"there is no option '{name}'; {AdviceFor(name)}");
             }
         }
 
         if (endpoints.Count == 0)
         {
-            throw Wrong("it has no address, such as 127.0.0.1:8001");
+            throw Invalid("it has no address, such as 127.0.0.1:8001");
         }
 
         if (new object?[] { tokenFile, token, givenToken }.Count(static source => source is not null) > 1)
         {
-            throw Wrong("give only one of token, tokenFile and a function for the token");
+            throw Invalid("give only one of token, tokenFile and a function for the token");
         }
 
         givenToken ??= token is null ? null : () => token;
@@ -95,27 +99,28 @@ internal static partial class ConnectionString
         _ => $"the options are {Names}",
     };
 
-    private static HostPort Address(string text)
+    private static HostPort ParseAddress(string text)
     {
-        var (scheme, rest) = text.Split("://", 2) is [var before, var after] ? (before, after.TrimEnd('/')) : ("http", text);
+        var (scheme, hostAndPort) = text.Split("://", 2) is [var before, var after] ? (before, after.TrimEnd('/')) : ("http", text);
         var advice = text switch
         {
-            _ when text.AsSpan().ContainsAny("; \t\n") => Commas,
+            _ when text.AsSpan().ContainsAny("; \t\n") => CommaAdvice,
             ['"' or '\'', ..] => "leave out the quotes",
             _ when scheme.ToLowerInvariant() is not ("http" or "https") => $"this client speaks HTTP, not {scheme}: {HttpPort}",
-            _ when rest.Contains('@', StringComparison.Ordinal) => $"an address can't contain a user or a password; {Authentication}",
-            _ when rest.AsSpan().ContainsAny("/?=") => $"an address ends with its port; {Commas}",
+            _ when hostAndPort.Contains('@', StringComparison.Ordinal) =>
+                $"an address can't contain a user or a password; {Authentication}",
+            _ when hostAndPort.AsSpan().ContainsAny("/?=") => $"an address ends with its port; {CommaAdvice}",
             _ => null,
         };
         if (advice is not null)
         {
-            throw Wrong(advice);
+            throw Invalid(advice);
         }
 
-        return HostPort.TryParse(rest, out var address, out var problem) ? address : throw Wrong(problem);
+        return HostPort.TryParse(hostAndPort, out var address, out var problem) ? address : throw Invalid(problem);
     }
 
-    private static TimeSpan Time(string name, string value)
+    private static TimeSpan ParseTime(string name, string value)
     {
         var (digits, unitMs) = value switch
         {
@@ -124,20 +129,20 @@ internal static partial class ConnectionString
             [.. var number, 'm'] => (number, 60_000),
             _ => ("", 0),
         };
-        return double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var count)
-            && count * unitMs is >= 1 and <= 3_600_000
+        var isNumber = double.TryParse(digits, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out var count);
+        return isNumber && count * unitMs is >= 1 and <= 3_600_000
             ? TimeSpan.FromMilliseconds(count * unitMs)
-            : throw Wrong($"{name} is '{value}', and must be a time from 1ms to 60m, such as 500ms or 5s");
+            : throw Invalid($"{name} is '{value}', and must be a time from 1ms to 60m, such as 500ms or 5s");
     }
 
-    private static int Connections(string name, string value) =>
+    private static int ParseConnections(string name, string value) =>
         int.TryParse(value, NumberStyles.None, CultureInfo.InvariantCulture, out var count) && count is >= 2 and <= 20_000
             ? count
-            : throw Wrong($"{name} is '{value}', and must be a number from 2 to 20000");
+            : throw Invalid($"{name} is '{value}', and must be a number from 2 to 20000");
 
-    private static bool Switch(string name, string value) =>
-        bool.TryParse(value, out var isOn) ? isOn : throw Wrong($"{name} is '{value}', and must be true or false");
+    private static bool ParseBool(string name, string value) =>
+        bool.TryParse(value, out var isOn) ? isOn : throw Invalid($"{name} is '{value}', and must be true or false");
 
-    private static FormatException Wrong(string problem) =>
+    private static FormatException Invalid(string problem) =>
         new($"Flotilla's connection string is not valid: {Secret.Replace(problem, "…")}");
 }

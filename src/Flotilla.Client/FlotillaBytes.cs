@@ -23,7 +23,7 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
     /// <summary>Gets the bytes, without copying them.</summary>
     public ReadOnlyMemory<byte> Memory => memory;
 
-    /// <summary>The Redis type of the record that these bytes show as JSON; null for all other bytes.</summary>
+    /// <summary>If these bytes are the JSON view of a Redis hash or collection, the Redis type of that record; otherwise null.</summary>
     internal string? ShownType { get; init; }
 
     /// <summary>Encodes a string as UTF-8.</summary>
@@ -92,5 +92,6 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
     /// <summary>The bytes for a put. Throws <c>wrong_type</c> if they only show a record of a Redis type.</summary>
     internal ReadOnlyMemory<byte> ToStore() => ShownType is null ? memory : throw WrongType.NotWritable(ShownType);
 
+    // Instead of its elements, the JSON view of a collection has only a summary with these members.
     private static bool IsInSummary(JsonPropertyInfo member) => member.Name.ToUpperInvariant() is "REDISTYPE" or "LENGTH" or "BYTES";
 }

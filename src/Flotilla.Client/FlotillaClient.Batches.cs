@@ -55,7 +55,7 @@ public sealed partial class FlotillaClient
                 _ = BatchJson.Read(response.Body.Span, indexes, results);
                 return new AtomicResult(CallOutcome.Ok, results, null, null);
             },
-            static (outcome, error, version) => new AtomicResult(outcome, [], version, Explained(error)),
+            static (outcome, error, version) => new AtomicResult(outcome, [], version, WithUpgradeHint(error)),
             cancel);
     }
 
@@ -89,7 +89,8 @@ public sealed partial class FlotillaClient
         return new DeletePrefixResult(CallOutcome.Ok, deleted, null);
 
         // Once records are deleted, the outcome must be Unknown, because all other failures promise that nothing was written.
-        DeletePrefixResult Failed(CallOutcome outcome, CallError error) => deleted == 0 ? new(outcome, 0, error)
+        DeletePrefixResult Failed(CallOutcome outcome, CallError error) => deleted == 0
+            ? new(outcome, 0, error)
             : new(CallOutcome.Unknown, deleted, error with { Message = $"{deleted} records were deleted, then: {error.Message}" });
     }
 
@@ -101,7 +102,7 @@ public sealed partial class FlotillaClient
         }
     }
 
-    private static CallError Explained(CallError error) => error.Code is not "unknown_route" ? error
+    private static CallError WithUpgradeHint(CallError error) => error.Code is not "unknown_route" ? error
         : error with { Message = "the node runs an older release, which has no batches: nothing was written" };
 
     /// <summary>Sends a command of a batch alone, as part of a call that began at <paramref name="started"/>.</summary>
@@ -129,24 +130,29 @@ public sealed partial class FlotillaClient
         return new BatchResult(written.Outcome, default, written.Version, written.Error);
     }
 
-    private static async ValueTask<WriteResult> WriteAsync(ValueTask<BatchResult> ending)
+    // These three methods convert the result of an automatically batched call to the result type of the single call.
+    private static async ValueTask<WriteResult> AsWriteAsync(ValueTask<BatchResult> batched)
     {
-        var end = await ending;
-        return new WriteResult(end.Outcome, end.Version, end.Error);
+        var result = await batched;
+        return new WriteResult(result.Outcome, result.Version, result.Error);
     }
 
-    private static async ValueTask<GetResult> ReadAsync(ValueTask<BatchResult> ending)
+    private static async ValueTask<GetResult> AsGetAsync(ValueTask<BatchResult> batched)
     {
-        var end = await ending;
-        return new GetResult(end.Outcome, end.Value, end.Version, end.Error) { Type = end.Type, ExpiresAt = end.ExpiresAt };
+        var result = await batched;
+        return new GetResult(result.Outcome, result.Value, result.Version, result.Error)
+        {
+            Type = result.Type,
+            ExpiresAt = result.ExpiresAt,
+        };
     }
 
-    private static async ValueTask<IncrementResult> AddAsync(ValueTask<BatchResult> ending)
+    private static async ValueTask<IncrementResult> AsIncrementAsync(ValueTask<BatchResult> batched)
     {
-        var end = await ending;
-        var sum = end.Outcome == CallOutcome.Ok
-            ? long.Parse(end.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture)
+        var result = await batched;
+        var sum = result.Outcome == CallOutcome.Ok
+            ? long.Parse(result.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture)
             : 0;
-        return new IncrementResult(end.Outcome, sum, end.Error);
+        return new IncrementResult(result.Outcome, sum, result.Error);
     }
 }

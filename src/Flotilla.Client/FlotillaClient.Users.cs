@@ -21,7 +21,7 @@ public sealed partial class FlotillaClient
     /// <summary>Creates or updates a user with the specified permissions and Redis database (<c>PUT /users/{name}</c>).</summary>
     public ValueTask<DocumentResult<UserDocument>> SetUserAsync(
         string name, RightsDocument settings, CancellationToken cancel = default) => DocumentAsync(
-        OfUser("PUT", name) with
+        UserRequest("PUT", name) with
         {
             Body = JsonSerializer.SerializeToUtf8Bytes(settings, UserDocumentsJson.Default.RightsDocument),
             ContentType = KvRequest.Json,
@@ -33,13 +33,13 @@ public sealed partial class FlotillaClient
     /// response is lost, the outcome is <see cref="CallOutcome.Unknown"/>, and the user may have an additional token that nobody
     /// knows.</summary>
     public ValueTask<DocumentResult<TokenDocument>> AddTokenAsync(string name, CancellationToken cancel = default) =>
-        DocumentAsync(OfUser("POST", name, "/token"), UserDocumentsJson.Default.TokenDocument, cancel);
+        DocumentAsync(UserRequest("POST", name, "/token"), UserDocumentsJson.Default.TokenDocument, cancel);
 
     /// <summary>Creates a token that expires after <c>life</c>, which must be at least one second (<c>POST /users/{name}/token</c>). The
     /// user's existing tokens stay valid. Nodes older than 1.5.0 create a token that never expires.</summary>
     public ValueTask<DocumentResult<TokenDocument>> AddTokenAsync(string name, TimeSpan life, CancellationToken cancel = default) =>
         DocumentAsync(
-            OfUser("POST", name, "/token") with
+            UserRequest("POST", name, "/token") with
             {
                 Body = JsonSerializer.SerializeToUtf8Bytes(
                     new TokenWishDocument(life.TotalSeconds), UserDocumentsJson.Default.TokenWishDocument),
@@ -50,7 +50,7 @@ public sealed partial class FlotillaClient
 
     /// <summary>Revokes all tokens of a user (<c>DELETE /users/{name}/token</c>).</summary>
     public ValueTask<WriteResult> RevokeTokensAsync(string name, CancellationToken cancel = default) =>
-        DoneAsync(OfUser("DELETE", name, "/token"), cancel);
+        DoneAsync(UserRequest("DELETE", name, "/token"), cancel);
 
     /// <summary>Revokes the tokens of a user, and optionally the user's certificates (<c>DELETE /users/{name}/token</c>).</summary>
     /// <param name="name">The user's name.</param>
@@ -59,7 +59,7 @@ public sealed partial class FlotillaClient
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<WriteResult> RevokeTokensAsync(
         string name, bool keepNewest, bool certificates, CancellationToken cancel = default) => DoneAsync(
-        OfUser(
+        UserRequest(
             "DELETE", name, "/token" + (keepNewest, certificates) switch
             {
                 (false, false) => "",
@@ -85,11 +85,11 @@ public sealed partial class FlotillaClient
 
     /// <summary>Deletes a user, including all permissions and tokens (<c>DELETE /users/{name}</c>).</summary>
     public ValueTask<WriteResult> RemoveUserAsync(string name, CancellationToken cancel = default) =>
-        DoneAsync(OfUser("DELETE", name), cancel);
+        DoneAsync(UserRequest("DELETE", name), cancel);
 
     // Not repeatable: a second attempt would make another token, end a newer one, or undo the change of another administrator.
-    private static KvRequest OfUser(string method, string name, string what = "") =>
-        new() { Method = method, Path = $"/users/{Uri.EscapeDataString(name)}{what}", IsAdministrative = true };
+    private static KvRequest UserRequest(string method, string name, string pathSuffix = "") =>
+        new() { Method = method, Path = $"/users/{Uri.EscapeDataString(name)}{pathSuffix}", IsAdministrative = true };
 
     private ValueTask<WriteResult> DoneAsync(KvRequest request, CancellationToken cancel) => _sender.SendAsync(
         request,

@@ -50,7 +50,7 @@ public sealed partial class FlotillaClient : IDisposable
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options = null, CancellationToken cancel = default) =>
         _batcher is null
             ? PutAsync(key, value, options, 0, cancel)
-            : WriteAsync(_batcher.SendAsync(BatchCommand.Put(key, value, options), cancel));
+            : AsWriteAsync(_batcher.SendAsync(BatchCommand.Put(key, value, options), cancel));
 
     /// <summary>Puts a value as part of a call that started at the timestamp <paramref name="started"/>; 0 means now.</summary>
     internal ValueTask<WriteResult> PutAsync(
@@ -91,7 +91,7 @@ public sealed partial class FlotillaClient : IDisposable
     /// <summary>Reads a value. The read is linearizable by default. If <paramref name="stale"/> is true, the node that receives the request
     /// may return outdated data. The outcome is <c>CallOutcome.NotFound</c> if the key does not exist.</summary>
     public ValueTask<GetResult> GetAsync(ReadOnlyMemory<byte> key, bool stale = false, CancellationToken cancel = default) =>
-        _batcher is null || stale ? GetAsync(key, stale, 0, cancel) : ReadAsync(_batcher.SendAsync(BatchCommand.Get(key), cancel));
+        _batcher is null || stale ? GetAsync(key, stale, 0, cancel) : AsGetAsync(_batcher.SendAsync(BatchCommand.Get(key), cancel));
 
     /// <summary>Reads a value as part of a call that started at the timestamp <c>started</c>; 0 means now.</summary>
     internal ValueTask<GetResult> GetAsync(ReadOnlyMemory<byte> key, bool stale, long started, CancellationToken cancel) =>
@@ -111,7 +111,7 @@ public sealed partial class FlotillaClient : IDisposable
     public ValueTask<WriteResult> DeleteAsync(ReadOnlyMemory<byte> key, string? ifVersion = null, CancellationToken cancel = default) =>
         _batcher is null
             ? DeleteAsync(key, ifVersion, 0, cancel)
-            : WriteAsync(_batcher.SendAsync(BatchCommand.Delete(key, ifVersion), cancel));
+            : AsWriteAsync(_batcher.SendAsync(BatchCommand.Delete(key, ifVersion), cancel));
 
     /// <summary>Deletes a record as part of a call that started at the timestamp <c>started</c>; 0 means now.</summary>
     internal ValueTask<WriteResult> DeleteAsync(ReadOnlyMemory<byte> key, string? ifVersion, long started, CancellationToken cancel) =>
@@ -192,7 +192,7 @@ public sealed partial class FlotillaClient : IDisposable
     public ValueTask<IncrementResult> IncrementAsync(
         ReadOnlyMemory<byte> key, long delta, TimeSpan? timeToLive, CancellationToken cancel = default) => _batcher is null
         ? IncrementAsync(key, delta, timeToLive, 0, cancel)
-        : AddAsync(_batcher.SendAsync(BatchCommand.Increment(key, delta, timeToLive), cancel));
+        : AsIncrementAsync(_batcher.SendAsync(BatchCommand.Increment(key, delta, timeToLive), cancel));
 
     /// <summary>Increments a counter as part of a call that started at the timestamp <c>started</c>; 0 means now.</summary>
     internal ValueTask<IncrementResult> IncrementAsync(
@@ -220,7 +220,7 @@ public sealed partial class FlotillaClient : IDisposable
     public ValueTask<WriteResult> ExpireAsync(ReadOnlyMemory<byte> key, TimeSpan? timeToLive, CancellationToken cancel = default) =>
         _batcher is null
             ? ExpireAsync(key, timeToLive, 0, cancel)
-            : WriteAsync(_batcher.SendAsync(BatchCommand.Expire(key, timeToLive), cancel));
+            : AsWriteAsync(_batcher.SendAsync(BatchCommand.Expire(key, timeToLive), cancel));
 
     private ValueTask<WriteResult> ExpireAsync(ReadOnlyMemory<byte> key, TimeSpan? timeToLive, long started, CancellationToken cancel)
     {

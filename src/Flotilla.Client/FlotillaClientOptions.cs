@@ -54,7 +54,7 @@ public sealed record FlotillaClientOptions
     /// </summary>
     public TimeSpan WriteAttemptTimeout
     {
-        get => _writeAttemptTimeout ?? (ExactlyOnce ? Attempt(6) : TimeSpan.FromSeconds(6));
+        get => _writeAttemptTimeout ?? (ExactlyOnce ? CappedByTimeout(6) : TimeSpan.FromSeconds(6));
         init => _writeAttemptTimeout = value;
     }
 
@@ -64,7 +64,7 @@ public sealed record FlotillaClientOptions
     /// </summary>
     public TimeSpan ReadAttemptTimeout
     {
-        get => _readAttemptTimeout ?? Attempt(2);
+        get => _readAttemptTimeout ?? CappedByTimeout(2);
         init => _readAttemptTimeout = value;
     }
 
@@ -134,5 +134,6 @@ public sealed record FlotillaClientOptions
 
     internal static bool IsName(ReadOnlySpan<char> name) => name.Length <= 64 && !name.ContainsAnyExceptInRange(' ', '~');
 
-    private TimeSpan Attempt(int seconds) => TimeSpan.FromSeconds(Math.Min(seconds, 0.6 * Timeout.TotalSeconds));
+    // An attempt gets at most 60 % of the call's timeout, which leaves time for a retry.
+    private TimeSpan CappedByTimeout(int seconds) => TimeSpan.FromSeconds(Math.Min(seconds, 0.6 * Timeout.TotalSeconds));
 }

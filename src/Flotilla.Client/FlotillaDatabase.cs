@@ -19,7 +19,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
 
     private readonly CancellationTokenSource _closed = new();
     private readonly ConcurrentDictionary<QueueKeys, ShardClock> _clocks = [];
-    private readonly Lazy<HttpClient> _watching = new(() => FlotillaWatch.NewHttpClient(options));
+    private readonly Lazy<HttpClient> _watchHttpClient = new(() => FlotillaWatch.NewHttpClient(options));
 
     /// <summary>
     /// Gets the underlying low-level client, which returns outcomes instead of throwing exceptions. It also provides large batches and
@@ -57,7 +57,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     public async ValueTask<FlotillaRecord?> GetAsync(FlotillaBytes key, CancellationToken cancel = default)
     {
         await LeaveContext();
-        using var call = Begin("GET");
+        using var call = BeginCall("GET");
         var got = await Client.GetAsync(key.Memory, stale: false, cancel);
         return IsOk(call, got.Outcome, got.Error, cancel)
             ? RecordOf(key, got.Value, got.Type, got.Version, got.ExpiresAt)
@@ -72,9 +72,9 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         var records = new List<FlotillaRecord?>();
         foreach (var batch in batches)
         {
-            using var call = Begin("GET_MANY");
+            using var call = BeginCall("GET_MANY");
             var results = await Client.BatchAsync([.. batch.Select(static key => BatchCommand.Get(key.Memory))], cancel: cancel);
-            var worst = results.MaxBy(static result => result.Outcome);
+            var worst = results.MaxBy(static result => result.Outcome); // CallOutcome is ordered from success to the worst failure.
             _ = IsOk(call, worst.Outcome, worst.Error, cancel); // Throws if any read has failed.
             records.AddRange(batch.Zip(results, static (key, got) => got.Outcome == CallOutcome.Ok
                 ? RecordOf(key, got.Value, got.Type, got.Version, got.ExpiresAt)
@@ -89,7 +89,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null, CancellationToken cancel = default)
     {
         await LeaveContext();
-        using var call = Begin("PUT");
+        using var call = BeginCall("PUT");
         var life = timeToLive is null ? null : new PutOptions { TimeToLive = timeToLive };
         var put = await Client.PutAsync(key.Memory, value.ToStore(), life, cancel);
         return IsOk(call, put.Outcome, put.Error, cancel) ? VersionOf(put.Version) : throw Unexpected(put.Error);
@@ -107,7 +107,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         CancellationToken cancel = default)
     {
         await LeaveContext();
-        using var call = Begin("PUT");
+        using var call = BeginCall("PUT");
         var isNew = ifVersion == RecordVersion.None;
         var condition = new PutOptions { IfAbsent = isNew, IfVersion = isNew ? null : ifVersion.ToString(), TimeToLive = timeToLive };
         var put = await Client.PutAsync(key.Memory, value.ToStore(), condition with { KeepExpiry = keepExpiry }, cancel);
@@ -125,7 +125,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     public async ValueTask<long> DeletePrefixAsync(FlotillaBytes prefix, CancellationToken cancel = default)
     {
         await LeaveContext();
-        using var call = Begin("DELETE_PREFIX");
+        using var call = BeginCall("DELETE_PREFIX");
         var end = await Client.DeletePrefixAsync(prefix.Memory, cancel);
         return IsOk(call, end.Outcome, end.Error, cancel) ? end.Deleted : throw Unexpected(end.Error);
     }
@@ -134,7 +134,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     public async ValueTask<bool> ExpireAsync(FlotillaBytes key, TimeSpan? timeToLive, CancellationToken cancel = default)
     {
         await LeaveContext();
-        using var call = Begin("EXPIRE");
+        using var call = BeginCall("EXPIRE");
         var changed = await Client.ExpireAsync(key.Memory, timeToLive, cancel);
         return IsOk(call, changed.Outcome, changed.Error, cancel);
     }
@@ -148,7 +148,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     public async ValueTask<long> IncrementAsync(FlotillaBytes key, long delta, TimeSpan? timeToLive, CancellationToken cancel = default)
     {
         await LeaveContext();
-        using var call = Begin("INCREMENT");
+        using var call = BeginCall("INCREMENT");
         var sum = await Client.IncrementAsync(key.Memory, delta, timeToLive, cancel);
         return IsOk(call, sum.Outcome, sum.Error, cancel) ? sum.Value : throw Unexpected(sum.Error);
     }
@@ -179,19 +179,19 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     {
         options ??= new FlotillaWatchOptions();
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token);
-        var watch = FlotillaWatch.Prefix(Client, _watching.Value, prefix.Memory.Span, options);
+        var watch = FlotillaWatch.Prefix(Client, _watchHttpClient.Value, prefix.Memory.Span, options);
         var events = watch.ReadWithHeartbeatsAsync(ended.Token).GetAsyncEnumerator(ended.Token);
         await using var end = events.ConfigureAwait(false);
         while (await NextAsync(events, cancel).ConfigureAwait(false))
         {
-            var (change, isLed) = events.Current;
+            var (change, allShardsHaveLeader) = events.Current;
             if (change is not null)
             {
                 yield return ChangeOf(change);
             }
             else if (options.Heartbeat is not null)
             {
-                var kind = isLed ? FlotillaChangeKind.Heartbeat : FlotillaChangeKind.Stalled;
+                var kind = allShardsHaveLeader ? FlotillaChangeKind.Heartbeat : FlotillaChangeKind.Stalled;
                 yield return new FlotillaChange(kind, default, default, RecordVersion.None, watch.Cursor!);
             }
         }
@@ -202,9 +202,9 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     {
         _closed.Cancel();
         Client.Dispose();
-        if (_watching.IsValueCreated)
+        if (_watchHttpClient.IsValueCreated)
         {
-            _watching.Value.Dispose();
+            _watchHttpClient.Value.Dispose();
         }
     }
 
@@ -230,7 +230,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         }
 
         await LeaveContext();
-        using var call = Begin("COMMIT");
+        using var call = BeginCall("COMMIT");
         var end = await Client.AtomicAsync(Array.ConvertAll(steps, static step => step.Command), waitsForCapacity, cancel);
         if (!IsOk(call, end.Outcome, end.Error, cancel))
         {
@@ -238,6 +238,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
             return new CommitResult(Committed: false) { FailedCheck = failed as AtomicStep.Check };
         }
 
+        // Only puts and increments give a record a version.
         RecordVersion[] versions = [.. steps.Zip(
             end.Results, static (step, done) => step is AtomicStep.Put or AtomicStep.Increment ? VersionOf(done.Version) : default)];
         return new CommitResult(Committed: true)
@@ -259,10 +260,11 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         }
 
         await LeaveContext();
-        using var call = Begin("GET_MANY");
+        using var call = BeginCall("GET_MANY");
         var got = await Client.GetManyAsync([.. keys.Select(static key => key.Memory)], stale: false, cancel);
         if (got.Outcome == CallOutcome.Failed)
         {
+            // The caller falls back to independent reads.
             call?.End(got.Error!);
             return null;
         }
@@ -319,7 +321,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         Type = change.Record.Type,
     };
 
-    private MeasuredCall? Begin(string operation)
+    private MeasuredCall? BeginCall(string operation)
     {
         ObjectDisposedException.ThrowIf(_closed.IsCancellationRequested, this);
         return MeasuredCall.Begin(operation, Client.Options.Endpoints[0], Client.Options.TimeProvider);
@@ -328,7 +330,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     private async ValueTask<bool> DeleteAsync(FlotillaBytes key, string? ifVersion, CancellationToken cancel)
     {
         await LeaveContext();
-        using var call = Begin("DELETE");
+        using var call = BeginCall("DELETE");
         var deleted = await Client.DeleteAsync(key.Memory, ifVersion, cancel);
         return IsOk(call, deleted.Outcome, deleted.Error, cancel);
     }
@@ -360,7 +362,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     internal async ValueTask<ListResponse> ListAsync(FlotillaBytes prefix, int limit, string? cursor, CancellationToken cancel)
     {
         await LeaveContext();
-        using var call = Begin("SCAN");
+        using var call = BeginCall("SCAN");
         var page = await Client.ListAsync(prefix.Memory, limit, cursor, cancel);
         return IsOk(call, page.Outcome, page.Error, cancel) ? page.Document! : throw Unexpected(page.Error);
     }

@@ -80,18 +80,19 @@ public static class FlotillaTransactions
         MeasuredTransaction measured, CancellationToken cancel)
     {
         var time = options.TimeProvider;
-        var ahead = ReadAhead.None;
+        var prefetched = ReadAhead.None;
         long? firstConflict = null;
         for (var runs = 1; ; runs++)
         {
             cancel.ThrowIfCancellationRequested();
-            var transaction = new FlotillaTransaction(database, ahead, cancel);
+            var transaction = new FlotillaTransaction(database, prefetched, cancel);
             var run = RunAsync(function, transaction);
-            var hasReturned = await ReturnsAsync(run);
-            var commits = hasReturned && (commit is not null || transaction.Writes.Count + transaction.Required.Count > 0);
+            var hasReturned = await ReturnsNormallyAsync(run);
+            var hasWritesOrChecks = transaction.Writes.Count + transaction.Required.Count > 0;
+            var needsCommit = hasReturned && (commit is not null || hasWritesOrChecks);
             cancel.ThrowIfCancellationRequested();
-            var sent = time.GetTimestamp();
-            var isFinal = commits
+            var commitStarted = time.GetTimestamp();
+            var isFinal = needsCommit
                 ? await TryCommitAsync(database, transaction, commit ?? database.CommitAsync, cancel)
                 : await ReadsHoldAsync(database, transaction, cancel);
             if (isFinal)
@@ -109,8 +110,8 @@ public static class FlotillaTransactions
                     $"conflict: Other writers changed what the transaction read, {runs} times in a row. Nothing was written.");
             }
 
-            await Task.Delay(time.Jitter() * LongestPause(runs, time.GetElapsedTime(sent)), time, cancel);
-            ahead = await ReadAhead.ForAsync(transaction, database, cancel);
+            await Task.Delay(time.Jitter() * LongestPause(runs, time.GetElapsedTime(commitStarted)), time, cancel);
+            prefetched = await ReadAhead.ForAsync(transaction, database, cancel);
         }
     }
 
@@ -119,8 +120,13 @@ public static class FlotillaTransactions
     /// a busy key single-shard transactions always beat the slower multi-shard ones. It then shrinks, so that the oldest transactions get
     /// the most attempts.
     /// </summary>
-    private static TimeSpan LongestPause(int runs, TimeSpan commit) =>
-        TimeSpan.FromMilliseconds(Math.Min(commit.TotalMilliseconds, SlowestCommitMs) * Math.Min(Math.Pow(8, runs), 256.0 / runs));
+    private static TimeSpan LongestPause(int runs, TimeSpan commitTime)
+    {
+        var growingFactor = Math.Pow(8, runs);
+        var shrinkingFactor = 256.0 / runs;
+        var commitMs = Math.Min(commitTime.TotalMilliseconds, SlowestCommitMs);
+        return TimeSpan.FromMilliseconds(commitMs * Math.Min(growingFactor, shrinkingFactor));
+    }
 
     private static async Task<T> RunAsync<T>(Func<FlotillaTransaction, Task<T>> function, FlotillaTransaction transaction)
     {
@@ -139,7 +145,7 @@ public static class FlotillaTransactions
     }
 
     /// <summary>False if the function throws. An outage or a write in doubt is thrown at once, since it allows no other run.</summary>
-    private static async Task<bool> ReturnsAsync(Task run)
+    private static async Task<bool> ReturnsNormallyAsync(Task run)
     {
         try
         {
@@ -168,11 +174,11 @@ public static class FlotillaTransactions
         }
         catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown && transaction.Writes.Count == 0)
         {
-            throw Unchecked(lost);
+            throw ReadsNotChecked(lost); // The outcome is unknown, but the function has made no writes.
         }
         catch (FlotillaException refusal) when (refusal.Outcome == CallOutcome.Failed)
         {
-            // A failed check, a bad key or a bad time to live may also come from reads that were out of date.
+            // A failed check, a bad key or a bad time to live may also come from outdated reads. In that case the function runs again.
             if (transaction.ReadKeys.Count == 0 || await CheckReadsAsync(database, transaction, cancel).ConfigureAwait(false))
             {
                 throw;
@@ -195,11 +201,11 @@ public static class FlotillaTransactions
         }
         catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown)
         {
-            throw Unchecked(lost);
+            throw ReadsNotChecked(lost);
         }
     }
 
-    private static FlotillaException Unchecked(FlotillaException lost) =>
+    private static FlotillaException ReadsNotChecked(FlotillaException lost) =>
         new(CallOutcome.Unavailable, lost.Code, $"{lost.Code}: The transaction's reads could not be checked. Nothing was written.");
 
     private static FlotillaException Mismatch(AtomicStep.Check check) =>

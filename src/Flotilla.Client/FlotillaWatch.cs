@@ -36,20 +36,22 @@ public sealed class WatchEndedException(CallOutcome outcome, CallError error) : 
 /// </summary>
 public sealed class FlotillaWatch : IDisposable
 {
-    // No call is in this group, so watches that wait for a leader hold up no call.
-    private static readonly RequestGroup Opening = new(ulong.MaxValue, IsWrite: false, IsSimple: true);
+    // The group in which watches wait for a connection. No ordinary call is in it, so watches that wait for a leader delay no call.
+    private static readonly RequestGroup OpeningWatches = new(ulong.MaxValue, IsWrite: false, IsSimple: true);
 
     private readonly FlotillaClientOptions _options;
     private readonly string _query;
     private readonly HttpClient _http;
     private readonly ConnectionLimit? _limit;
     private readonly TimeProvider _time;
-    private int _endpoint;
+    private int _endpointIndex; // Only grows. It selects an endpoint modulo the number of endpoints.
 
     private FlotillaWatch(FlotillaClientOptions options, string query, string? from, HttpClient? http = null, ConnectionLimit? limit = null)
     {
         ArgumentNullException.ThrowIfNull(options);
-        (_options, _time, _query) = (options, options.TimeProvider, query);
+        _options = options;
+        _time = options.TimeProvider;
+        _query = query;
         Cursor = from;
         _http = http ?? NewHttpClient(options);
         _limit = limit;
@@ -96,20 +98,21 @@ public sealed class FlotillaWatch : IDisposable
         DirectHttp.Client(options.ConnectTimeout, Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
     /// <summary>
-    /// Watches all keys with a prefix. The watch counts against the client's connection limit until a node has accepted it, and leaves a
-    /// connection on which it was refused to the other watches. It needs no <see cref="Dispose"/>.
+    /// Watches all keys with a prefix. The watch counts against the client's connection limit until a node has accepted it. It shares
+    /// <paramref name="http"/> with other watches, so it needs no <see cref="Dispose"/>.
     /// </summary>
-    internal static FlotillaWatch Prefix(FlotillaClient client, HttpClient http, ReadOnlySpan<byte> prefix, FlotillaWatchOptions how)
+    internal static FlotillaWatch Prefix(
+        FlotillaClient client, HttpClient http, ReadOnlySpan<byte> prefix, FlotillaWatchOptions watchOptions)
     {
         var options = client.Options;
-        var query = $"prefix={Escaped(prefix)}{(how.WithoutValues ? "&values=false" : "")}";
-        if (how.Heartbeat is { } beat)
+        var query = $"prefix={Escaped(prefix)}{(watchOptions.WithoutValues ? "&values=false" : "")}";
+        if (watchOptions.Heartbeat is { } beat)
         {
             options = options with { WatchSilence = TimeSpan.FromSeconds(3 * Math.Min(beat.TotalSeconds, 60)) };
             query += FormattableString.Invariant($"&heartbeatSeconds={beat.TotalSeconds:0.###}");
         }
 
-        return new FlotillaWatch(options, query, how.From, http, client.Limit);
+        return new FlotillaWatch(options, query, watchOptions.From, http, client.Limit);
     }
 
     /// <summary>Returns changes and heartbeats. A heartbeat has a null change, and says whether all shards have a leader.</summary>
@@ -120,60 +123,62 @@ public sealed class FlotillaWatch : IDisposable
         var retryPolicy = new WatchRetryPolicy(_options);
         while (true)
         {
-            var (reader, error) = await ConnectAsync(_endpoint, cancel);
-            // While this node reports shards without a leader, other endpoints are probed in the background, one at a time.
-            var (other, search) = (_endpoint, default(Task<bool>));
+            var (reader, error) = await ConnectAsync(_endpointIndex, cancel);
+            var probedIndex = _endpointIndex;
+            Task<bool>? probe = null;
             using (reader)
             {
-                while (reader is not null && await NextAsync(reader, cancel) is { } reported)
+                while (reader is not null && await ReadEventAsync(reader, cancel) is { } reported)
                 {
                     Cursor = reported.Id ?? Cursor;
-                    if (EndIn(reported) is { } end)
+                    if (FatalErrorIn(reported) is { } end)
                     {
                         throw end;
                     }
 
-                    if (reported.Event is "put" or "delete" or "expire" && Record(reported.Data) is { } record)
+                    if (reported.Event is "put" or "delete" or "expire" && ParseRecord(reported.Data) is { } record)
                     {
                         yield return (new WatchedChange(reported.Event, record, Cursor!), false);
                     }
 
-                    bool? isLed = reported.Event == "heartbeat"
-                        ? reported.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal)
-                        : null;
-                    retryPolicy.Heard(_time.GetElapsedTime(began), isLed);
-                    if (isLed is not null)
+                    var isHeartbeat = reported.Event == "heartbeat";
+                    var allShardsHaveLeader = isHeartbeat && reported.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal);
+                    retryPolicy.Heard(_time.GetElapsedTime(began), isLed: isHeartbeat ? allShardsHaveLeader : null);
+                    if (isHeartbeat)
                     {
-                        yield return (null, isLed.Value);
+                        yield return (null, allShardsHaveLeader);
                     }
 
-                    if (search is { IsCompleted: true } && await search)
+                    // A node that keeps reporting shards without a leader may be partitioned from the cluster. So other endpoints are
+                    // probed in the background, one at a time, and the watch moves to the first one that can serve it.
+                    if (probe is { IsCompleted: true } && await probe)
                     {
-                        _endpoint = other - 1; // The probed endpoint serves. The increment after this loop selects it.
+                        _endpointIndex = probedIndex - 1; // The increment before the next connection then selects the probed endpoint.
                         break;
                     }
 
-                    if (search is not { IsCompleted: false } && retryPolicy.TriesAnother(_time.GetElapsedTime(began)))
+                    var isProbing = probe is { IsCompleted: false };
+                    if (!isProbing && retryPolicy.TriesAnother(_time.GetElapsedTime(began)))
                     {
-                        // Go on to the next endpoint, and skip the one that is in use.
-                        other += (other + 1 - _endpoint) % _options.Endpoints.Count == 0 ? 2 : 1;
-                        search = ServesAsync(other, cancel);
+                        probedIndex = NextIndexToProbe(probedIndex);
+                        probe = CanServeAsync(probedIndex, cancel);
                     }
                 }
             }
 
-            if (retryPolicy.Lost(_time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch was disconnected", 0))
-                is { } over)
+            error ??= new CallError("broken_connection", "the watch was disconnected", 0);
+            if (retryPolicy.Lost(_time.GetElapsedTime(began), error) is { } finalFailure)
             {
-                throw over;
+                throw finalFailure;
             }
 
-            _endpoint++;
+            _endpointIndex++;
             await Task.Delay(retryPolicy.Pause, _time, cancel);
         }
     }
 
-    private static WatchEndedException? EndIn((string? Id, string Event, string Data) reported) => reported.Event switch
+    /// <summary>The error if the node reports that the watch cannot continue at any endpoint; else null.</summary>
+    private static WatchEndedException? FatalErrorIn((string? Id, string Event, string Data) reported) => reported.Event switch
     {
         "cut" when reported.Data.Contains("\"reason\":\"slow\"", StringComparison.Ordinal) => new WatchEndedException(
             CallOutcome.Failed, new CallError("compacted", "the watch fell behind, and the changes it needs are no longer kept", 200)),
@@ -186,7 +191,7 @@ public sealed class FlotillaWatch : IDisposable
         _ => null,
     };
 
-    private static RecordDocument? Record(string data)
+    private static RecordDocument? ParseRecord(string data)
     {
         try
         {
@@ -205,15 +210,26 @@ public sealed class FlotillaWatch : IDisposable
         var hex = Convert.ToHexString(bytes);
         return string.Create(bytes.Length * 3, hex, static (to, hex) =>
         {
+            var written = 0;
             for (var i = 0; i < hex.Length; i += 2)
             {
-                (to[i / 2 * 3], to[(i / 2 * 3) + 1], to[(i / 2 * 3) + 2]) = ('%', hex[i], hex[i + 1]);
+                to[written++] = '%';
+                to[written++] = hex[i];
+                to[written++] = hex[i + 1];
             }
         });
     }
 
+    /// <summary>The index after the one that was probed last. It skips the endpoint that the watch is using.</summary>
+    private int NextIndexToProbe(int probedIndex)
+    {
+        var next = probedIndex + 1;
+        var isInUse = (next - _endpointIndex) % _options.Endpoints.Count == 0;
+        return isInUse ? next + 1 : next;
+    }
+
     /// <summary>Tests whether another endpoint could serve this watch, while the current stream stays open.</summary>
-    private async Task<bool> ServesAsync(int index, CancellationToken cancel)
+    private async Task<bool> CanServeAsync(int index, CancellationToken cancel)
     {
         try
         {
@@ -228,7 +244,7 @@ public sealed class FlotillaWatch : IDisposable
 
     private async Task<(StreamReader? Reader, CallError? Error)> ConnectAsync(int index, CancellationToken cancel)
     {
-        using var permit = _limit is null ? null : await _limit.AcquireAsync(Opening, _options.Timeout, cancel);
+        using var permit = _limit is null ? null : await _limit.AcquireAsync(OpeningWatches, _options.Timeout, cancel);
         cancel.ThrowIfCancellationRequested();
         return _limit is not null && permit is null
             ? (null, new CallError("timeout", "the watch waited too long behind other watches that were not accepted yet", 0))
@@ -276,8 +292,8 @@ public sealed class FlotillaWatch : IDisposable
             {
                 HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError,
             };
-            return (null, (wasConnected ? await WrongPortAsync(endpoint).WaitAsync(cancel) : null)
-                ?? new CallError("unreachable", $"{endpoint}: {e.Message}", 0));
+            var wrongPort = wasConnected ? await WrongPortAsync(endpoint).WaitAsync(cancel) : null;
+            return (null, wrongPort ?? new CallError("unreachable", $"{endpoint}: {e.Message}", 0));
         }
     }
 
@@ -309,8 +325,9 @@ public sealed class FlotillaWatch : IDisposable
         }
     }
 
-    /// <summary>Reads the next event; null if the stream has ended, broken or was silent for too long.</summary>
-    private static async ValueTask<(string? Id, string Event, string Data)?> NextAsync(StreamReader reader, CancellationToken cancel)
+    /// <summary>Reads the next server-sent event; null if the stream has ended, broken or was silent for too long.</summary>
+    private static async ValueTask<(string? Id, string Event, string Data)?> ReadEventAsync(
+        StreamReader reader, CancellationToken cancel)
     {
         string? id = null;
         var (name, data) = ("message", "");
@@ -326,15 +343,15 @@ public sealed class FlotillaWatch : IDisposable
 
                 if (line.StartsWith("id: ", StringComparison.Ordinal))
                 {
-                    id = line[4..];
+                    id = line["id: ".Length..];
                 }
                 else if (line.StartsWith("event: ", StringComparison.Ordinal))
                 {
-                    name = line[7..];
+                    name = line["event: ".Length..];
                 }
                 else if (line.StartsWith("data: ", StringComparison.Ordinal))
                 {
-                    data = line[6..];
+                    data = line["data: ".Length..];
                 }
             }
 

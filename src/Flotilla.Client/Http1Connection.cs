@@ -159,7 +159,7 @@ internal sealed class Http1Connection : IDisposable
         _requestedAt = _time.MonotonicMs();
         var deadline = _requestedAt + Math.Max(1, (long)timeout.TotalMilliseconds);
         Volatile.Write(ref _deadline, deadline);
-        CheckAt(deadline, _requestedAt);
+        ArmTimer(deadline, _requestedAt);
         var sent = false;
         try
         {
@@ -169,21 +169,23 @@ internal sealed class Http1Connection : IDisposable
             }
             else
             {
-                var rest = Request.WrittenMemory;
-                while (!rest.IsEmpty)
+                var unsent = Request.WrittenMemory;
+                while (!unsent.IsEmpty)
                 {
-                    var sentBytes = await _socket.SendAsync(rest, SocketFlags.None, CancellationToken.None);
-                    rest = rest[sentBytes..];
+                    var sentBytes = await _socket.SendAsync(unsent, SocketFlags.None, CancellationToken.None);
+                    unsent = unsent[sentBytes..];
                 }
             }
 
             sent = true;
             _parser.Reset();
-            while (!_parser.Received(await ReceiveAsync()))
+            var isComplete = false;
+            while (!isComplete)
             {
+                isComplete = _parser.Received(await ReceiveAsync());
             }
 
-            var isInTime = Interlocked.Exchange(ref _deadline, Idle) >= 0; // Otherwise the timer has closed the socket.
+            var isInTime = Interlocked.Exchange(ref _deadline, Idle) >= 0; // If it was TimedOut, the timer has closed the socket.
             IsReusable = isInTime && _parser.KeepAlive;
             AnsweredAt = _time.MonotonicMs();
             return new Http1Response(_parser.Status, _parser.Body, _parser.ETag, _parser.RetryAfter)
@@ -221,7 +223,7 @@ internal sealed class Http1Connection : IDisposable
     /// Makes the timer fire at this deadline or earlier. It stays set when a request ends: setting and clearing it for each of thousands
     /// of requests a second would cost more than the parsing.
     /// </summary>
-    private void CheckAt(long deadline, long now)
+    private void ArmTimer(long deadline, long now)
     {
         lock (_timerGate)
         {
@@ -233,18 +235,20 @@ internal sealed class Http1Connection : IDisposable
         }
     }
 
-    /// <summary>Aborts the request under way if its deadline has passed. One that has just ended, or the next one, is spared.</summary>
+    /// <summary>Aborts the current request if its deadline has passed. The compare-and-swap spares a request that has just ended.</summary>
     private void AbortIfLate()
     {
         lock (_timerGate)
         {
-            _timerDue = Idle; // A request whose deadline is not seen below sets the timer itself.
+            // Mark the timer as unset before the deadline is read. A request that starts after that read then sets the timer itself.
+            _timerDue = Idle;
         }
 
-        var (deadline, now) = (Volatile.Read(ref _deadline), _time.MonotonicMs());
+        var deadline = Volatile.Read(ref _deadline);
+        var now = _time.MonotonicMs();
         if (deadline > now)
         {
-            CheckAt(deadline, now);
+            ArmTimer(deadline, now);
         }
         else if (deadline >= 0 && Interlocked.CompareExchange(ref _deadline, TimedOut, deadline) == deadline)
         {

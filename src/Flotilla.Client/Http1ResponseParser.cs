@@ -25,10 +25,12 @@ internal sealed class Http1ResponseParser
     /// <summary>The longest body. Pages of a listing are much shorter.</summary>
     internal const int MaxBodyBytes = 256 << 20;
 
-    private const int ChunkLineBytes = 4 << 10;
+    private const int MaxChunkLineBytes = 4 << 10;
+    private const int InitialBufferBytes = 8 << 10;
+    private const int LargeBufferBytes = 1 << 20;
     private static readonly SearchValues<byte> DigitBytes = SearchValues.Create("0123456789"u8);
 
-    private byte[] _buffer = new byte[8 << 10];
+    private byte[] _buffer = new byte[InitialBufferBytes];
     private int _end;          // bytes received so far
     private int _next;         // first byte not yet interpreted
     private int _bodyStart;
@@ -82,9 +84,10 @@ internal sealed class Http1ResponseParser
         {
             if (_end == _buffer.Length)
             {
-                // Allocates the announced length at once, up to 1 MiB, so that a false length does no harm.
-                var wanted = _stage == Stage.Length ? Math.Min(_remaining - (_end - _next), 1 << 20) : 0;
-                Array.Resize(ref _buffer, (int)Math.Min(Math.Max(_buffer.Length * 2L, _end + wanted), MaxHeadBytes + (2L * MaxBodyBytes)));
+                // Double the buffer, or grow it further for the announced body. That length may be false, so at most 1 MiB of it counts.
+                var expectedBytes = _stage == Stage.Length ? Math.Min(_remaining - (_end - _next), LargeBufferBytes) : 0;
+                var newSize = Math.Max(_buffer.Length * 2L, _end + expectedBytes);
+                Array.Resize(ref _buffer, (int)Math.Min(newSize, MaxHeadBytes + (2L * MaxBodyBytes)));
             }
 
             return _buffer.AsMemory(_end);
@@ -95,19 +98,16 @@ internal sealed class Http1ResponseParser
     public void Reset()
     {
         // An idle connection must not keep the memory of a large answer.
-        if (_buffer.Length > 1 << 20)
+        if (_buffer.Length > LargeBufferBytes)
         {
-            _buffer = new byte[8 << 10];
+            _buffer = new byte[InitialBufferBytes];
         }
 
         _end = _next = _bodyStart = _bodyEnd = 0;
         _stage = Stage.Head;
         _remaining = 0;
         Status = 0;
-        ETag = null;
-        RetryAfter = null;
-        IsRegisterMode = null;
-        (ValueType, ExpiresAtMs) = (null, 0);
+        ClearHeaders();
         KeepAlive = false;
     }
 
@@ -151,6 +151,15 @@ internal sealed class Http1ResponseParser
         return true;
     }
 
+    private void ClearHeaders()
+    {
+        ETag = null;
+        RetryAfter = null;
+        IsRegisterMode = null;
+        ValueType = null;
+        ExpiresAtMs = 0;
+    }
+
     private bool Finish()
     {
         _stage = Stage.Done;
@@ -174,21 +183,20 @@ internal sealed class Http1ResponseParser
             return pending.Length > MaxHeadBytes ? throw new Http1ProtocolException("the answer's headers are too long") : false;
         }
 
-        _next += length + 4;
-        ReadOnlySpan<byte> head = pending[..(length + 2)];
+        // The head keeps the CRLF of its last line, but not the empty line that ends it.
+        _next += length + "\r\n\r\n".Length;
+        ReadOnlySpan<byte> head = pending[..(length + "\r\n".Length)];
 
-        // The status line is "HTTP/1.x NNN", with an optional reason after another space. So the status code is at bytes 9 to 11.
         var line = NextLine(ref head);
-        var http11 = line.StartsWith("HTTP/1.1 "u8);
-        if ((!http11 && !line.StartsWith("HTTP/1.0 "u8)) || line.Length < 12
-            || !Utf8Parser.TryParse(line[9..12], out int status, out var used) || used != 3 || status < 100
-            || (line.Length > 12 && line[12] != ' '))
+        var isHttp11 = line.StartsWith("HTTP/1.1 "u8);
+        var isHttp1 = isHttp11 || line.StartsWith("HTTP/1.0 "u8);
+        if (!isHttp1 || !TryParseStatus(line["HTTP/1.x ".Length..], out var status))
         {
             throw new Http1ProtocolException("the answer is not HTTP/1.1: does something else listen at this address?");
         }
 
         Status = status;
-        KeepAlive = http11;
+        KeepAlive = isHttp11;
         long? contentLength = null;
         var chunked = false;
         while (!head.IsEmpty)
@@ -199,10 +207,7 @@ internal sealed class Http1ResponseParser
         if (status < 200)
         {
             // An interim response (RFC 9110, section 15.2). The final one follows.
-            ETag = null;
-            RetryAfter = null;
-            IsRegisterMode = null;
-            (ValueType, ExpiresAtMs) = (null, 0);
+            ClearHeaders();
             return true;
         }
 
@@ -247,8 +252,10 @@ internal sealed class Http1ResponseParser
         var value = line[(colon + 1)..].Trim(" \t"u8);
         if (Ascii.EqualsIgnoreCase(name, "content-length"u8))
         {
-            if (value.IsEmpty || value.IndexOfAnyExcept(DigitBytes) >= 0 || !Utf8Parser.TryParse(value, out long length, out _)
-                || length > MaxBodyBytes || (contentLength is { } other && other != length))
+            var isDigits = !value.IsEmpty && value.IndexOfAnyExcept(DigitBytes) < 0;
+            var isNumber = Utf8Parser.TryParse(value, out long length, out _) && isDigits;
+            var contradictsEarlierHeader = contentLength is { } earlier && earlier != length;
+            if (!isNumber || length > MaxBodyBytes || contradictsEarlierHeader)
             {
                 throw new Http1ProtocolException("the answer's Content-Length is invalid, or is over 256 MiB");
             }
@@ -257,9 +264,12 @@ internal sealed class Http1ResponseParser
         }
         else if (Ascii.EqualsIgnoreCase(name, "transfer-encoding"u8))
         {
-            chunked = Ascii.EqualsIgnoreCase(value, "chunked"u8)
-                ? true
-                : throw new Http1ProtocolException("the answer has an unknown Transfer-Encoding");
+            if (!Ascii.EqualsIgnoreCase(value, "chunked"u8))
+            {
+                throw new Http1ProtocolException("the answer has an unknown Transfer-Encoding");
+            }
+
+            chunked = true;
         }
         else if (Ascii.EqualsIgnoreCase(name, "connection"u8))
         {
@@ -315,8 +325,9 @@ internal sealed class Http1ResponseParser
         // Chunk extensions after the semicolon are ignored (RFC 9112, section 7.1.1).
         var semicolon = line.IndexOf((byte)';');
         var digits = (semicolon < 0 ? line : line[..semicolon]).Trim(" \t"u8);
-        if (digits.Length is 0 or > 8 || !Utf8Parser.TryParse(digits, out uint size, out var used, 'x') || used != digits.Length
-            || size + (long)(_bodyEnd - _bodyStart) > MaxBodyBytes)
+        var isHexNumber = Utf8Parser.TryParse(digits, out uint size, out var used, 'x') && used == digits.Length;
+        long bodyBytes = _bodyEnd - _bodyStart;
+        if (digits.Length is 0 or > 8 || !isHexNumber || bodyBytes + size > MaxBodyBytes)
         {
             throw new Http1ProtocolException("the answer has a chunk with an invalid size");
         }
@@ -388,12 +399,21 @@ internal sealed class Http1ResponseParser
         if (length < 0)
         {
             line = default;
-            return pending.Length > ChunkLineBytes ? throw new Http1ProtocolException("the answer has a line that is too long") : false;
+            return pending.Length > MaxChunkLineBytes ? throw new Http1ProtocolException("the answer has a line that is too long") : false;
         }
 
         line = pending[..length];
         _next += length + 2;
         return true;
+    }
+
+    // Parses the end of the status line: three digits, and optionally a space and a reason.
+    private static bool TryParseStatus(ReadOnlySpan<byte> text, out int status)
+    {
+        const int Digits = 3;
+        status = 0;
+        var endsAfterDigits = text.Length == Digits || (text.Length > Digits && text[Digits] == ' ');
+        return endsAfterDigits && Utf8Parser.TryParse(text[..Digits], out status, out var used) && used == Digits && status >= 100;
     }
 
     private static ReadOnlySpan<byte> NextLine(ref ReadOnlySpan<byte> head)

@@ -17,26 +17,29 @@ namespace Flotilla.Client;
 /// <param name="most">How many are kept.</param>
 internal sealed class IdleConnections<T>(int most)
 {
-    /// <summary>Below the 130 s after which nodes close a connection, and the times of common load balancers.</summary>
+    /// <summary>The longest idle time. It is shorter than the idle timeouts of nodes (130 s) and of common load balancers.</summary>
     public const long LongestMs = 60_000;
 
-    /// <summary>A node that has many connections may close one after a second, so a write on it could end in doubt.</summary>
+    /// <summary>
+    /// The idle time after which a connection needs a probe. A node with many connections may close one after a second, and a write on a
+    /// closed connection could end with an unknown outcome.
+    /// </summary>
     public const long TrustedMs = 1_000;
 
-    private readonly List<(T Connection, long AnsweredAt)> _all = [];
+    private readonly List<(T Connection, long AnsweredAt)> _connections = [];
 
     /// <summary>The number of idle connections.</summary>
-    public int Count => _all.Count;
+    public int Count => _connections.Count;
 
     /// <summary>Keeps a connection whose last response arrived at this time, in milliseconds. Returns false if the pool is full.</summary>
     public bool TryAdd(T connection, long answeredAt)
     {
-        if (_all.Count >= most)
+        if (_connections.Count >= most)
         {
             return false;
         }
 
-        _all.Add((connection, answeredAt));
+        _connections.Add((connection, answeredAt));
         return true;
     }
 
@@ -44,22 +47,23 @@ internal sealed class IdleConnections<T>(int most)
     public bool TryTake(long now, out T? connection, out bool mustAnswer)
     {
         (connection, mustAnswer) = (default, false);
-        if (_all.Count == 0)
+        if (_connections.Count == 0)
         {
             return false;
         }
 
-        (connection, var answeredAt) = _all[^1];
-        mustAnswer = now - answeredAt > TrustedMs;
-        _all.RemoveAt(_all.Count - 1);
+        var newest = _connections[^1];
+        connection = newest.Connection;
+        mustAnswer = now - newest.AnsweredAt > TrustedMs;
+        _connections.RemoveAt(_connections.Count - 1);
         return true;
     }
 
     /// <summary>Takes all connections that have not answered since this time. Close them.</summary>
     public IReadOnlyList<T> TakeSilentSince(long time)
     {
-        var silent = _all.Where(one => one.AnsweredAt < time).Select(static one => one.Connection).ToList();
-        _all.RemoveAll(one => one.AnsweredAt < time);
+        var silent = _connections.Where(idle => idle.AnsweredAt < time).Select(static idle => idle.Connection).ToList();
+        _connections.RemoveAll(idle => idle.AnsweredAt < time);
         return silent;
     }
 }

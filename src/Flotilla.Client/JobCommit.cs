@@ -21,7 +21,7 @@ internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, b
             var result = await database.CommitPlainAsync(plain, waitsForCapacity, cancel).ConfigureAwait(false);
             if (result.Committed)
             {
-                return Committed(result);
+                return ResultForCaller(result);
             }
 
             if (result.FailedCheck is not { } failed)
@@ -50,7 +50,10 @@ internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, b
                 var queue = new QueueKeys(enqueue.Prefix, enqueue.Queue);
                 var now = await database.ClockOf(queue).ReadAsync(cancel).ConfigureAwait(false);
                 var job = new NewJob(enqueue, queue, now.LatestMs);
-                if (job.IdCheck is null || idKeys.Add(job.IdCheck.Key))
+
+                // Of several jobs with the same ID in this batch, only the first is enqueued.
+                var isRepeated = job.IdCheck is not null && !idKeys.Add(job.IdCheck.Key);
+                if (!isRepeated)
                 {
                     _jobs.Add(index, job);
                 }
@@ -58,8 +61,15 @@ internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, b
         }
     }
 
-    private IReadOnlyList<AtomicStep> PlainStepsOf(int index) =>
-        steps[index] is AtomicStep.Enqueue ? _jobs.GetValueOrDefault(index)?.Steps ?? [] : [steps[index]];
+    private IReadOnlyList<AtomicStep> PlainStepsOf(int index)
+    {
+        if (steps[index] is not AtomicStep.Enqueue)
+        {
+            return [steps[index]];
+        }
+
+        return _jobs.TryGetValue(index, out var job) ? job.Steps : []; // A duplicate has no steps.
+    }
 
     // A batch with one duplicate often has many. One read finds them all, whereas each commit would find only the first.
     private async ValueTask RemoveOtherDuplicatesAsync(CancellationToken cancel)
@@ -78,23 +88,23 @@ internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, b
     }
 
     // Maps the versions of the plain steps back to the caller's steps. A job gets no version, and a job that was removed is a duplicate.
-    private CommitResult Committed(CommitResult plain)
+    private CommitResult ResultForCaller(CommitResult plain)
     {
         var versions = new RecordVersion[steps.Length];
         var duplicates = new List<string>();
-        var next = 0;
+        var plainIndex = 0;
         foreach (var (index, step) in steps.Index())
         {
             if (step is not AtomicStep.Enqueue enqueue)
             {
-                versions[index] = plain.Versions[next];
+                versions[index] = plain.Versions[plainIndex];
             }
             else if (!_jobs.ContainsKey(index))
             {
                 duplicates.Add(enqueue.Id!);
             }
 
-            next += PlainStepsOf(index).Count;
+            plainIndex += PlainStepsOf(index).Count;
         }
 
         return plain with

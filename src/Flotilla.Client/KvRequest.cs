@@ -92,7 +92,7 @@ internal sealed record KvRequest
     /// <summary>The characters of a version. Any other character could end the header that contains the version.</summary>
     public static readonly SearchValues<char> InVersions = SearchValues.Create("0123456789.");
 
-    private static readonly SearchValues<byte> Plain = SearchValues.Create(
+    private static readonly SearchValues<byte> UnescapedBytes = SearchValues.Create(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_~.:@!$'()*,;"u8);
 
     /// <summary>
@@ -102,104 +102,105 @@ internal sealed record KvRequest
     /// </summary>
     public void Encode(ArrayBufferWriter<byte> to, string host, bool? forward, TimeSpan timeout, string? token, string? name = null)
     {
-        Ascii(to, Method);
-        Ascii(to, " ");
+        WriteAscii(to, Method);
+        WriteAscii(to, " ");
         var separator = '?';
         if (Path is not null)
         {
-            Ascii(to, Path);
+            WriteAscii(to, Path);
             separator = Path.Contains('?', StringComparison.Ordinal) ? '&' : '?';
         }
         else if (Key.Span.Contains((byte)0))
         {
             // Servers refuse %00 in a path, so a key with a zero byte goes into the query.
-            Ascii(to, "/kv?keyBase64=");
-            Ascii(to, Uri.EscapeDataString(Convert.ToBase64String(Key.Span)));
+            WriteAscii(to, "/kv?keyBase64=");
+            WriteAscii(to, Uri.EscapeDataString(Convert.ToBase64String(Key.Span)));
             separator = '&';
         }
         else
         {
-            Ascii(to, "/kv/");
-            Escape(to, Key.Span);
+            WriteAscii(to, "/kv/");
+            WriteEscaped(to, Key.Span);
         }
 
         if (Stale)
         {
-            Ascii(to, $"{separator}consistency=stale");
+            WriteAscii(to, $"{separator}consistency=stale");
             separator = '&';
         }
 
         if (KeepsExpiry)
         {
-            Ascii(to, $"{separator}keepExpiry=true");
+            WriteAscii(to, $"{separator}keepExpiry=true");
             separator = '&';
         }
 
         if (Prepares)
         {
-            Ascii(to, $"{separator}prepare=true");
+            WriteAscii(to, $"{separator}prepare=true");
             separator = '&';
         }
 
         if (forward is not null || IsRetry)
         {
-            Ascii(to, $"{separator}forward={(IsRetry || forward == true ? "true" : "false")}");
+            WriteAscii(to, $"{separator}forward={(IsRetry || forward == true ? "true" : "false")}");
         }
 
-        // Redis closes a connection without a reply when it reads the word "Host:". The probe needs that reply to name the wrong port.
-        Ascii(to, Path is ProbePath ? " HTTP/1.1\r\nHost:" : " HTTP/1.1\r\nHost: ");
-        Ascii(to, host);
-        Ascii(to, "\r\nGrpc-Timeout: ");
-        Number(to, Math.Clamp((int)timeout.TotalMilliseconds, 1, LongestTimeoutMs));
-        Ascii(to, "m");
+        // The probe omits the space after "Host:". A Redis server that reads "Host:" as a word closes the connection without a reply,
+        // and the client needs that reply to tell the user that this is a Redis port.
+        WriteAscii(to, Path is ProbePath ? " HTTP/1.1\r\nHost:" : " HTTP/1.1\r\nHost: ");
+        WriteAscii(to, host);
+        WriteAscii(to, "\r\nGrpc-Timeout: ");
+        WriteNumber(to, Math.Clamp((int)timeout.TotalMilliseconds, 1, LongestTimeoutMs));
+        WriteAscii(to, "m");
         if (name is not null)
         {
-            Ascii(to, "\r\nUser-Agent: ");
-            Ascii(to, name);
+            WriteAscii(to, "\r\nUser-Agent: ");
+            WriteAscii(to, name);
         }
 
         if (token is not null)
         {
-            Ascii(to, "\r\nAuthorization: Bearer ");
-            Ascii(to, token);
+            WriteAscii(to, "\r\nAuthorization: Bearer ");
+            WriteAscii(to, token);
         }
 
         if (RawAnswer)
         {
-            Ascii(to, "\r\nAccept: application/octet-stream");
+            WriteAscii(to, "\r\nAccept: application/octet-stream");
         }
 
         if (IfMatch is not null)
         {
-            Ascii(to, "\r\nIf-Match: \"");
-            Ascii(to, IfMatch);
-            Ascii(to, "\"");
+            WriteAscii(to, "\r\nIf-Match: \"");
+            WriteAscii(to, IfMatch);
+            WriteAscii(to, "\"");
         }
 
         if (IfAbsent)
         {
-            Ascii(to, "\r\nIf-None-Match: *");
+            WriteAscii(to, "\r\nIf-None-Match: *");
         }
 
         if (IdempotencyKey is not null)
         {
-            Ascii(to, "\r\nIdempotency-Key: ");
-            Ascii(to, IdempotencyKey);
+            WriteAscii(to, "\r\nIdempotency-Key: ");
+            WriteAscii(to, IdempotencyKey);
             if (IsRetry)
             {
-                Ascii(to, "\r\nIdempotency-Retry: true");
+                WriteAscii(to, "\r\nIdempotency-Retry: true");
             }
         }
 
         if (Method is "PUT" or "POST" or "PATCH")
         {
-            Ascii(to, "\r\nContent-Type: ");
-            Ascii(to, ContentType);
-            Ascii(to, "\r\nContent-Length: ");
-            Number(to, Body.Length);
+            WriteAscii(to, "\r\nContent-Type: ");
+            WriteAscii(to, ContentType);
+            WriteAscii(to, "\r\nContent-Length: ");
+            WriteNumber(to, Body.Length);
         }
 
-        Ascii(to, "\r\n\r\n");
+        WriteAscii(to, "\r\n\r\n");
         to.Write(Body.Span);
     }
 
@@ -209,17 +210,24 @@ internal sealed record KvRequest
         var escaped = new StringBuilder(bytes.Length);
         foreach (var b in bytes)
         {
-            _ = Plain.Contains(b) && b != '\'' ? escaped.Append((char)b) : escaped.Append(CultureInfo.InvariantCulture, $"%{b:X2}");
+            if (UnescapedBytes.Contains(b) && b != '\'')
+            {
+                escaped.Append((char)b);
+            }
+            else
+            {
+                escaped.Append(CultureInfo.InvariantCulture, $"%{b:X2}");
+            }
         }
 
         return escaped.ToString();
     }
 
-    private static void Escape(ArrayBufferWriter<byte> to, ReadOnlySpan<byte> key)
+    private static void WriteEscaped(ArrayBufferWriter<byte> to, ReadOnlySpan<byte> key)
     {
         // Proxies and servers would resolve "." and ".." in a path as directories.
-        var dots = key is [(byte)'.'] or [(byte)'.', (byte)'.'];
-        if (!dots && key.IndexOfAnyExcept(Plain) < 0)
+        var isDotSegment = key is [(byte)'.'] or [(byte)'.', (byte)'.'];
+        if (!isDotSegment && key.IndexOfAnyExcept(UnescapedBytes) < 0)
         {
             to.Write(key);
             return;
@@ -229,7 +237,7 @@ internal sealed record KvRequest
         var length = 0;
         foreach (var b in key)
         {
-            if (Plain.Contains(b) && !dots)
+            if (UnescapedBytes.Contains(b) && !isDotSegment)
             {
                 span[length++] = b;
                 continue;
@@ -245,12 +253,12 @@ internal sealed record KvRequest
 
     private static byte Hex(int nibble) => (byte)(nibble < 10 ? '0' + nibble : 'A' + nibble - 10);
 
-    private static void Number(ArrayBufferWriter<byte> to, int number)
+    private static void WriteNumber(ArrayBufferWriter<byte> to, int number)
     {
         _ = Utf8Formatter.TryFormat(number, to.GetSpan(11), out var digits);
         to.Advance(digits);
     }
 
-    private static void Ascii(ArrayBufferWriter<byte> to, string text) =>
+    private static void WriteAscii(ArrayBufferWriter<byte> to, string text) =>
         to.Advance(Encoding.ASCII.GetBytes(text, to.GetSpan(text.Length)));
 }

@@ -11,32 +11,38 @@ namespace Flotilla.Client;
 internal sealed class LeaseRenewer
 {
     // A node that has many connections may close one that was idle for a second.
-    private const int KeptMs = 500;
+    private const int MaxIdleMs = 500;
 
     private readonly FlotillaClientOptions _options;
     private readonly Lock _gate = new();
     private GuardedTimer? _closer;
     private BlockingConnection? _idle;
     private long _idleSinceMs;
-    private int _endpoint;
+    private int _lastEndpointIndex;
 
     public LeaseRenewer(FlotillaClientOptions options) => _options = options;
 
     /// <inheritdoc cref="FlotillaClient.TryRenew"/>
     public bool TryRenew(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, TimeSpan timeToLive, TimeSpan timeout)
     {
-        var first = Volatile.Read(ref _endpoint);
+        // Try each endpoint once, beginning with the one that was used last.
+        var first = Volatile.Read(ref _lastEndpointIndex);
         foreach (var endpoint in Enumerable.Range(first, _options.Endpoints.Count).Select(next => next % _options.Endpoints.Count))
         {
-            Volatile.Write(ref _endpoint, endpoint);
+            Volatile.Write(ref _lastEndpointIndex, endpoint);
             var connection = Rent(_options.Endpoints[endpoint], timeout);
             try
             {
-                var got = connection.Send(new KvRequest { Method = "GET", Key = key, RawAnswer = true });
-                var isLost = got.Status == 404 || (got.Status == 200 && !got.Body.Span.SequenceEqual(value.Span));
-                var renewal = new PutOptions { IfVersion = got.ETag, TimeToLive = timeToLive };
-                var isRenewed = !isLost && got is { Status: 200, ETag: not null }
-                    && connection.Send(FlotillaClient.PutOf(key, value, renewal)).Status == 200;
+                var record = connection.Send(new KvRequest { Method = "GET", Key = key, RawAnswer = true });
+                var isLost = record.Status == 404 || (record.Status == 200 && !record.Body.Span.SequenceEqual(value.Span));
+                var renewal = new PutOptions { IfVersion = record.ETag, TimeToLive = timeToLive };
+                var isStillHeld = !isLost && record is { Status: 200, ETag: not null };
+                var isRenewed = false;
+                if (isStillHeld)
+                {
+                    isRenewed = connection.Send(FlotillaClient.PutOf(key, value, renewal)).Status == 200;
+                }
+
                 Keep(connection);
                 if (isLost || isRenewed)
                 {
@@ -56,8 +62,8 @@ internal sealed class LeaseRenewer
     {
         lock (_gate)
         {
-            // The timer needs the thread pool, which may be blocked.
-            var isFresh = _options.TimeProvider.MonotonicMs() - _idleSinceMs < KeptMs;
+            // Check the age here too, because the timer that closes an idle connection needs the thread pool, which may be blocked.
+            var isFresh = _options.TimeProvider.MonotonicMs() - _idleSinceMs < MaxIdleMs;
             if (isFresh && _idle is { } idle && idle.Endpoint == endpoint && idle.Timeout == timeout)
             {
                 _idle = null;
@@ -76,7 +82,7 @@ internal sealed class LeaseRenewer
             _idle = connection;
             _idleSinceMs = _options.TimeProvider.MonotonicMs();
             _closer ??= new GuardedTimer(Close, _options.TimeProvider);
-            _closer.Change(KeptMs, Timeout.Infinite);
+            _closer.Change(MaxIdleMs, Timeout.Infinite);
         }
     }
 

@@ -11,14 +11,16 @@ namespace Flotilla.Client;
 /// </summary>
 internal sealed class NodeDirectory : IDisposable
 {
-    private const int DirectAttempts = 4;
+    private const int MaxAttemptsAtLeader = 4;
 
+    // The least time between two requests for /config.
     private static readonly TimeSpan RefreshPause = TimeSpan.FromMilliseconds(100);
 
-    // The answer that named a new leader has already corrected one slot, so the rest can wait. /config is long while slots move.
+    // The pause is longer after an answer has named the new leader. That hint has already corrected the slot in use, and /config is a
+    // large document while slots move.
     private static readonly TimeSpan PauseAfterHint = TimeSpan.FromMilliseconds(500);
 
-    // An outdated shard of a slot only puts a request into the wrong queue.
+    // The pause is longest if only the shard of each slot is needed: an outdated shard just puts a request into the wrong queue.
     private static readonly TimeSpan PauseForShards = TimeSpan.FromSeconds(10);
 
     private readonly FlotillaClientOptions _options;
@@ -76,7 +78,7 @@ internal sealed class NodeDirectory : IDisposable
             return pool;
         }
 
-        pool = _pools.GetOrAdd(endpoint, new ConnectionPool(endpoint, _options, ClusterAsync));
+        pool = _pools.GetOrAdd(endpoint, new ConnectionPool(endpoint, _options, ClusterIdAsync));
         if (_isDisposed)
         {
             pool.Dispose();
@@ -88,7 +90,7 @@ internal sealed class NodeDirectory : IDisposable
     /// <summary>The leader of a slot's shard; null if another endpoint must be asked.</summary>
     public ConnectionPool? TryLeader(int slot, int attempt)
     {
-        if (attempt >= DirectAttempts || Routing.LeaderOf(slot) is not { } leader)
+        if (attempt >= MaxAttemptsAtLeader || Routing.LeaderOf(slot) is not { } leader)
         {
             return null;
         }
@@ -104,9 +106,9 @@ internal sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>An endpoint that has not failed recently, if there is one.</summary>
-    /// <param name="turn">Spreads calls over the endpoints.</param>
+    /// <param name="rotation">Spreads calls over the endpoints.</param>
     /// <param name="attempt">How many attempts of this call have ended.</param>
-    public ConnectionPool Any(uint turn, int attempt)
+    public ConnectionPool Any(uint rotation, int attempt)
     {
         var learned = LearnedNodes;
         var count = _endpoints.Length + learned.Length;
@@ -115,11 +117,13 @@ internal sealed class NodeDirectory : IDisposable
             return _endpoints[0];
         }
 
-        var first = (int)((turn + (uint)attempt) % (uint)_endpoints.Length);
+        var first = (int)((rotation + (uint)attempt) % (uint)_endpoints.Length);
         for (var i = 0; i < count; i++)
         {
             // The client's own endpoints come first, then the nodes that it has learned.
-            var pool = i < _endpoints.Length ? _endpoints[(first + i) % _endpoints.Length] : Pool(learned[(i + attempt) % learned.Length]);
+            var pool = i < _endpoints.Length
+                ? _endpoints[(first + i) % _endpoints.Length]
+                : Pool(learned[(i + attempt) % learned.Length]);
             if (pool.IsPreferred())
             {
                 return pool;
@@ -155,7 +159,7 @@ internal sealed class NodeDirectory : IDisposable
         var refresh = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_gate)
         {
-            if (!_refreshing.IsCompleted || (_refreshedAt is { } last && _options.TimeProvider.GetElapsedTime(last) < pause))
+            if (!_refreshing.IsCompleted || WasRefreshedWithin(pause))
             {
                 return _refreshing;
             }
@@ -168,7 +172,7 @@ internal sealed class NodeDirectory : IDisposable
 
         async Task RunAsync()
         {
-            // The next request meets the same error, and reports it.
+            // A failure is ignored here, because the caller's next request meets the same error and reports it.
             await ReadConfigAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             lock (_gate)
             {
@@ -179,10 +183,14 @@ internal sealed class NodeDirectory : IDisposable
         }
     }
 
+    private bool WasRefreshedWithin(TimeSpan time) => _refreshedAt is { } last && _options.TimeProvider.GetElapsedTime(last) < time;
+
     /// <summary>Requests <c>/config</c> from one endpoint after the other, until one answers.</summary>
     private async Task ReadConfigAsync()
     {
-        foreach (var pool in _endpoints.Concat(LearnedNodes.ToArray().Select(Pool)).OrderBy(static pool => pool.IsSuspect).ToList())
+        var knownPools = _endpoints.Concat(LearnedNodes.ToArray().Select(Pool));
+        var suspectsLast = knownPools.OrderBy(static pool => pool.IsSuspect).ToList();
+        foreach (var pool in suspectsLast)
         {
             if (await TryGetAsync(pool, "/config", DocumentsJson.Default.ConfigDocument) is { Nodes: not null, Shards: not null } config)
             {
@@ -206,7 +214,7 @@ internal sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>The id of the endpoints' cluster; null if no endpoint tells it.</summary>
-    private async ValueTask<string?> ClusterAsync()
+    private async ValueTask<string?> ClusterIdAsync()
     {
         foreach (var pool in _endpoints.OrderBy(static pool => pool.IsSuspect))
         {
@@ -224,7 +232,7 @@ internal sealed class NodeDirectory : IDisposable
         return Volatile.Read(ref _clusterId);
     }
 
-    // This request has no permit of the connection limit, because calls that have one wait for it.
+    // This request bypasses the connection limit. Otherwise it could deadlock with calls that hold connections while they wait for it.
     private async ValueTask<T?> TryGetAsync<T>(ConnectionPool pool, string path, JsonTypeInfo<T> type)
         where T : class
     {

@@ -6,18 +6,21 @@ namespace Flotilla.Client;
 /// <summary>Reads the error from an answer without success.</summary>
 internal static class ProblemAnswer
 {
-    private const string OfFlotilla = "urn:flotilla:problem:";
+    private const string FlotillaTypePrefix = "urn:flotilla:problem:";
 
     /// <summary>The problem document of a Flotilla node in an answer; null if there is none, as in the error of a proxy.</summary>
     public static Problem? Of(Http1Response response)
     {
         try
         {
-            return response.Body.Span.TrimStart(" \r\n\t"u8) is [(byte)'{', ..]
-                && JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.Problem) is { Type: { } type } problem
-                && type.StartsWith(OfFlotilla, StringComparison.Ordinal)
-                ? problem
-                : null;
+            var isJsonObject = response.Body.Span.TrimStart(" \r\n\t"u8) is [(byte)'{', ..];
+            if (!isJsonObject)
+            {
+                return null;
+            }
+
+            var problem = JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.Problem);
+            return problem is { Type: { } type } && type.StartsWith(FlotillaTypePrefix, StringComparison.Ordinal) ? problem : null;
         }
         catch (JsonException)
         {

@@ -22,7 +22,7 @@ public readonly record struct RecordVersion : IComparable<RecordVersion>
     /// </summary>
     public static RecordVersion None => default;
 
-    /// <summary>Stands for a version whose numbers were lost. No record has it, and all real versions are higher.</summary>
+    /// <summary>Replaces a version that an old release serialized without its numbers. All real versions are higher.</summary>
     internal static RecordVersion Lost => new((0, 0, 0, 1));
 
     /// <summary>Determines whether the left version is older than the right version.</summary>

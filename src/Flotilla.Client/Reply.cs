@@ -47,6 +47,8 @@ internal sealed record Reply(Said Said, CallError Error)
         400 when error.Code is "bad_request" => new Reply(Said.Result, error), // An increment of text, for example.
         409 when error.Code is "not_leader" =>
             new Reply(Said.NotNow, error) { Leader = HostPort.TryParse(problem?.Leader?.Http, out var leader, out _) ? leader : null },
+
+        // Without a log time, key_expired means that the idempotency key was for an earlier shard or mode. With one, its time has run out.
         409 when request.IdempotencyKey is not null && problem is { Code: "key_expired", LogTimeMs: null } =>
             new Reply(Said.KeySettled, error) { Stretch = problem.Stretch },
         409 when problem is { Code: "key_expired", LogTimeMs: { } logTimeMs } =>

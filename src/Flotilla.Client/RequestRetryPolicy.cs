@@ -20,22 +20,22 @@ namespace Flotilla.Client;
 /// </remarks>
 internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, FlotillaClientOptions options, Func<double> jitter)
 {
-    // Two nodes with stale routes may name each other as leader, which would make the client loop between them (hazard 54). So only a few
-    // leader hints are followed at once, and later ones after a pause.
+    // Two nodes with stale routes may name each other as leader, which would make the client loop between them. So only a few leader
+    // hints are followed at once, and later ones after a pause.
     private const int HintsFollowedAtOnce = 3;
 
     // How often a refused idempotency key is replaced at once.
-    private const int KeysLearnedAtOnce = 3;
+    private const int KeysReplacedAtOnce = 3;
 
     private KvRequest _request = keys.WithNew(request);
-    private CallError _last = new("timeout", "the call timed out before anything could be sent", 0);
-    private bool _requestsKeys = true;
+    private CallError _lastError = new("timeout", "the call timed out before anything could be sent", 0);
+    private bool _requestsKeys = true; // False once the shard has declined to issue an idempotency key for this write.
     private bool _wasAnyoneListening;
     private int _hintsFollowed;
     private int _keysReplaced;
-    private int _unusable; // Attempts at endpoints with a wrong port or a rejected certificate.
+    private int _unusableAttempts; // Attempts at endpoints with a wrong port or a rejected certificate.
     private CallError? _unusableError;
-    private HashSet<HostPort>? _closed; // The endpoints at which nothing listens.
+    private HashSet<HostPort>? _closedEndpoints; // The endpoints at which nothing listens.
     private TimeSpan _attemptBegan;
     private TimeSpan _attemptTook;
 
@@ -75,7 +75,13 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
     public bool Begins(TimeSpan elapsed)
     {
         _attemptBegan = elapsed;
-        return options.Timeout - elapsed > LeastForAttempt() || GiveUp();
+        if (options.Timeout - elapsed <= LeastForAttempt())
+        {
+            GiveUp();
+            return false;
+        }
+
+        return true;
     }
 
     /// <summary>Ends the request, because all connections stayed in use for as long as it could wait.</summary>
@@ -85,10 +91,10 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
         if (Attempts == 0)
         {
             var message = $"the call waited too long behind other calls, which share {options.MaxConnections} connections (maxConnections)";
-            _last = new CallError("timeout", message, 0);
+            _lastError = new CallError("timeout", message, 0);
         }
 
-        _ = GiveUp();
+        GiveUp();
     }
 
     /// <summary>
@@ -98,125 +104,216 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
     public void Issued(string? key, HostPort by)
     {
         Attempts++;
-        (_request, _requestsKeys, Hint, Pause) = (keys.WithIssued(_request, key), key is not null, by, TimeSpan.Zero);
+        _request = keys.WithIssued(_request, key);
+        _requestsKeys = key is not null;
+        Hint = by;
+        Pause = TimeSpan.Zero;
     }
 
     /// <summary>Takes the result of a failed attempt. False if the request has ended.</summary>
     public bool Answered(Reply reply, HostPort by, TimeSpan elapsed)
     {
-        // A request for a key writes nothing, so it counts as a read. A write is Own if it has an idempotency key, and else Plain.
-        var naming = Prepares || !_request.IsWrite ? Naming.Read : _request.IdempotencyKey is null ? Naming.Plain : Naming.Own;
-        var verdict = Verdicts.Of(naming, reply.Said, _request.IsRetry);
+        var verdict = Verdicts.Of(NamingOfAttempt(), reply.Said, _request.IsRetry);
         if (Prepares && verdict == Verdict.Answer)
         {
-            Issued(null, by);
+            Issued(null, by); // The shard has declined to issue a key.
             return true;
         }
 
         Attempts++;
-        (Hint, Pause) = (null, TimeSpan.Zero);
+        Hint = null;
+        Pause = TimeSpan.Zero;
         _attemptTook = elapsed - _attemptBegan;
         _wasAnyoneListening |= !reply.NobodyThere;
-        if (verdict == Verdict.Again && FinalRefusals.IsDenial(reply.Error.Status, reply.Error.Code))
-        {
-            // The write is in doubt, and this caller may no longer ask for its outcome.
-            _last = reply.Error;
-            return GiveUp();
-        }
-
-        // A case that returns has decided what happens next. One that breaks leads to the usual retry below. GiveUp and Ends set the
-        // result and return false.
         switch (verdict)
         {
-            case Verdict.Again when _request.IsAdministrative && reply.Said == Said.Nothing:
-                Doubt ??= reply.Error;
-                break;
-            case Verdict.Answer when _request.IsAdministrative && Doubt is not null:
-                // The lost attempt may have caused this refusal, as in "the shard exists already".
-                _last = reply.Error;
-                return GiveUp();
-            case Verdict.Answer when reply.Said == Said.Nothing:
-                return Ends(CallOutcome.Unknown, reply.Error);
             case Verdict.Answer:
-                return Ends(reply.Outcome, reply.Error, reply.Version);
+                EndWithReply(reply);
+                break;
             case Verdict.Lost:
-                return GiveUp();
-            case Verdict.Anew when reply.LogTimeMs > 0 && ++_keysReplaced > KeysLearnedAtOnce:
-                return Ends(CallOutcome.Failed, reply.Error);
-            case Verdict.Anew when reply.LogTimeMs > 0:
-                // Certainly no attempt was executed: starts anew, with an end time by the shard's clock.
-                _request = keys.WithLaterEnd(_request, reply.LogTimeMs);
-                _last = reply.Error;
-                return true;
-            case Verdict.Anew:
-                // The key was for an earlier shard or mode, and no attempt was executed, so the write starts again with a new key.
-                Doubt = null;
-                keys.Learn(_request, reply.Stretch);
-                _request = keys.WithNew(_request with { IdempotencyKey = null, IsRetry = false });
-                if (++_keysReplaced <= KeysLearnedAtOnce)
-                {
-                    (Hint, _last) = (by, reply.Error);
-                    return true;
-                }
-
+                GiveUp();
+                break;
+            case Verdict.Again:
+                RepeatAttempt(reply, by, elapsed);
                 break;
             case Verdict.InDoubt:
-                Doubt ??= reply.Error;
-                _request = _request with { IsRetry = true };
-                if (reply.Error.IsForgotten)
-                {
-                    _last = reply.Error;
-                    return GiveUp();
-                }
-
+                RetryWriteInDoubt(reply, by, elapsed);
                 break;
-            case Verdict.Again when reply.Error.Status == 429 && !_request.WaitsForCapacity:
-                _last = reply.Error;
-                return GiveUp();
-            case Verdict.Again when reply.Leader is { } leader && leader != by:
-                (Hint, _last) = (leader, reply.Error);
-                Pause = ++_hintsFollowed > HintsFollowedAtOnce ? Backoff(_hintsFollowed, jitter()) : TimeSpan.Zero;
-                return true;
+            case Verdict.Anew when reply.LogTimeMs > 0:
+                ExtendExpiredKey(reply);
+                break;
+            case Verdict.Anew:
+                RestartWithNewKey(reply, by, elapsed);
+                break;
             default:
+                ScheduleRetry(reply, by, elapsed);
                 break;
         }
 
-        if (NoEndpointIsUsable(reply, by))
-        {
-            return Doubt is null ? Ends(CallOutcome.Failed, _unusableError!) : GiveUp();
-        }
-
-        // An earlier answer says more than a timeout or a refused connection.
-        _last = reply.Error.Status == 0 && _last.Status > 0 ? _last : reply.Error;
-
-        // Another endpoint may work, so it is tried at once. The client pauses after it has tried all of them.
-        Pause = reply.RetryAfter ?? (Attempts < options.Endpoints.Count ? TimeSpan.Zero : Backoff(Attempts - 1, jitter()));
-        var isClusterDown = !_wasAnyoneListening && Attempts >= options.Endpoints.Count && elapsed > options.RefusedPatience;
-        return (Pause <= options.Timeout - elapsed && !isClusterDown) || GiveUp();
+        return End is null;
     }
 
-    /// <summary>
-    /// Notes a reply. True if some endpoints have the wrong port or a rejected certificate, and nothing listens at the others. Then no
-    /// retry helps.
-    /// </summary>
-    private bool NoEndpointIsUsable(Reply reply, HostPort by)
+    /// <summary>How the shard can recognize a repetition of the current attempt.</summary>
+    private Naming NamingOfAttempt()
+    {
+        if (Prepares || !_request.IsWrite)
+        {
+            return Naming.Read; // A request for an idempotency key writes nothing, so it counts as a read.
+        }
+
+        return _request.IdempotencyKey is null ? Naming.Plain : Naming.Own;
+    }
+
+    /// <summary>Ends the request after a reply that allows no retry.</summary>
+    private void EndWithReply(Reply reply)
+    {
+        if (_request.IsAdministrative && Doubt is not null)
+        {
+            // An earlier attempt, whose answer was lost, may have caused this refusal, as in "the shard exists already".
+            GiveUpAfter(reply);
+        }
+        else if (reply.Said == Said.Nothing)
+        {
+            EndWith(CallOutcome.Unknown, reply.Error);
+        }
+        else
+        {
+            EndWith(reply.Outcome, reply.Error, reply.Version);
+        }
+    }
+
+    /// <summary>Handles a reply after which the same attempt can safely be sent again.</summary>
+    private void RepeatAttempt(Reply reply, HostPort by, TimeSpan elapsed)
+    {
+        if (FinalRefusals.IsDenial(reply.Error.Status, reply.Error.Code))
+        {
+            // The write is in doubt, and this caller is no longer allowed to ask for its outcome.
+            GiveUpAfter(reply);
+        }
+        else if (_request.IsAdministrative && reply.Said == Said.Nothing)
+        {
+            Doubt ??= reply.Error;
+            ScheduleRetry(reply, by, elapsed);
+        }
+        else if (reply.Error.Status == 429 && !_request.WaitsForCapacity)
+        {
+            GiveUpAfter(reply);
+        }
+        else if (reply.Leader is { } leader && leader != by)
+        {
+            Hint = leader;
+            _lastError = reply.Error;
+            _hintsFollowed++;
+            Pause = _hintsFollowed > HintsFollowedAtOnce ? Backoff(_hintsFollowed, jitter()) : TimeSpan.Zero;
+        }
+        else
+        {
+            ScheduleRetry(reply, by, elapsed);
+        }
+    }
+
+    /// <summary>The write may have been executed. It is sent again under the same idempotency key, to learn its result.</summary>
+    private void RetryWriteInDoubt(Reply reply, HostPort by, TimeSpan elapsed)
+    {
+        Doubt ??= reply.Error;
+        _request = _request with { IsRetry = true };
+        if (reply.Error.IsForgotten)
+        {
+            GiveUpAfter(reply); // The shard no longer knows the result either.
+            return;
+        }
+
+        ScheduleRetry(reply, by, elapsed);
+    }
+
+    /// <summary>The idempotency key had expired by the shard's clock, and no attempt was executed. The key gets a later end time.</summary>
+    private void ExtendExpiredKey(Reply reply)
+    {
+        _keysReplaced++;
+        if (_keysReplaced > KeysReplacedAtOnce)
+        {
+            EndWith(CallOutcome.Failed, reply.Error);
+            return;
+        }
+
+        _request = keys.WithLaterEnd(_request, reply.LogTimeMs);
+        _lastError = reply.Error;
+    }
+
+    /// <summary>The idempotency key was for an earlier shard or mode, and no attempt was executed. The write starts again.</summary>
+    private void RestartWithNewKey(Reply reply, HostPort by, TimeSpan elapsed)
+    {
+        Doubt = null;
+        keys.Learn(_request, reply.Stretch);
+        _request = keys.WithNew(_request with { IdempotencyKey = null, IsRetry = false });
+        _keysReplaced++;
+        if (_keysReplaced > KeysReplacedAtOnce)
+        {
+            ScheduleRetry(reply, by, elapsed);
+            return;
+        }
+
+        Hint = by;
+        _lastError = reply.Error;
+    }
+
+    /// <summary>Sets the pause before an ordinary retry, or ends the request if a retry is useless or would come too late.</summary>
+    private void ScheduleRetry(Reply reply, HostPort by, TimeSpan elapsed)
+    {
+        CountUnusableEndpoint(reply, by);
+        if (NoEndpointIsUsable())
+        {
+            if (Doubt is null)
+            {
+                EndWith(CallOutcome.Failed, _unusableError!);
+            }
+            else
+            {
+                GiveUp();
+            }
+
+            return;
+        }
+
+        // An earlier response tells the caller more than a timeout or a refused connection, which have status 0.
+        var keepsEarlierError = reply.Error.Status == 0 && _lastError.Status > 0;
+        if (!keepsEarlierError)
+        {
+            _lastError = reply.Error;
+        }
+
+        // Another endpoint may work, so it is tried at once. The client pauses after it has tried all of them.
+        var hasTriedAll = Attempts >= options.Endpoints.Count;
+        Pause = reply.RetryAfter ?? (hasTriedAll ? Backoff(Attempts - 1, jitter()) : TimeSpan.Zero);
+        var isClusterDown = !_wasAnyoneListening && hasTriedAll && elapsed > options.RefusedPatience;
+        if (isClusterDown || Pause > options.Timeout - elapsed)
+        {
+            GiveUp();
+        }
+    }
+
+    /// <summary>Whether some endpoints have the wrong port or a rejected certificate, and nothing listens at the others.</summary>
+    private bool NoEndpointIsUsable() =>
+        _unusableAttempts > 0 && _unusableAttempts + (_closedEndpoints?.Count ?? 0) >= options.Endpoints.Count;
+
+    /// <summary>Counts an endpoint that is unusable or at which nothing listens. Any other reply resets the counts.</summary>
+    private void CountUnusableEndpoint(Reply reply, HostPort by)
     {
         if (!reply.IsUnusable && !reply.NobodyThere)
         {
-            _unusable = 0;
-            _closed = null;
+            _unusableAttempts = 0;
+            _closedEndpoints = null;
         }
         else if (reply.IsUnusable && options.Endpoints.Contains(by))
         {
-            _unusable++;
+            _unusableAttempts++;
             _unusableError = reply.Error;
         }
         else if (options.Endpoints.Contains(by))
         {
-            (_closed ??= []).Add(by);
+            _closedEndpoints ??= [];
+            _closedEndpoints.Add(by);
         }
-
-        return _unusable > 0 && _unusable + (_closed?.Count ?? 0) >= options.Endpoints.Count;
     }
 
     /// <summary>The time that must be left for another attempt, so that a certain refusal does not become an unknown outcome.</summary>
@@ -237,16 +334,27 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
     }
 
     /// <summary>Stops retrying, and sets the final outcome.</summary>
-    private bool GiveUp() => Doubt is { } doubt ? Ends(CallOutcome.Unknown, WithLastResponse(doubt)) : Ends(CallOutcome.Unavailable, _last);
+    private void GiveUp()
+    {
+        if (Doubt is { } doubt)
+        {
+            EndWith(CallOutcome.Unknown, WithLastResponse(doubt));
+            return;
+        }
+
+        EndWith(CallOutcome.Unavailable, _lastError);
+    }
+
+    private void GiveUpAfter(Reply reply)
+    {
+        _lastError = reply.Error;
+        GiveUp();
+    }
 
     // The latest response explains why the outcome is still unknown.
-    private CallError WithLastResponse(CallError doubt) => _last is { Status: > 0 } answer && answer != doubt
+    private CallError WithLastResponse(CallError doubt) => _lastError is { Status: > 0 } answer && answer != doubt
         ? doubt with { Message = $"{doubt.Message}; a later retry was answered with {answer.Status}: {answer.Message}" }
         : doubt;
 
-    private bool Ends(CallOutcome outcome, CallError error, string? version = null)
-    {
-        End = (outcome, error, version);
-        return false;
-    }
+    private void EndWith(CallOutcome outcome, CallError error, string? version = null) => End = (outcome, error, version);
 }

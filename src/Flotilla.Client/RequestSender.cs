@@ -7,7 +7,7 @@ namespace Flotilla.Client;
 
 /// <summary>
 /// Sends one request until it ends. <see cref="NodeDirectory"/> chooses the endpoints, and <see cref="RequestRetryPolicy"/> decides about
-/// retries, so that a write whose outcome is unknown never takes effect twice (hazard 34). Thread-safe.
+/// retries, so that a write whose outcome is unknown never takes effect twice. Thread-safe.
 /// </summary>
 internal sealed class RequestSender : IDisposable
 {
@@ -15,7 +15,7 @@ internal sealed class RequestSender : IDisposable
     private readonly WriteKeys _keys;
     private readonly TimeProvider _time;
     private readonly Func<double> _jitter;
-    private uint _turn;
+    private uint _rotation;
 
     public RequestSender(FlotillaClientOptions options)
     {
@@ -68,15 +68,15 @@ internal sealed class RequestSender : IDisposable
 
         started = started == 0 ? _time.GetTimestamp() : started;
 
-        // A request has a slot if it is about one key. With direct routing, `routed` is that slot, whose leader gets the request.
+        // A request has a slot if it is about one key. With direct routing, the request goes to that slot's leader.
         int? slot = request.Path is null || !request.Key.IsEmpty ? KeySlot.Of(request.Key.Span) : null;
-        var routed = _options.DirectRouting ? slot : null;
-        if (routed is not null)
+        var routedSlot = _options.DirectRouting ? slot : null;
+        if (routedSlot is not null)
         {
             await Nodes.LearnLeadersAsync().WaitAsync(cancel);
         }
 
-        var turn = _options.Spread ? Interlocked.Increment(ref _turn) : 0;
+        var rotation = _options.Spread ? Interlocked.Increment(ref _rotation) : 0;
         var retryPolicy = new RequestRetryPolicy(request, _keys, _options, _jitter);
         while (retryPolicy.Begins(_time.GetElapsedTime(started)))
         {
@@ -103,14 +103,18 @@ internal sealed class RequestSender : IDisposable
                 break;
             }
 
-            var (pool, forward) = Choose(retryPolicy, routed, turn);
+            var (pool, forward) = Choose(retryPolicy, routedSlot, rotation);
             var left = _options.Timeout - elapsed;
 
             // In the modes quorum and async, a write first requests its idempotency key from the shard.
             if (retryPolicy.Prepares)
             {
-                var requesting =
-                    new Attempt<string?>(retryPolicy.Next, pool, _options, KeyIn) { Forward = forward, Permit = permit, Keys = _keys };
+                var requesting = new Attempt<string?>(retryPolicy.Next, pool, _options, IssuedKeyIn)
+                {
+                    Forward = forward,
+                    Permit = permit,
+                    Keys = _keys,
+                };
                 var (refusal, issued) = await requesting.RunAsync(left, cancel);
                 if (refusal is null)
                 {
@@ -129,20 +133,21 @@ internal sealed class RequestSender : IDisposable
                     return value!;
                 }
 
-                var goesOn = retryPolicy.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
-                if (goesOn && request.IsWrite && reply.Said == Said.Nothing && retryPolicy.Doubt is not null
-                    && cancel.IsCancellationRequested)
+                var willRetry = retryPolicy.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
+                var isWriteInDoubt = request.IsWrite && reply.Said == Said.Nothing && retryPolicy.Doubt is not null;
+                if (willRetry && isWriteInDoubt && cancel.IsCancellationRequested)
                 {
                     return fail(CallOutcome.Unknown, reply.Error with { Code = "interrupted" }, null);
                 }
             }
 
-            if (retryPolicy.Hint is { } leader && routed is not null)
+            if (retryPolicy.Hint is { } leader && routedSlot is not null)
             {
-                Nodes.Learn(routed.Value, leader);
+                Nodes.Learn(routedSlot.Value, leader);
             }
 
-            if (forward == false && !cancel.IsCancellationRequested)
+            var hasKnownLeaderFailed = forward == false;
+            if (hasKnownLeaderFailed && !cancel.IsCancellationRequested)
             {
                 Nodes.Refresh(hasHint: retryPolicy.Hint is not null);
             }
@@ -163,23 +168,30 @@ internal sealed class RequestSender : IDisposable
     /// <inheritdoc/>
     public void Dispose() => Nodes.Dispose();
 
-    private static string? KeyIn(Http1Response response) =>
+    private static string? IssuedKeyIn(Http1Response response) =>
         JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.PreparedResponse)?.IdempotencyKey;
 
     private static CallError Interrupted(CallError doubt) =>
         new("interrupted", $"interrupted while checking the outcome of an earlier attempt: {doubt.Message}", 0);
 
-    /// <summary>The endpoint for the next attempt, and whether it may forward the request. A known leader may not.</summary>
-    private (ConnectionPool Pool, bool? Forward) Choose(RequestRetryPolicy retryPolicy, int? slot, uint turn)
+    /// <summary>
+    /// Chooses the endpoint for the next attempt, and whether it must forward a request that it cannot serve (null leaves that to the
+    /// node). A known leader must not forward, so that the client finds out when the leader has changed.
+    /// </summary>
+    private (ConnectionPool Pool, bool? Forward) Choose(RequestRetryPolicy retryPolicy, int? slot, uint rotation)
     {
         if (retryPolicy.Hint is { } address && Nodes.Pool(address) is { IsBeyondReach: false } hinted)
         {
             return (hinted, null);
         }
 
-        return slot is not null && Nodes.TryLeader(slot.Value, retryPolicy.Attempts) is { } leader
-            ? (leader, false)
-            : (Nodes.Any(turn, retryPolicy.Attempts), retryPolicy.Hint is null ? null : true);
+        if (slot is not null && Nodes.TryLeader(slot.Value, retryPolicy.Attempts) is { } leader)
+        {
+            return (leader, false);
+        }
+
+        // If there is a hint, the client cannot reach the hinted node itself, so the endpoint must forward the request.
+        return (Nodes.Any(rotation, retryPolicy.Attempts), retryPolicy.Hint is null ? null : true);
     }
 
     private RequestGroup GroupOf(KvRequest request, int? slot)
@@ -187,7 +199,12 @@ internal sealed class RequestSender : IDisposable
         var routing = Nodes.Routing;
 
         // One bit for each shard that the request needs.
-        var shards = request.NeedsAllShards ? ulong.MaxValue : slot is null ? 0 : BitOf(slot.Value);
+        var shards = slot is null ? 0 : BitOf(slot.Value);
+        if (request.NeedsAllShards)
+        {
+            shards = ulong.MaxValue;
+        }
+
         foreach (var other in request.Slots)
         {
             shards |= BitOf(other);
@@ -199,8 +216,8 @@ internal sealed class RequestSender : IDisposable
     }
 
     /// <summary>
-    /// Gives up while an attempt would still have time for an answer. Otherwise, in a long queue, each attempt would time out, close its
-    /// connection, and leave a write in doubt.
+    /// Waits for a free connection, or returns null once too little of the timeout is left for an answer. Otherwise, in a long queue,
+    /// each attempt would start too late, time out, close its connection, and leave a write in doubt.
     /// </summary>
     private async ValueTask<ConnectionLimit.Permit?> WaitForPermitAsync(
         KvRequest request, int? slot, long started, CancellationToken cancel)

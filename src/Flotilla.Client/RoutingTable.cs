@@ -55,10 +55,12 @@ internal sealed class RoutingTable
     {
         var shardOfSlot = new int[KeySlot.Count];
         var leaders = _leaders;
-        var http = config.Nodes.Where(n => n.Http is not null).ToDictionary(n => n.Id, n => n.Http!, StringComparer.Ordinal);
+        var httpAddresses = config.Nodes
+            .Where(node => node.Http is not null)
+            .ToDictionary(node => node.Id, node => node.Http!, StringComparer.Ordinal);
         foreach (var shard in config.Shards)
         {
-            foreach (var range in shard.Ranges.Where(r => r.Length == 2))
+            foreach (var range in shard.Ranges.Where(range => range.Length == 2))
             {
                 for (var slot = Math.Max(0, range[0]); slot <= Math.Min(range[1], KeySlot.Count - 1); slot++)
                 {
@@ -66,26 +68,29 @@ internal sealed class RoutingTable
                 }
             }
 
-            if (shard.Leader is not null
-                && http.TryGetValue(shard.Leader, out var address)
-                && HostPort.TryParse(address, out var leader, out _)
-                && (!leaders.TryGetValue(shard.Id, out var known) || shard.Term >= known.Term))
+            var isOutdated = leaders.TryGetValue(shard.Id, out var known) && shard.Term < known.Term;
+            if (!isOutdated && shard.Leader is not null
+                && httpAddresses.TryGetValue(shard.Leader, out var address) && HostPort.TryParse(address, out var leader, out _))
             {
                 leaders = leaders.SetItem(shard.Id, (leader, shard.Term));
             }
         }
 
-        var nodes = config.Nodes.Select(n => HostPort.TryParse(n.Http, out var address, out _) ? address : (HostPort?)null)
+        var nodes = config.Nodes.Select(node => HostPort.TryParse(node.Http, out var address, out _) ? address : (HostPort?)null)
             .OfType<HostPort>().ToImmutableArray();
 
         // A hint overrides a leader that /config has named wrongly. Drop the hint once /config says something new about the slot: another
         // shard, another leader or another term.
-        var hints = _hints.RemoveRange(_hints.Keys.Where(slot =>
-            shardOfSlot[slot] != ShardOf(slot)
-            || !leaders.TryGetValue(shardOfSlot[slot], out var now)
-            || !_leaders.TryGetValue(ShardOf(slot), out var then)
-            || now != then));
+        var hints = _hints.RemoveRange(_hints.Keys.Where(slot => !IsUnchanged(slot)));
         return new RoutingTable(shardOfSlot, leaders, hints, nodes);
+
+        bool IsUnchanged(int slot)
+        {
+            var shard = shardOfSlot[slot];
+            return shard == ShardOf(slot)
+                && leaders.TryGetValue(shard, out var newLeader) && _leaders.TryGetValue(shard, out var oldLeader)
+                && newLeader == oldLeader;
+        }
     }
 
     /// <summary>

@@ -18,12 +18,15 @@ internal sealed class ScanRange
     {
         ArgumentOutOfRangeException.ThrowIfNegative(limit);
         Limit = limit == 0 ? long.MaxValue : limit;
-        _from = from.Memory.Span.SequenceCompareTo(prefix.Memory.Span) > 0 ? from.Memory : prefix.Memory;
-        _to = to.Memory.Span is [0] ? default : to.Memory; // etcd writes "no end" as one zero byte. No key comes before that.
+        var startsAfterPrefix = from.Memory.Span.SequenceCompareTo(prefix.Memory.Span) > 0;
+        _from = startsAfterPrefix ? from.Memory : prefix.Memory;
+
+        // An empty _to means no upper bound. etcd writes that as one zero byte, which is accepted too, as no key comes before it.
+        _to = to.Memory.Span is [0] ? default : to.Memory;
         IsEmpty = EndsBefore(_from) || !_from.Span.StartsWith(prefix.Memory.Span);
 
-        var shared = _from[..SharedLength(_from.Span, _to.Span)];
-        Prefix = shared.Length > prefix.Memory.Length ? shared : prefix.Memory;
+        var commonPrefix = _from[..CommonPrefixLengthOfRange(_from.Span, _to.Span)];
+        Prefix = commonPrefix.Length > prefix.Memory.Length ? commonPrefix : prefix.Memory;
     }
 
     /// <summary>The most records to return.</summary>
@@ -43,7 +46,10 @@ internal sealed class ScanRange
     /// <summary>Whether the key is the range's end, or comes after it.</summary>
     public bool EndsBefore(FlotillaBytes key) => !_to.IsEmpty && key.Memory.Span.SequenceCompareTo(_to.Span) >= 0;
 
-    /// <summary>How many records to ask for next. Nodes do not know the end, so the pages of a range that has one begin small.</summary>
+    /// <summary>
+    /// How many records to request next. A node does not know the upper bound, and would read past it. So with an upper bound, the pages
+    /// begin small, and grow with the number of records that were <paramref name="returned"/> so far.
+    /// </summary>
     public int PageSize(long returned)
     {
         var size = _to.IsEmpty ? LargestPage : Math.Clamp(returned, SmallestPage, LargestPage);
@@ -64,15 +70,13 @@ internal sealed class ScanRange
         return Base64Url.EncodeToString(cursor);
     }
 
-    private static int SharedLength(ReadOnlySpan<byte> from, ReadOnlySpan<byte> to)
+    private static int CommonPrefixLengthOfRange(ReadOnlySpan<byte> from, ReadOnlySpan<byte> to)
     {
         var common = from.CommonPrefixLength(to);
-        if (common == from.Length || to.Length != common + 1)
-        {
-            return common;
-        }
+        var differsAtLastByteOfEnd = common != from.Length && to.Length == common + 1;
 
-        // The end is excluded, so all keys from "user/5" to "user0" begin with "user/".
-        return to[common] == from[common] + 1 ? common + 1 : common;
+        // The upper bound is exclusive. So if its last byte is just one higher, all keys still have the lower bound's byte there:
+        // all keys from "user/5" up to "user0" begin with "user/", because "0" follows "/".
+        return differsAtLastByteOfEnd && to[common] == from[common] + 1 ? common + 1 : common;
     }
 }

@@ -18,7 +18,7 @@ internal sealed class ShardClock(FlotillaClient client, QueueKeys queue)
     private readonly Lock _gate = new();
     private Task<Reading>? _reading;
     private long _requestedAtMs;
-    private long _lastLatestMs;
+    private long _lastUpperBoundMs;
 
     /// <summary>Returns the bounds of the shard's present time.</summary>
     /// <exception cref="FlotillaException">The shard could not be asked.</exception>
@@ -40,9 +40,9 @@ internal sealed class ShardClock(FlotillaClient client, QueueKeys queue)
 
             // Jobs that this client enqueues one after the other must keep their order when a new reading arrives.
             // So the upper bound never falls, unless the shard's clock was set back.
-            var wasSetBack = latestMs < _lastLatestMs - MaxJitterMs;
-            _lastLatestMs = wasSetBack ? latestMs : Math.Max(latestMs, _lastLatestMs);
-            return new ShardTime(earliestMs, _lastLatestMs);
+            var wasSetBack = latestMs < _lastUpperBoundMs - MaxJitterMs;
+            _lastUpperBoundMs = wasSetBack ? latestMs : Math.Max(latestMs, _lastUpperBoundMs);
+            return new ShardTime(earliestMs, _lastUpperBoundMs);
         }
     }
 
@@ -52,7 +52,8 @@ internal sealed class ShardClock(FlotillaClient client, QueueKeys queue)
         {
             var nowMs = _time.MonotonicMs();
             var isUsable = _reading is { IsCompletedSuccessfully: true, Result.Error: null } && nowMs - _requestedAtMs < MaxAgeMs;
-            if (!isUsable && _reading is not { IsCompleted: false })
+            var isInFlight = _reading is { IsCompleted: false };
+            if (!isUsable && !isInFlight)
             {
                 _requestedAtMs = nowMs;
                 _reading = Task.Run(RequestAsync);
@@ -62,7 +63,7 @@ internal sealed class ShardClock(FlotillaClient client, QueueKeys queue)
         }
     }
 
-    // A slow reading, as after a failover, is imprecise. The next request is usually fast.
+    // A slow reading, as after a failover, is imprecise. So it is repeated once, as the next request is usually fast.
     private async Task<Reading> RequestAsync()
     {
         var first = await RequestOnceAsync().ConfigureAwait(false);

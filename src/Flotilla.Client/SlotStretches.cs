@@ -9,9 +9,10 @@ namespace Flotilla.Client;
 /// Thread-safe.
 /// </summary>
 /// <remarks>
-/// A slot without an answer is assumed to be in its first stretch. No other guess is certain not to lie in the future, and with a
-/// key for a future stretch a write could stay in doubt. But if the newest answer for any other slot came from a shard that
-/// issues keys, this one is assumed to issue them too, since most clusters have one mode.
+/// <para>A slot about which no response has arrived is assumed to be in its first stretch. Any other guess could name a future stretch,
+/// and the outcome of a write with such a key could stay unknown. There is one exception: if the newest response for any slot came from a
+/// shard that issues keys, unknown slots are assumed to do so too, since most clusters have one mode.</para>
+/// <para>The parameter <c>key</c> is always the key of a record, which selects the slot.</para>
 /// </remarks>
 internal sealed class SlotStretches
 {
@@ -25,12 +26,12 @@ internal sealed class SlotStretches
     private volatile bool _lastShardIssuedKeys;
 
     /// <summary>Whether the slot's shard issues the keys.</summary>
-    public bool Issues(ReadOnlySpan<byte> key) => Of(key) == Issued;
+    public bool Issues(ReadOnlySpan<byte> key) => EntryOf(key) == Issued;
 
     /// <summary>The stretch for which to generate keys.</summary>
     public (uint SlotEpoch, uint ModeEpoch) ForKeys(ReadOnlySpan<byte> key)
     {
-        var entry = Of(key);
+        var entry = EntryOf(key);
         var stretch = entry is Unknown or Issued ? FirstStretch : entry;
         return ((uint)(stretch >> 32), (uint)stretch);
     }
@@ -42,7 +43,7 @@ internal sealed class SlotStretches
         {
             Set(key, Issued);
         }
-        else if (Volatile.Read(ref _slots) is not null && Of(key) is Issued or Unknown)
+        else if (Volatile.Read(ref _slots) is not null && EntryOf(key) is Issued or Unknown)
         {
             Set(key, FirstStretch);
         }
@@ -53,7 +54,7 @@ internal sealed class SlotStretches
         }
     }
 
-    /// <summary>Stores the present stretch, which a refusal has named. Malformed text is ignored.</summary>
+    /// <summary>Stores the present stretch, which a refusal has named as <c>SLOTEPOCH.MODEEPOCH</c>. Malformed text is ignored.</summary>
     public void Learn(ReadOnlySpan<byte> key, string stretch)
     {
         var dot = stretch.IndexOf('.', StringComparison.Ordinal);
@@ -66,7 +67,7 @@ internal sealed class SlotStretches
         }
     }
 
-    private long Of(ReadOnlySpan<byte> key)
+    private long EntryOf(ReadOnlySpan<byte> key)
     {
         var known = Volatile.Read(ref _slots) is { } slots ? Volatile.Read(ref slots[KeySlot.Of(key)]) : Unknown;
         return known == Unknown && _lastShardIssuedKeys ? Issued : known;
@@ -74,10 +75,12 @@ internal sealed class SlotStretches
 
     private void Set(ReadOnlySpan<byte> key, long stretch)
     {
-        // Allocate the array at the first use. CompareExchange returns null to the thread that has installed it, which then reads it back.
-        var slots = Volatile.Read(ref _slots)
-            ?? Interlocked.CompareExchange(ref _slots, new long[KeySlot.Count], null)
-            ?? Volatile.Read(ref _slots)!;
+        if (Volatile.Read(ref _slots) is null)
+        {
+            Interlocked.CompareExchange(ref _slots, new long[KeySlot.Count], null);
+        }
+
+        var slots = Volatile.Read(ref _slots)!;
         Volatile.Write(ref slots[KeySlot.Of(key)], stretch);
     }
 }

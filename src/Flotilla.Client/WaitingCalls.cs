@@ -21,8 +21,8 @@ internal sealed class WaitingCalls : IDisposable
     private readonly Lock _gate = new();
     private readonly Queue<WaitingCall> _calls = new();
     private readonly Action<WaitingCalls, int, WaitingCall[]> _send;
-    private readonly GuardedTimer _clock;
-    private bool _clockRuns;
+    private readonly GuardedTimer _turnTimer;
+    private bool _isTimerSet;
     private bool _isBusy;
     private int _turn;
     private int _earlyBatches; // The batches that were sent early during this turn.
@@ -33,7 +33,7 @@ internal sealed class WaitingCalls : IDisposable
     public WaitingCalls(TimeProvider time, Action<WaitingCalls, int, WaitingCall[]> send)
     {
         _send = send;
-        _clock = new GuardedTimer(EndLateTurn, time);
+        _turnTimer = new GuardedTimer(EndLateTurn, time);
     }
 
     /// <summary>Adds a call. Returns null if no other call is under way: the caller then sends this one at once.</summary>
@@ -56,7 +56,7 @@ internal sealed class WaitingCalls : IDisposable
 
             call = new WaitingCall(command.Copied(), started, caller);
             _calls.Enqueue(call);
-            StartClock();
+            StartTimer();
             if (_calls.Count >= FullBatch && _earlyBatches < MaxEarlyBatches)
             {
                 batch = TakeBatch();
@@ -101,15 +101,16 @@ internal sealed class WaitingCalls : IDisposable
     }
 
     /// <inheritdoc/>
-    public void Dispose() => _clock.Dispose();
+    public void Dispose() => _turnTimer.Dispose();
 
-    // One timer for all turns, because setting one for each costs more than the turn. It may end a newer turn early, which does no harm.
+    // All turns share one timer, because restarting it for each turn would be too expensive. So the timer may end a newer turn before
+    // that turn's time is over, which only sends the waiting calls sooner.
     private void EndLateTurn()
     {
         int turn;
         lock (_gate)
         {
-            _clockRuns = false;
+            _isTimerSet = false;
             turn = _turn;
         }
 
@@ -119,7 +120,8 @@ internal sealed class WaitingCalls : IDisposable
     private WaitingCall[] TakeBatch()
     {
         var batch = new List<WaitingCall>();
-        for (var bytes = 0; bytes < MaxBatchBytes && batch.Count < MaxBatchCalls && _calls.TryDequeue(out var call);)
+        var bytes = 0;
+        while (bytes < MaxBatchBytes && batch.Count < MaxBatchCalls && _calls.TryDequeue(out var call))
         {
             if (call.TryTake())
             {
@@ -131,12 +133,12 @@ internal sealed class WaitingCalls : IDisposable
         return [.. batch];
     }
 
-    private void StartClock()
+    private void StartTimer()
     {
-        if (!_clockRuns)
+        if (!_isTimerSet)
         {
-            _clockRuns = true;
-            _clock.Change(LongestWaitMs, Timeout.Infinite);
+            _isTimerSet = true;
+            _turnTimer.Change(LongestWaitMs, Timeout.Infinite);
         }
     }
 }

@@ -9,13 +9,13 @@ namespace Flotilla.Client;
 internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
 {
     private TimeSpan _lostAt;
-    private TimeSpan? _leaderlessAt;
+    private TimeSpan? _leaderlessSince;
     private bool _isServed;
-    private int _tried;
-    private int _unusable;
+    private int _failedAttempts;
+    private int _unusableAttempts;
 
     /// <summary>The pause before the next attempt. It grows from 0.1 to 1 s while all endpoints refuse.</summary>
-    public TimeSpan Pause => TimeSpan.FromMilliseconds(100 * Math.Clamp(_tried / options.Endpoints.Count, 1, 10));
+    public TimeSpan Pause => TimeSpan.FromMilliseconds(100 * Math.Clamp(_failedAttempts / options.Endpoints.Count, 1, 10));
 
     /// <summary>Records that an event has arrived.</summary>
     /// <param name="now">The time.</param>
@@ -23,12 +23,12 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     public void Heard(TimeSpan now, bool? isLed)
     {
         _isServed = true;
-        _unusable = 0;
-        _leaderlessAt = isLed switch
+        _unusableAttempts = 0;
+        _leaderlessSince = isLed switch
         {
             true => null,
-            false => _leaderlessAt ?? now,
-            null => _leaderlessAt,
+            false => _leaderlessSince ?? now,
+            null => _leaderlessSince,
         };
     }
 
@@ -38,12 +38,12 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     /// </summary>
     public bool TriesAnother(TimeSpan now)
     {
-        if (options.Endpoints.Count < 2 || _leaderlessAt is not { } since || now - since < options.WatchSilence)
+        if (options.Endpoints.Count < 2 || _leaderlessSince is not { } since || now - since < options.WatchSilence)
         {
             return false;
         }
 
-        _leaderlessAt = now;
+        _leaderlessSince = now;
         return true;
     }
 
@@ -58,20 +58,24 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
             // A working stream has just broken, so the timeout and the count of attempts start again.
             _isServed = false;
             _lostAt = now;
-            _leaderlessAt = null;
-            _tried = 0;
+            _leaderlessSince = null;
+            _failedAttempts = 0;
             return null;
         }
 
-        _tried++;
-        _unusable += FinalRefusals.IsOfAddress(error.Code) ? 1 : 0;
-        if (error.Status is 400 or 401 or 403 or 404 or 410 or 501 || error.Code is "unsupported_in_mode"
-            || _unusable >= options.Endpoints.Count)
+        _failedAttempts++;
+        if (FinalRefusals.IsOfAddress(error.Code))
+        {
+            _unusableAttempts++; // The endpoint has the wrong port, or TLS with it has failed.
+        }
+
+        var isFinalRefusal = error.Status is 400 or 401 or 403 or 404 or 410 or 501 || error.Code is "unsupported_in_mode";
+        if (isFinalRefusal || _unusableAttempts >= options.Endpoints.Count)
         {
             return new WatchEndedException(CallOutcome.Failed, error);
         }
 
-        return now - _lostAt > options.Timeout && _tried >= options.Endpoints.Count
+        return now - _lostAt > options.Timeout && _failedAttempts >= options.Endpoints.Count
             ? new WatchEndedException(CallOutcome.Unavailable, error)
             : null;
     }

@@ -20,9 +20,8 @@ internal sealed class WriteKeys
 {
     private const string LogKeyPrefix = "flotilla:log:";
 
-    // A key ends when its call does, by the shard's log time, plus this tolerance: the log time may differ from the client's
-    // estimate in either direction. If the difference is greater, a refusal tells the log time. That is safe, since an attempt
-    // after the end is refused, never executed.
+    // A key expires at its call's deadline plus this tolerance, by the shard's clock (the log time), which the client can only estimate.
+    // If the estimate is too far off, the shard refuses the key and reports its time. An attempt with an expired key is never executed.
     private static readonly TimeSpan LogTimeTolerance = TimeSpan.FromSeconds(10);
 
     // Shards keep keys for an hour at most. A write that is in doubt for longer than this stays in doubt.
@@ -55,9 +54,13 @@ internal sealed class WriteKeys
     public KvRequest WithNew(KvRequest request)
     {
         var needsKey = _isEnabled && request is { IsWrite: true, IsAdministrative: false, IdempotencyKey: null };
-        return needsKey && !(IsIssuable(request) && _stretches.Issues(request.Key.Span))
-            ? request with { IdempotencyKey = Generate(request) }
-            : request;
+        if (!needsKey)
+        {
+            return request;
+        }
+
+        var shardIssuesKey = IsIssuable(request) && _stretches.Issues(request.Key.Span);
+        return shardIssuesKey ? request : request with { IdempotencyKey = Generate(request) };
     }
 
     /// <summary>Whether the record's shard issues the keys for writes, as far as known.</summary>
@@ -68,11 +71,8 @@ internal sealed class WriteKeys
     {
         LearnTime(logTimeMs);
         var key = request.IdempotencyKey!;
-        return request with
-        {
-            IdempotencyKey = string.Create(
-                CultureInfo.InvariantCulture, $"{key.AsSpan(0, key.IndexOf(';', StringComparison.Ordinal))}{_parameters}{End}"),
-        };
+        var bareKey = key.AsSpan(0, key.IndexOf(';', StringComparison.Ordinal));
+        return request with { IdempotencyKey = string.Create(CultureInfo.InvariantCulture, $"{bareKey}{_parameters}{EndTimeMs}") };
     }
 
     /// <summary>Stores the time of a shard's clock.</summary>
@@ -120,7 +120,7 @@ internal sealed class WriteKeys
     }
 
     /// <summary>The end time of a key that is generated now, by the shard's clock.</summary>
-    private long End => _utcMs() + Volatile.Read(ref _logTimeAheadMs) + (long)_validFor.TotalMilliseconds;
+    private long EndTimeMs => _utcMs() + Volatile.Read(ref _logTimeAheadMs) + (long)_validFor.TotalMilliseconds;
 
     private string Generate(KvRequest request)
     {
@@ -129,11 +129,11 @@ internal sealed class WriteKeys
         // A request with its own path, such as a batch, is not about one record, so its key names no stretch.
         if (request.Path is not null)
         {
-            return string.Create(CultureInfo.InvariantCulture, $"{_prefix}{number:x}{_parameters}{End}");
+            return string.Create(CultureInfo.InvariantCulture, $"{_prefix}{number:x}{_parameters}{EndTimeMs}");
         }
 
         var (slotEpoch, modeEpoch) = _stretches.ForKeys(request.Key.Span);
         return string.Create(
-            CultureInfo.InvariantCulture, $"{LogKeyPrefix}{slotEpoch}.{modeEpoch}:{_prefix}{number:x}{_parameters}{End}");
+            CultureInfo.InvariantCulture, $"{LogKeyPrefix}{slotEpoch}.{modeEpoch}:{_prefix}{number:x}{_parameters}{EndTimeMs}");
     }
 }

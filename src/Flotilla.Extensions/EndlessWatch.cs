@@ -24,25 +24,29 @@ internal sealed partial class EndlessWatch(
 
     private readonly CancellationTokenSource _closed = new();
     private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private long _heardAt;
+    private long _lastHeartbeatAt;
     private int _isStarted;
-    private volatile string? _failure;
+    private volatile string? _failureCode;
 
     /// <summary>Measures the silence and the pauses.</summary>
     public TimeProvider Time { get; init; } = database.Clock();
 
     /// <summary>Why changes do not arrive; null if they do, or the watch has not been started.</summary>
-    public string? Problem => IsSilent ? $"changes of {prefix} do not arrive{(_failure is { } code ? $" ({code})" : "")}" : null;
+    public string? Problem => IsSilent ? $"changes of {prefix} do not arrive{FailureSuffix}" : null;
 
     /// <summary>Ends when the first watch has begun.</summary>
     public Task Begun => _begun.Task;
 
-    private bool IsSilent => Volatile.Read(ref _isStarted) == 1 && Time.GetElapsedTime(Volatile.Read(ref _heardAt)) > LongestSilence;
+    private string FailureSuffix => _failureCode is { } code ? $" ({code})" : "";
+
+    private bool IsSilent =>
+        Volatile.Read(ref _isStarted) == 1 && Time.GetElapsedTime(Volatile.Read(ref _lastHeartbeatAt)) > LongestSilence;
 
     /// <summary>Starts the watch, unless it has been started. Thread-safe.</summary>
     public void Start()
     {
-        Interlocked.CompareExchange(ref _heardAt, Time.GetTimestamp(), 0);
+        // Until the first heartbeat, the silence counts from the first call of this method.
+        Interlocked.CompareExchange(ref _lastHeartbeatAt, Time.GetTimestamp(), 0);
         if (Interlocked.Exchange(ref _isStarted, 1) == 0)
         {
             Detached.Start(WatchAsync);
@@ -67,20 +71,20 @@ internal sealed partial class EndlessWatch(
                     if (!hasBegun)
                     {
                         hasBegun = true;
-                        _failure = null;
-                        missed();
+                        _failureCode = null;
+                        missed(); // Changes from before this watch began were not reported.
                         _begun.TrySetResult();
                     }
 
-                    Take(change);
+                    Dispatch(change);
                 }
             }
             catch (Exception failure)
             {
                 var reason = (failure as FlotillaException)?.Code ?? failure.GetType().Name;
-                if (!_closed.IsCancellationRequested && reason != _failure)
+                if (!_closed.IsCancellationRequested && reason != _failureCode)
                 {
-                    _failure = reason;
+                    _failureCode = reason;
                     LogEnded(logger(), prefix, failure.Message);
                 }
             }
@@ -89,11 +93,11 @@ internal sealed partial class EndlessWatch(
         }
     }
 
-    private void Take(FlotillaChange change)
+    private void Dispatch(FlotillaChange change)
     {
         if (change.Kind == FlotillaChangeKind.Heartbeat)
         {
-            Volatile.Write(ref _heardAt, Time.GetTimestamp());
+            Volatile.Write(ref _lastHeartbeatAt, Time.GetTimestamp());
         }
         else if (change.Kind != FlotillaChangeKind.Stalled)
         {

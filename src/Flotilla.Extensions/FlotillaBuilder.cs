@@ -47,9 +47,12 @@ public sealed class FlotillaBuilder
     public FlotillaBuilder WithPrefix(string prefix)
     {
         ArgumentNullException.ThrowIfNull(prefix);
-        prefix = prefix.Contains('{', StringComparison.Ordinal)
-            ? throw new ArgumentException("A brace in the prefix would replace the hash tags of locks and pages.", nameof(prefix))
-            : FlotillaServices.AsFolder(prefix);
+        if (prefix.Contains('{', StringComparison.Ordinal))
+        {
+            throw new ArgumentException("A brace in the prefix would replace the hash tags of locks and pages.", nameof(prefix));
+        }
+
+        prefix = FlotillaServices.AsFolder(prefix);
         var registration = RegistrationBeforeSettings(nameof(WithPrefix));
         if (Prefix is not "" && Prefix != prefix)
         {
@@ -113,6 +116,7 @@ public sealed class FlotillaBuilder
         var fusion = Services.AddFusionCache().WithSystemTextJsonSerializer(new JsonSerializerOptions { IncludeFields = true });
         fusion.WithOptions(options =>
         {
+            // 30 seconds is FusionCache's default duration. Mark it as not chosen, so that the default of HybridCache applies instead.
             if (fusion.Options is null && options.DefaultEntryOptions.Duration == TimeSpan.FromSeconds(30))
             {
                 options.DefaultEntryOptions.Duration = FlotillaHybridCache.NoDuration;

@@ -21,11 +21,11 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
     private readonly Source _source;
     private readonly CancellationTokenSource _closed = new();
-    private readonly Channel<bool> _due = Channel.CreateBounded<bool>(1);
+    private readonly Channel<bool> _readRequests = Channel.CreateBounded<bool>(1);
     private readonly ITimer _retry;
 
     // One read at a time, or an earlier state could replace a later one. It also guards the fields below.
-    private readonly SemaphoreSlim _reading = new(1);
+    private readonly SemaphoreSlim _readLock = new(1);
     private StoredSettings _published = StoredSettings.None;
     private StoredSettings? _rolledBack; // Settings that a listener has refused. They are not published again.
     private SettingsValidator? _validator;
@@ -68,7 +68,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     {
         try
         {
-            Read();
+            ReadAndStartWatch();
         }
         catch (Exception failure) when (_source.CanWaitForBuild(failure))
         {
@@ -81,6 +81,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     {
         if (_connection is { } earlier && earlier.Text != ConnectionString())
         {
+            // The connection string has changed, so discard the settings that were read with the earlier one.
             earlier.Dispose();
             Exclusively(() => Publish(StoredSettings.None));
             _connection = null;
@@ -89,7 +90,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
         if (!_isLoaded)
         {
-            Read();
+            ReadAndStartWatch();
             OnReload();
         }
     }
@@ -106,7 +107,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     public void Dispose()
     {
         _closed.Cancel();
-        _due.Writer.TryComplete();
+        _readRequests.Writer.TryComplete();
         _retry.Dispose();
         _connection?.Dispose();
     }
@@ -119,10 +120,10 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         _ => failure is OptionsValidationException,
     };
 
-    // Hides this provider's own settings meanwhile, because the stored settings must not change where they are read from.
+    // Looks up the connection string without this provider's settings, because a stored setting must not redirect the connection.
     private string ConnectionString()
     {
-        using var without = new SettingsPreview(this, StoredSettings.None);
+        using var hidden = new SettingsPreview(this, StoredSettings.None);
         return _source.ConnectionString();
     }
 
@@ -133,7 +134,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         return new Connection(text, database, new EndlessWatch(database, _source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger));
     }
 
-    private void Read()
+    private void ReadAndStartWatch()
     {
         var connection = _connection ??= Connect();
         try
@@ -149,18 +150,18 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         connection.Watch.Start();
     }
 
-    private void ReadSoon() => _due.Writer.TryWrite(true);
+    private void ReadSoon() => _readRequests.Writer.TryWrite(true);
 
     private async Task FollowAsync()
     {
         string? loggedCode = null;
-        await foreach (var _ in _due.Reader.ReadAllAsync(CancellationToken.None))
+        await foreach (var _ in _readRequests.Reader.ReadAllAsync(CancellationToken.None))
         {
             try
             {
                 if (_connection is { } connection && await ReadAsync(connection) is { } change)
                 {
-                    Announce(change.Before, change.After);
+                    NotifyListeners(change.Before, change.After);
                 }
 
                 loggedCode = null;
@@ -175,7 +176,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
             }
             catch (FlotillaException failure) when (failure.Code is not "wrong_type")
             {
-                // The first attempts come before the application has loggers, and an outage may turn into a refusal.
+                // Log each error code once in a row. A failure before the application has loggers does not count as logged.
                 if (failure.Code != loggedCode && Logger is not NullLogger)
                 {
                     loggedCode = failure.Code;
@@ -196,12 +197,13 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     /// <summary>Reads, validates and publishes the settings. Returns null if nothing has changed.</summary>
     private async Task<(StoredSettings Before, StoredSettings After)?> ReadAsync(Connection connection)
     {
-        await _reading.WaitAsync(_closed.Token);
+        await _readLock.WaitAsync(_closed.Token);
         try
         {
             var before = _published;
             var after = await StoredSettings.ReadAsync(connection.Database, _source.Prefix, _closed.Token);
-            if (_rolledBack?.ChangesSince(after).Count == 0)
+            var isStillRolledBack = _rolledBack?.ChangesSince(after).Count == 0;
+            if (isStillRolledBack)
             {
                 return null;
             }
@@ -214,7 +216,8 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
                 Publish(after);
             }
 
-            if (Interlocked.Exchange(ref _refusal, null) is not null)
+            var earlierRefusal = Interlocked.Exchange(ref _refusal, null);
+            if (earlierRefusal is not null)
             {
                 LogAccepted(Logger, _source.Prefix);
             }
@@ -223,7 +226,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         }
         finally
         {
-            _reading.Release();
+            _readLock.Release();
         }
     }
 
@@ -231,7 +234,7 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     /// Calls the listeners, and takes the change back if one of them can't bind it. That covers what validation does not know: the
     /// application's own listeners, and the options of an application without Flotilla's services.
     /// </summary>
-    private void Announce(StoredSettings before, StoredSettings after)
+    private void NotifyListeners(StoredSettings before, StoredSettings after)
     {
         if (TryReload() is not { } failure)
         {
@@ -278,7 +281,8 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
     private void Refuse(Exception failure)
     {
-        if (Interlocked.Exchange(ref _refusal, failure.Message) != failure.Message)
+        var earlierRefusal = Interlocked.Exchange(ref _refusal, failure.Message);
+        if (earlierRefusal != failure.Message)
         {
             LogRefused(Logger, _source.Prefix, failure.Message, failure.InnerException);
         }
@@ -286,14 +290,14 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
 
     private void Exclusively(Action work)
     {
-        _reading.Wait(_closed.Token);
+        _readLock.Wait(_closed.Token);
         try
         {
             work();
         }
         finally
         {
-            _reading.Release();
+            _readLock.Release();
         }
     }
 

@@ -28,7 +28,8 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, Registrati
             .. registration.Problems.Select(static problem => problem()).OfType<string>(),
             .. registration.Settings.Select(static settings => settings.Problem).OfType<string>(),
         ];
-        if ((ShardProblem(config) ?? await ReadProblemAsync(cancellationToken)) is { } problem)
+        var problem = ShardProblem(config) ?? await ReadProblemAsync(cancellationToken);
+        if (problem is not null)
         {
             return HealthCheckResult.Unhealthy(string.Join("; ", [problem, .. warnings]));
         }
@@ -51,10 +52,11 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, Registrati
         // The modes quorum and async need no leader.
         var leaderless = shards.Where(static shard => shard.Mode is not ("quorum" or "async") && shard.Leader is null)
             .Select(static shard => $"shard {shard.Id} has no leader");
-        return string.Join(", ", leaderless) is { Length: > 0 } text ? text : null;
+        var text = string.Join(", ", leaderless);
+        return text.Length > 0 ? text : null;
     }
 
-    // Any user may read the cluster's status, so that read says nothing about the application's permissions.
+    // Reads one key under each feature's prefix, to check the application's permissions. Any user may read the cluster's status.
     private async Task<string?> ReadProblemAsync(CancellationToken cancel)
     {
         try

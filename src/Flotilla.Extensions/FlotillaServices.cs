@@ -34,13 +34,16 @@ public static partial class FlotillaServices
     /// </remarks>
     public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string? connection = null)
     {
-        if (services.FirstOrDefault(static added => added.ServiceType == typeof(Registration))?.ImplementationInstance
-            is Registration earlier)
+        var descriptor = services.FirstOrDefault(static added => added.ServiceType == typeof(Registration));
+        if (descriptor?.ImplementationInstance is Registration earlier)
         {
-            return (connection ?? earlier.Connection) == earlier.Connection
-                ? new FlotillaBuilder(services, earlier)
-                : throw new InvalidOperationException(
+            if (connection is not null && connection != earlier.Connection)
+            {
+                throw new InvalidOperationException(
                     "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
+            }
+
+            return new FlotillaBuilder(services, earlier);
         }
 
         var registration = new Registration(connection ?? Name, services);
@@ -69,7 +72,7 @@ public static partial class FlotillaServices
     {
         ArgumentException.ThrowIfNullOrWhiteSpace(connection);
 
-        // A plain builder has no values until it is built.
+        // A ConfigurationManager can be read at once. A plain builder must be built first, to look up the connection string.
         using var built = configuration is IConfiguration ? null : configuration.Build() as ConfigurationRoot;
         var text = ConnectionString(configuration as IConfiguration ?? built, connection);
         return configuration.Add(new FlotillaConfigurationProvider.Source(() => text, AsFolder(prefix), optional, TimeProvider.System));
@@ -103,7 +106,8 @@ public static partial class FlotillaServices
             return text;
         }
 
-        // This is a connection string without ports. The parser reports that without showing a token, which the message below would.
+        // With a comma or "=", this is a connection string that lacks its ports. Let the parser report that, because the message below
+        // would reveal a token in it.
         if (connection.AsSpan().ContainsAny(",="))
         {
             return connection;

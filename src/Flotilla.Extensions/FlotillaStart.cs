@@ -12,13 +12,14 @@ internal sealed class FlotillaStart(IServiceProvider services, Registration regi
     /// <summary>Validates the live settings before any other service starts.</summary>
     public Task StartingAsync(CancellationToken cancellationToken)
     {
-        // The configuration is built before there are loggers and options.
+        // The providers were created before the application had loggers and options, so they get both only now.
         var root = services.GetService<IConfiguration>() as IConfigurationRoot;
         List<RegisteredOptions>? options = null;
         foreach (var provider in root?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
         {
             provider.Logger = services.GetRequiredService<ILogger<FlotillaConfigurationProvider>>();
-            provider.ValidateWith(options ??= RegisteredOptions.FindAll(registration.Services, services));
+            options ??= RegisteredOptions.FindAll(registration.Services, services);
+            provider.ValidateWith(options);
             registration.Ordered.Enqueue("live configuration");
             registration.Settings.Enqueue(provider);
         }
@@ -30,8 +31,9 @@ internal sealed class FlotillaStart(IServiceProvider services, Registration regi
     public Task StartAsync(CancellationToken cancellationToken)
     {
         // Resolving the database here makes a wrong connection string fail the start, instead of the first request.
-        if (services.GetRequiredService<IFlotillaDatabase>() is FlotillaDatabase { Client.Options.Credentials: null or { Token: null } }
-            && registration.Token is not null)
+        var database = services.GetRequiredService<IFlotillaDatabase>();
+        var hasNoToken = database is FlotillaDatabase { Client.Options.Credentials: null or { Token: null } };
+        if (hasNoToken && registration.Token is not null)
         {
             throw new InvalidOperationException("WithToken does not apply to your own FlotillaDatabase. Pass the token to Connect.");
         }

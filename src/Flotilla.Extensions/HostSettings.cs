@@ -22,11 +22,12 @@ internal static class HostSettings
             TimeProvider.System,
             registration.Token)
         {
-            // A missing connection string is an InvalidOperationException.
+            // A failed first read is repeated when the host is built, if the connection string may still change (in a test host) or is
+            // still missing (an InvalidOperationException).
             CanWaitForBuild = failure => !isBuilt && (isTestHost || failure is InvalidOperationException),
         });
 
-        // A host has no event for the end of Build, but reads these options there.
+        // A host has no event for the end of Build. But it reads HostOptions at that point, so this callback serves as one.
         registration.Services.PostConfigure<HostOptions>(_ =>
         {
             if (isBuilt)

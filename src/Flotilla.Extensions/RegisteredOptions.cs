@@ -10,24 +10,28 @@ namespace Flotilla.Extensions;
 /// <param name="create">Creates a new object.</param>
 internal sealed class RegisteredOptions(string title, Action create)
 {
-    private static readonly Type[] Steps = [typeof(IConfigureOptions<>), typeof(IPostConfigureOptions<>), typeof(IValidateOptions<>)];
+    private static readonly Type[] SetupInterfaces =
+        [typeof(IConfigureOptions<>), typeof(IPostConfigureOptions<>), typeof(IValidateOptions<>)];
 
     /// <summary>The class and the name, for people.</summary>
     public string Title => title;
 
     /// <summary>
-    /// Finds the options of an application. Those of .NET itself count only if they follow the configuration, or are for authentication,
-    /// which binds them at the first request. The others are made once at the start, and making them again may open files and connections.
+    /// Finds the options of an application. Microsoft's own options are included only if they reload with the configuration, or are for
+    /// authentication, which binds them at the first request. Its other options are created once at the start, and creating them again
+    /// may open files and connections.
     /// </summary>
     public static List<RegisteredOptions> FindAll(IServiceCollection registered, IServiceProvider services)
     {
         var find = typeof(RegisteredOptions).GetMethod(nameof(Find), BindingFlags.NonPublic | BindingFlags.Static)!;
-        return
-        [
-            .. registered.Select(static service => service.ServiceType).Where(IsOfOptions)
-                .Select(static service => service.GenericTypeArguments[0]).Distinct()
-                .SelectMany(type => (IEnumerable<RegisteredOptions>)find.MakeGenericMethod(type).Invoke(null, [services])!),
-        ];
+        var optionsTypes = registered
+            .Select(static service => service.ServiceType)
+            .Where(ConfiguresOptions)
+            .Select(static service => service.GenericTypeArguments[0])
+            .Distinct();
+
+        // Calls Find<T> for each type.
+        return [.. optionsTypes.SelectMany(type => (IEnumerable<RegisteredOptions>)find.MakeGenericMethod(type).Invoke(null, [services])!)];
     }
 
     /// <summary>Binds and validates a new object, which no cache keeps. Returns why that fails, or null.</summary>
@@ -44,7 +48,7 @@ internal sealed class RegisteredOptions(string title, Action create)
         }
     }
 
-    private static bool IsOfOptions(Type service)
+    private static bool ConfiguresOptions(Type service)
     {
         if (!service.IsConstructedGenericType || service.ContainsGenericParameters)
         {
@@ -55,7 +59,7 @@ internal sealed class RegisteredOptions(string title, Action create)
         var options = service.GenericTypeArguments[0];
         var isMadeOnce = options.Namespace?.StartsWith("Microsoft.", StringComparison.Ordinal) == true
             && !options.IsAssignableTo(typeof(AuthenticationSchemeOptions));
-        return definition == typeof(IOptionsChangeTokenSource<>) || (Steps.Contains(definition) && !isMadeOnce);
+        return definition == typeof(IOptionsChangeTokenSource<>) || (SetupInterfaces.Contains(definition) && !isMadeOnce);
     }
 
     private static List<RegisteredOptions> Find<T>(IServiceProvider services)
@@ -66,7 +70,7 @@ internal sealed class RegisteredOptions(string title, Action create)
 
         void Create(string name)
         {
-            // A step of the options may be a scoped service.
+            // A service that configures or validates the options may be scoped.
             var scope = services.CreateAsyncScope();
             try
             {
@@ -74,7 +78,7 @@ internal sealed class RegisteredOptions(string title, Action create)
             }
             finally
             {
-                End(scope);
+                DisposeScope(scope);
             }
         }
     }
@@ -85,8 +89,8 @@ internal sealed class RegisteredOptions(string title, Action create)
         var scope = services.CreateAsyncScope();
         try
         {
-            var from = scope.ServiceProvider;
-            object[] steps = [.. from.GetServices<IOptionsChangeTokenSource<T>>(), .. from.GetServices<IConfigureOptions<T>>()];
+            var scoped = scope.ServiceProvider;
+            object[] steps = [.. scoped.GetServices<IOptionsChangeTokenSource<T>>(), .. scoped.GetServices<IConfigureOptions<T>>()];
             var names = steps.Select(NameOf).OfType<string>().Distinct(StringComparer.Ordinal).ToList();
             return names.Count > 0 ? names : [Options.DefaultName];
         }
@@ -96,15 +100,16 @@ internal sealed class RegisteredOptions(string title, Action create)
         }
         finally
         {
-            End(scope);
+            DisposeScope(scope);
         }
 
-        // The named steps have no common interface with the name. A step for all names has none, so it adds no options object.
+        // Returns the name of the options that a service configures; null if it configures all names. These services share no interface
+        // that has the name, so it is read by reflection.
         static string? NameOf(object step) => step is IConfigureOptions<T> and not IConfigureNamedOptions<T>
             ? Options.DefaultName
             : step.GetType().GetProperty(nameof(IOptionsChangeTokenSource<>.Name))?.GetValue(step) as string;
     }
 
     // Dispose would throw for a service that has only DisposeAsync.
-    private static void End(AsyncServiceScope scope) => scope.DisposeAsync().AsTask().GetAwaiter().GetResult();
+    private static void DisposeScope(AsyncServiceScope scope) => scope.DisposeAsync().AsTask().GetAwaiter().GetResult();
 }

@@ -8,30 +8,32 @@ namespace Flotilla.Extensions;
 /// <param name="options">All options of the application.</param>
 internal sealed class SettingsValidator(IConfigurationProvider provider, IReadOnlyList<RegisteredOptions> options)
 {
-    private const int MostNamed = 5;
+    private const int MaxRecordsInMessage = 5;
 
     /// <summary>Throws if the change from one set of settings to another makes options invalid.</summary>
     /// <exception cref="InvalidDataException">The message names the records. The inner exception says what is wrong.</exception>
     public void Validate(StoredSettings before, StoredSettings after)
     {
         var changed = after.ChangesSince(before);
-        foreach (var one in options)
+        foreach (var registered in options)
         {
-            var (failure, namesRead) = TryCreate(one, after);
+            var (failure, namesRead) = TryCreate(registered, after);
             if (failure is null)
             {
                 continue;
             }
 
+            // The suspects are the changed settings that these options have read.
             var suspects = changed.Where(namesRead.Contains).ToList();
-            if (TryCreate(one, before).Failure is { } earlier && IsUnrelated(failure, earlier, hasReadChanges: suspects.Count > 0))
+            if (TryCreate(registered, before).Failure is { } earlier && IsUnrelated(failure, earlier, hasReadChanges: suspects.Count > 0))
             {
                 continue;
             }
 
-            var records = MostLikely(suspects.Count > 0 ? suspects : [.. changed], namesRead, failure)
-                .Take(MostNamed).Select(name => after.RecordOf(name) ?? $"{before.RecordOf(name) ?? name} (missing)");
-            throw new InvalidDataException($"The setting {string.Join(" or ", records)} makes the options {one.Title} invalid.", failure);
+            var culprits = MostLikely(suspects.Count > 0 ? suspects : [.. changed], namesRead, failure).Take(MaxRecordsInMessage);
+            var records = culprits.Select(name => after.RecordOf(name) ?? $"{before.RecordOf(name) ?? name} (missing)");
+            throw new InvalidDataException(
+                $"The setting {string.Join(" or ", records)} makes the options {registered.Title} invalid.", failure);
         }
     }
 
@@ -68,9 +70,9 @@ internal sealed class SettingsValidator(IConfigurationProvider provider, IReadOn
 
     private static bool Mentions(Exception failure, string word) => failure.Message.Contains(word, StringComparison.OrdinalIgnoreCase);
 
-    private (Exception? Failure, HashSet<string> NamesRead) TryCreate(RegisteredOptions one, StoredSettings settings)
+    private (Exception? Failure, HashSet<string> NamesRead) TryCreate(RegisteredOptions registered, StoredSettings settings)
     {
         using var preview = new SettingsPreview(provider, settings);
-        return (one.TryCreate(), preview.NamesRead);
+        return (registered.TryCreate(), preview.NamesRead);
     }
 }

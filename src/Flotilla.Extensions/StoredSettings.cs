@@ -26,7 +26,8 @@ internal sealed class StoredSettings : ConfigurationProvider
         await foreach (var record in database.ScanAsync(prefix, cancel))
         {
             var key = record.Key.ToString();
-            settings.Add(key[prefix.Length..].Replace('/', ':').TrimStart(':'), key, record.PlainValue().ToString());
+            var settingName = key[prefix.Length..].Replace('/', ':').TrimStart(':');
+            settings.Add(settingName, key, record.PlainValue().ToString());
         }
 
         return settings;

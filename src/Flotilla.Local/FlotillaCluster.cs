@@ -46,13 +46,13 @@ public sealed class FlotillaCluster : IAsyncDisposable
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(nodes, 1);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(nodes, 9);
-        string[] given = [.. flags ?? []];
-        if (nodes > 1 && HostPort.TryParse(RedisFlagIn(given), out var redis, out _) && redis.Port != 0)
+        string[] nodeFlags = [.. flags ?? []];
+        if (nodes > 1 && HostPort.TryParse(RedisFlagIn(nodeFlags), out var redis, out _) && redis.Port != 0)
         {
             throw new ArgumentException("Several nodes can't share the address of --resp. Each has its own RedisAddress.", nameof(flags));
         }
 
-        var cluster = new FlotillaCluster(nodes, given);
+        var cluster = new FlotillaCluster(nodes, nodeFlags);
         try
         {
             await cluster.RestartAsync(cluster.Nodes, atNewAddresses: false, cancel);
@@ -70,7 +70,8 @@ public sealed class FlotillaCluster : IAsyncDisposable
     public async Task<FlotillaNode> LeaderOfAsync(FlotillaBytes key, CancellationToken cancel = default)
     {
         var slot = KeySlot.Of(key.Memory.Span);
-        for (var began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began) < WaitTimeout; await Task.Delay(Pause, cancel))
+        var began = Stopwatch.GetTimestamp();
+        while (Stopwatch.GetElapsedTime(began) < WaitTimeout)
         {
             foreach (var node in Nodes.Where(static node => node.IsRunning))
             {
@@ -81,13 +82,15 @@ public sealed class FlotillaCluster : IAsyncDisposable
                     return node;
                 }
             }
+
+            await Task.Delay(Pause, cancel);
         }
 
         throw new TimeoutException($"The shard of '{key}' has no leader. Check that a majority of the nodes is running.");
     }
 
     /// <summary>Kills a node abruptly, as <c>kill -9</c> does. Its data is kept, so you can restart it.</summary>
-    public Task KillAsync(FlotillaNode node) => Own(node).KillAsync();
+    public Task KillAsync(FlotillaNode node) => RequireMember(node).KillAsync();
 
     /// <summary>
     /// Restarts a node with its existing data, and waits until it is ready. A running node is killed first. The node can become ready only
@@ -104,7 +107,10 @@ public sealed class FlotillaCluster : IAsyncDisposable
         foreach (var node in nodes)
         {
             await KillAsync(node);
-            node.Address = atNewAddresses ? FlotillaNode.FreeAddress() : node.Address;
+            if (atNewAddresses)
+            {
+                node.Address = FlotillaNode.FreeAddress();
+            }
         }
 
         var members = string.Join(',', Nodes.Select(static node => $"{node.Name}={node.Rpc}"));
@@ -122,10 +128,10 @@ public sealed class FlotillaCluster : IAsyncDisposable
     /// <summary>
     /// Pauses the process of a node without closing its connections, which simulates a hung machine. Call <c>Resume</c> to continue it.
     /// </summary>
-    public void Suspend(FlotillaNode node) => Own(node).SetPaused(true);
+    public void Suspend(FlotillaNode node) => RequireMember(node).SetPaused(true);
 
     /// <summary>Resumes a node that <c>Suspend</c> has paused.</summary>
-    public void Resume(FlotillaNode node) => Own(node).SetPaused(false);
+    public void Resume(FlotillaNode node) => RequireMember(node).SetPaused(false);
 
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
@@ -148,7 +154,8 @@ public sealed class FlotillaCluster : IAsyncDisposable
     private static async Task UntilReadyAsync(FlotillaNode node, CancellationToken cancel)
     {
         using var client = ClientOf(node);
-        for (var began = Stopwatch.GetTimestamp(); !await client.IsReadyAsync(cancel); await Task.Delay(Pause, cancel))
+        var began = Stopwatch.GetTimestamp();
+        while (!await client.IsReadyAsync(cancel))
         {
             if (!node.IsRunning || Stopwatch.GetElapsedTime(began) > WaitTimeout)
             {
@@ -156,9 +163,11 @@ public sealed class FlotillaCluster : IAsyncDisposable
                 await node.KillAsync();
                 throw new InvalidOperationException($"Node {node.Name} {state}. Its log:\n{node.Log}");
             }
+
+            await Task.Delay(Pause, cancel);
         }
     }
 
-    private FlotillaNode Own(FlotillaNode node) =>
+    private FlotillaNode RequireMember(FlotillaNode node) =>
         Nodes.Contains(node) ? node : throw new ArgumentException("The node belongs to another cluster.", nameof(node));
 }

@@ -37,9 +37,20 @@ public sealed class FlotillaNode
     /// <summary>Gets the address of the node for Redis clients.</summary>
     /// <exception cref="InvalidOperationException">The cluster was started with <c>--resp off</c>, or with port 0 in
     /// <c>--resp</c>.</exception>
-    public HostPort RedisAddress => _givenRedis is null ? Address with { Port = Address.Port + 2 }
-        : HostPort.TryParse(_givenRedis, out var given, out _) && given.Port != 0 ? given
-        : throw new InvalidOperationException($"With --resp {_givenRedis} the node has no known Redis port. Leave that flag out.");
+    public HostPort RedisAddress
+    {
+        get
+        {
+            if (_givenRedis is null)
+            {
+                return Address with { Port = Address.Port + 2 };
+            }
+
+            return HostPort.TryParse(_givenRedis, out var given, out _) && given.Port != 0
+                ? given
+                : throw new InvalidOperationException($"With --resp {_givenRedis} the node has no known Redis port. Leave that flag out.");
+        }
+    }
 
     /// <summary>Gets whether the process of the node is alive. A suspended node counts as running.</summary>
     public bool IsRunning => _process is { HasExited: false };
@@ -61,7 +72,8 @@ public sealed class FlotillaNode
             var host = OperatingSystem.IsMacOS()
                 ? IPAddress.Loopback
                 : IPAddress.Parse($"127.{Random.Shared.Next(1, 255)}.{Random.Shared.Next(256)}.{Random.Shared.Next(1, 255)}");
-            var port = FirstPort + (Interlocked.Increment(ref _lastBlock) % PortBlocks * PortsPerNode);
+            var block = Interlocked.Increment(ref _lastBlock) % PortBlocks;
+            var port = FirstPort + (block * PortsPerNode);
             try
             {
                 using TcpListener http = new(host, port), rpc = new(host, port + 1), redis = new(host, port + 2);
@@ -80,11 +92,14 @@ public sealed class FlotillaNode
 
     internal void Start(string folder, IEnumerable<string> flags)
     {
-        string[] own = ["--node-id", Name, "--http", $"{Address}", "--rpc", $"{Rpc}", "--data-dir", Path.Combine(folder, Name)];
-        own = _givenRedis is null ? [.. own, "--resp", $"{RedisAddress}"] : own;
+        string[] nodeFlags = ["--node-id", Name, "--http", $"{Address}", "--rpc", $"{Rpc}", "--data-dir", Path.Combine(folder, Name)];
+        if (_givenRedis is null)
+        {
+            nodeFlags = [.. nodeFlags, "--resp", $"{RedisAddress}"];
+        }
 
         // The node exits when its input is closed, so it never outlives a test process that was killed.
-        var start = new ProcessStartInfo(LocalProgram.Host, [LocalProgram.Assembly, "node", "--exit-with-input", .. own, .. flags])
+        var start = new ProcessStartInfo(LocalProgram.Host, [LocalProgram.Assembly, "node", "--exit-with-input", .. nodeFlags, .. flags])
         {
             RedirectStandardInput = true,
             RedirectStandardOutput = true,
@@ -95,7 +110,7 @@ public sealed class FlotillaNode
 
         Processes.ForgetSettings(start);
         _process = Process.Start(start)!;
-        _reading = Processes.ReadLinesAsync(_process, Hear);
+        _reading = Processes.ReadLinesAsync(_process, AppendToLog);
         _isPaused = false;
     }
 
@@ -130,9 +145,12 @@ public sealed class FlotillaNode
         _isPaused = isPaused;
     }
 
-    private void Hear(string line)
+    private void AppendToLog(string line)
     {
         _log.Enqueue(line);
-        _ = _log.Count > KeptLines && _log.TryDequeue(out _);
+        if (_log.Count > KeptLines)
+        {
+            _log.TryDequeue(out _);
+        }
     }
 }

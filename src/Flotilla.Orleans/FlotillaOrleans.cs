@@ -61,7 +61,7 @@ public static class FlotillaOrleans
         var flotilla = Connect(silo.Services, connection, "grain storage");
         silo.Services.AddGrainStorage(name, (provider, _) => new GrainStorage(
             provider.GetRequiredService<IFlotillaDatabase>(),
-            $"{Service(flotilla, provider)}grains/{Keys.Part(name)}/",
+            $"{ServicePrefix(flotilla, provider)}grains/{Keys.Part(name)}/",
             serializer ?? provider.GetRequiredService<IGrainStorageSerializer>(),
             provider.GetRequiredService<IActivatorProvider>()));
         return silo;
@@ -74,8 +74,8 @@ public static class FlotillaOrleans
     public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string? connection = null)
     {
         var flotilla = Connect(silo.AddReminders().Services, connection, "reminders");
-        silo.Services.AddSingleton<IReminderTable>(
-            provider => new ReminderTable(provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(flotilla, provider)}reminders/"));
+        silo.Services.AddSingleton<IReminderTable>(provider => new ReminderTable(
+            provider.GetRequiredService<IFlotillaDatabase>(), $"{ServicePrefix(flotilla, provider)}reminders/"));
         return silo;
     }
 
@@ -83,17 +83,22 @@ public static class FlotillaOrleans
     {
         var flotilla = Connect(services, connection, "Orleans' membership");
         return services.AddSingleton<IMembershipTable>(provider => new MembershipTable(
-            provider.GetRequiredService<IFlotillaDatabase>(), $"{Service(flotilla, provider)}clusters/", Ids(provider).ClusterId));
+            provider.GetRequiredService<IFlotillaDatabase>(),
+            $"{ServicePrefix(flotilla, provider)}clusters/",
+            ClusterOptionsOf(provider).ClusterId));
     }
 
-    // Orleans passes only exceptions of known namespaces on to the caller of a grain.
-    private static FlotillaBuilder Connect(IServiceCollection services, string? connection, string use) => services
-        .Configure<ExceptionSerializationOptions>(
-            static options => options.SupportedNamespacePrefixes.Add(typeof(FlotillaException).Namespace!))
-        .AddFlotilla(connection).NeedsOrder(use);
+    private static FlotillaBuilder Connect(IServiceCollection services, string? connection, string feature)
+    {
+        // Orleans passes an exception on to the caller of a grain only if it knows the exception's namespace.
+        services.Configure<ExceptionSerializationOptions>(
+            static options => options.SupportedNamespacePrefixes.Add(typeof(FlotillaException).Namespace!));
+        return services.AddFlotilla(connection).NeedsOrder(feature);
+    }
 
-    private static ClusterOptions Ids(IServiceProvider provider) => provider.GetRequiredService<IOptions<ClusterOptions>>().Value;
+    private static ClusterOptions ClusterOptionsOf(IServiceProvider provider) =>
+        provider.GetRequiredService<IOptions<ClusterOptions>>().Value;
 
-    private static string Service(FlotillaBuilder flotilla, IServiceProvider provider) =>
-        $"{flotilla.Prefix}orleans/{Keys.Part(Ids(provider).ServiceId)}/";
+    private static string ServicePrefix(FlotillaBuilder flotilla, IServiceProvider provider) =>
+        $"{flotilla.Prefix}orleans/{Keys.Part(ClusterOptionsOf(provider).ServiceId)}/";
 }

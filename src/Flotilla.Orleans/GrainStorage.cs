@@ -17,11 +17,12 @@ internal sealed class GrainStorage(
         if (await database.GetAsync(KeyOf(stateName, grainId)) is { } record)
         {
             grainState.State = serializer.Deserialize<T>(record.PlainValue().Memory)!;
-            (grainState.ETag, grainState.RecordExists) = (record.Version.ToString(), true);
+            grainState.ETag = record.Version.ToString();
+            grainState.RecordExists = true;
         }
         else
         {
-            Empty(grainState);
+            ResetState(grainState);
         }
     }
 
@@ -31,29 +32,42 @@ internal sealed class GrainStorage(
         var key = KeyOf(stateName, grainId);
         var version = await database.TryPutAsync(key, serializer.Serialize(grainState.State).ToMemory(), VersionOf(key, grainState.ETag))
             ?? throw Conflict(key, grainState.ETag);
-        (grainState.ETag, grainState.RecordExists) = (version.ToString(), true);
+        grainState.ETag = version.ToString();
+        grainState.RecordExists = true;
     }
 
     /// <inheritdoc/>
     public async Task ClearStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
         var key = KeyOf(stateName, grainId);
-        if (!(await database.CommitAsync(new AtomicBatch().Check(key, VersionOf(key, grainState.ETag)).Delete(key))).Committed)
+        var result = await database.CommitAsync(new AtomicBatch().Check(key, VersionOf(key, grainState.ETag)).Delete(key));
+        if (!result.Committed)
         {
             throw Conflict(key, grainState.ETag);
         }
 
-        Empty(grainState);
+        ResetState(grainState);
     }
 
-    private static RecordVersion VersionOf(string key, string? tag) =>
-        string.IsNullOrEmpty(tag) ? RecordVersion.None : RecordVersion.TryParse(tag, out var version) ? version : throw Conflict(key, tag);
+    private static RecordVersion VersionOf(string key, string? etag)
+    {
+        if (string.IsNullOrEmpty(etag))
+        {
+            return RecordVersion.None;
+        }
 
-    private static InconsistentStateException Conflict(string key, string? tag) =>
-        new($"The record {key} has changed since this activation read it.", storedEtag: "unknown", currentEtag: tag ?? "none");
+        return RecordVersion.TryParse(etag, out var version) ? version : throw Conflict(key, etag);
+    }
 
-    private void Empty<T>(IGrainState<T> grainState) =>
-        (grainState.State, grainState.ETag, grainState.RecordExists) = (activators.GetActivator<T>().Create(), null, false);
+    private static InconsistentStateException Conflict(string key, string? etag) =>
+        new($"The record {key} has changed since this activation read it.", storedEtag: "unknown", currentEtag: etag ?? "none");
+
+    private void ResetState<T>(IGrainState<T> grainState)
+    {
+        grainState.State = activators.GetActivator<T>().Create();
+        grainState.ETag = null;
+        grainState.RecordExists = false;
+    }
 
     private string KeyOf(string stateName, GrainId grain) => $"{prefix}{Keys.Of(grain)}/{Keys.Part(stateName)}";
 }

@@ -13,7 +13,7 @@ namespace Flotilla.Orleans;
 /// </remarks>
 internal sealed class MembershipTable(IFlotillaDatabase database, string prefix, string ownCluster) : IMembershipTable
 {
-    private string Table => $"{Folder(ownCluster)}table";
+    private string TableKey => $"{Folder(ownCluster)}table";
 
     /// <inheritdoc/>
     public Task InitializeMembershipTable(bool tryInitTableVersion) => ReadTableAsync();
@@ -25,7 +25,8 @@ internal sealed class MembershipTable(IFlotillaDatabase database, string prefix,
     public Task<MembershipTableData> ReadRow(SiloAddress key) => ReadAsync(row => row.Address == key.ToParsableString());
 
     /// <inheritdoc/>
-    public Task<bool> InsertRow(MembershipEntry entry, TableVersion tableVersion) => WriteAsync(entry, rowTag: null, tableVersion);
+    public Task<bool> InsertRow(MembershipEntry entry, TableVersion tableVersion) =>
+        WriteAsync(entry, expectedRowETag: null, tableVersion);
 
     /// <inheritdoc/>
     public Task<bool> UpdateRow(MembershipEntry entry, string etag, TableVersion tableVersion) =>
@@ -33,7 +34,7 @@ internal sealed class MembershipTable(IFlotillaDatabase database, string prefix,
 
     /// <inheritdoc/>
     public Task UpdateIAmAlive(MembershipEntry entry) =>
-        database.PutAsync(Stamp(entry.SiloAddress.ToParsableString()), entry.IAmAliveTime, Documents.Default.DateTime).AsTask();
+        database.PutAsync(StampKeyOf(entry.SiloAddress.ToParsableString()), entry.IAmAliveTime, Documents.Default.DateTime).AsTask();
 
     /// <inheritdoc/>
     public async Task CleanupDefunctSiloEntries(DateTimeOffset beforeDate)
@@ -41,17 +42,18 @@ internal sealed class MembershipTable(IFlotillaDatabase database, string prefix,
         while (true)
         {
             var (table, version) = await ReadTableAsync();
-            var defunct = (await WithStampsAsync(table.Rows.Where(static row => row.Status == SiloStatus.Dead)))
-                .Where(row => row.Suspicions.Select(static vote => vote.At).Append(row.StartTime).Append(row.IAmAliveTime).Max()
-                    < beforeDate.UtcDateTime)
-                .Select(static row => row.Address).ToHashSet(StringComparer.Ordinal);
+            var deadRows = await WithStampsAsync(table.Rows.Where(static row => row.Status == SiloStatus.Dead));
+            var defunct = deadRows
+                .Where(row => LastActivityOf(row) < beforeDate.UtcDateTime)
+                .Select(static row => row.Address)
+                .ToHashSet(StringComparer.Ordinal);
             if (defunct.Count == 0)
             {
                 return;
             }
 
-            // The stamps first: without its row, nothing would find a stamp again.
-            await Task.WhenAll(defunct.Select(address => database.DeleteAsync(Stamp(address)).AsTask()));
+            // Delete the stamps first. If the rows went first and this silo crashed, no later cleanup would find their stamps.
+            await Task.WhenAll(defunct.Select(address => database.DeleteAsync(StampKeyOf(address)).AsTask()));
             if (await TryWriteAsync(table with { Rows = [.. table.Rows.Where(row => !defunct.Contains(row.Address))] }, version))
             {
                 return;
@@ -68,11 +70,14 @@ internal sealed class MembershipTable(IFlotillaDatabase database, string prefix,
         }
     }
 
+    private static DateTime LastActivityOf(SiloDocument row) =>
+        row.Suspicions.Select(static vote => vote.At).Append(row.StartTime).Append(row.IAmAliveTime).Max();
+
     private string Folder(string cluster) => $"{prefix}{Keys.Part(cluster)}/";
 
-    private string Stamp(string address) => $"{Folder(ownCluster)}alive/{address}";
+    private string StampKeyOf(string address) => $"{Folder(ownCluster)}alive/{address}";
 
-    private async Task<(TableDocument Table, RecordVersion Version)> ReadTableAsync() => await database.GetAsync(Table) is { } record
+    private async Task<(TableDocument Table, RecordVersion Version)> ReadTableAsync() => await database.GetAsync(TableKey) is { } record
         ? (record.PlainValue().As(Documents.Default.TableDocument)!, record.Version)
         : (new TableDocument(0, []), RecordVersion.None);
 
@@ -83,22 +88,31 @@ internal sealed class MembershipTable(IFlotillaDatabase database, string prefix,
         return new MembershipTableData([.. rows.Select(static row => row.ToRow())], new TableVersion(table.Version, version.ToString()));
     }
 
-    private Task<SiloDocument[]> WithStampsAsync(IEnumerable<SiloDocument> rows) => Task.WhenAll(rows.Select(async row =>
-        await database.GetAsync(Stamp(row.Address), Documents.Default.DateTime) is var stamp && stamp > row.IAmAliveTime
-            ? row with { IAmAliveTime = stamp }
-            : row));
+    private Task<SiloDocument[]> WithStampsAsync(IEnumerable<SiloDocument> rows) => Task.WhenAll(rows.Select(WithStampAsync));
 
-    /// <summary>Writes a row that has the ETag <paramref name="rowTag"/>, or for null one that is not there.</summary>
-    private async Task<bool> WriteAsync(MembershipEntry entry, string? rowTag, TableVersion next)
+    private async Task<SiloDocument> WithStampAsync(SiloDocument row)
+    {
+        var stamp = await database.GetAsync(StampKeyOf(row.Address), Documents.Default.DateTime);
+        return stamp > row.IAmAliveTime ? row with { IAmAliveTime = stamp } : row;
+    }
+
+    /// <summary>
+    /// Writes a silo's row if neither the table nor the row has changed. A null <paramref name="expectedRowETag"/> requires a new row.
+    /// </summary>
+    private async Task<bool> WriteAsync(MembershipEntry entry, string? expectedRowETag, TableVersion next)
     {
         var (table, version) = await ReadTableAsync();
         var row = SiloDocument.Of(entry, next);
+        var storedRow = table.Rows.FirstOrDefault(stored => stored.Address == row.Address);
+        if (version.ToString() != next.VersionEtag || storedRow?.ETag != expectedRowETag)
+        {
+            return false;
+        }
+
         var others = table.Rows.Where(other => other.Address != row.Address);
-        return version.ToString() == next.VersionEtag
-            && table.Rows.FirstOrDefault(old => old.Address == row.Address)?.ETag == rowTag
-            && await TryWriteAsync(new TableDocument(next.Version, [.. others, row]), version);
+        return await TryWriteAsync(new TableDocument(next.Version, [.. others, row]), version);
     }
 
     private async Task<bool> TryWriteAsync(TableDocument table, RecordVersion ifVersion) =>
-        await database.TryPutAsync(Table, FlotillaBytes.Json(table, Documents.Default.TableDocument), ifVersion) is not null;
+        await database.TryPutAsync(TableKey, FlotillaBytes.Json(table, Documents.Default.TableDocument), ifVersion) is not null;
 }

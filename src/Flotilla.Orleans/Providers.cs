@@ -12,10 +12,16 @@ namespace Flotilla.Orleans;
 /// <summary>What Orleans calls for a section of its configuration whose <c>ProviderType</c> is <c>Flotilla</c>.</summary>
 internal static class Providers
 {
-    // Aspire names its resource in ServiceKey, and gives the connection string the same name.
-    private static string? ConnectionOf(IConfigurationSection section) => section["SerializerKey"] is null
-        ? section["ConnectionString"] ?? section["ConnectionName"] ?? section["ServiceKey"]
-        : throw new NotSupportedException($"Remove {section.Path}:SerializerKey, and give the serializer to AddFlotillaGrainStorage.");
+    private static string? ConnectionOf(IConfigurationSection section)
+    {
+        if (section["SerializerKey"] is not null)
+        {
+            throw new NotSupportedException($"Remove {section.Path}:SerializerKey, and give the serializer to AddFlotillaGrainStorage.");
+        }
+
+        // Aspire names its resource in ServiceKey, and gives the connection string the same name.
+        return section["ConnectionString"] ?? section["ConnectionName"] ?? section["ServiceKey"];
+    }
 
     internal sealed class Clustering : IProviderBuilder<ISiloBuilder>, IProviderBuilder<IClientBuilder>
     {

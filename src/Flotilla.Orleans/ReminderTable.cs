@@ -21,22 +21,22 @@ internal sealed class ReminderTable(IFlotillaDatabase database, string prefix) :
     /// </summary>
     public async Task<ReminderTableData> ReadRows(uint begin, uint end)
     {
-        // Chooses the longest hash prefix, up to four hex digits, for which the range needs at most 17 scans.
-        var width = begin == end ? 1L << 32 : unchecked(end - begin);
-        var digits = width >> 16 < 16 ? 4 : width >> 20 < 16 ? 3 : width >> 24 < 16 ? 2 : 1;
-        var shift = 32 - (4 * digits);
-        var starts = Enumerable.Range(0, (int)(((begin + width) >> shift) - (begin >> shift) + 1))
-            .Select(i => $"{unchecked(begin + ((uint)i << shift)):x8}"[..digits]).Distinct(StringComparer.Ordinal);
-        return new ReminderTableData(await starts.ToAsyncEnumerable().SelectMany(start => ReadAsync(prefix + start))
-            .Where(entry => entry.GrainId.GetUniformHashCode() is var hash
-                && (begin < end ? hash > begin && hash <= end : hash > begin || hash <= end))
-            .ToListAsync());
+        // The scans cover whole hash prefixes, so they also return reminders just outside the range.
+        var scanned = HashPrefixesCovering(begin, end).ToAsyncEnumerable().SelectMany(hashPrefix => ReadAsync(prefix + hashPrefix));
+        return new ReminderTableData(await scanned.Where(entry => IsInRange(entry.GrainId.GetUniformHashCode())).ToListAsync());
+
+        bool IsInRange(uint hash)
+        {
+            var wrapsAround = begin >= end;
+            return wrapsAround ? hash > begin || hash <= end : hash > begin && hash <= end;
+        }
     }
 
     /// <inheritdoc/>
     public async Task<string?> UpsertRow(ReminderEntry entry)
     {
-        var (type, key) = (entry.GrainId.Type.Value.AsSpan().ToArray(), entry.GrainId.Key.AsSpan().ToArray());
+        var type = entry.GrainId.Type.Value.AsSpan().ToArray();
+        var key = entry.GrainId.Key.AsSpan().ToArray();
         var stored = new ReminderDocument(type, key, entry.ReminderName, entry.StartAt, entry.Period);
         return (await database.PutAsync(KeyOf(entry.GrainId, entry.ReminderName), stored, Documents.Default.ReminderDocument)).ToString();
     }
@@ -51,6 +51,31 @@ internal sealed class ReminderTable(IFlotillaDatabase database, string prefix) :
         await foreach (var record in database.ScanAsync(prefix))
         {
             await database.DeleteAsync(record.Key);
+        }
+    }
+
+    /// <summary>Returns at most 17 prefixes of hexadecimal hashes that together cover a range of the ring.</summary>
+    private static IEnumerable<string> HashPrefixesCovering(uint begin, uint end)
+    {
+        var width = begin == end ? 1L << 32 : unchecked(end - begin);
+
+        // Longer prefixes read fewer reminders outside the range, but need more scans.
+        var digits = width switch
+        {
+            < 1 << 20 => 4,
+            < 1 << 24 => 3,
+            < 1 << 28 => 2,
+            _ => 1,
+        };
+        var bitsAfterPrefix = 32 - (4 * digits);
+        var firstPrefix = begin >> bitsAfterPrefix;
+        var lastPrefix = (begin + width) >> bitsAfterPrefix; // Counts on past the end of the ring if the range wraps around.
+        return Enumerable.Range(0, (int)(lastPrefix - firstPrefix + 1)).Select(PrefixAt).Distinct(StringComparer.Ordinal);
+
+        string PrefixAt(int index)
+        {
+            var hash = unchecked(begin + ((uint)index << bitsAfterPrefix));
+            return $"{hash:x8}"[..digits];
         }
     }
 

@@ -16,7 +16,7 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
 
     private readonly TimeProvider _time = database.Clock();
 
-    // With a node that reads fast and writes slowly, the circuit of writes opens again every second.
+    // The log is throttled, because a node that reads fast and writes slowly would open the circuit of writes again every second.
     private readonly LogThrottle _throttle = new(database.Clock(), perMinute: 2);
     private readonly Circuit _reads = new("reads and writes");
     private readonly Circuit _writes = new("writes");
@@ -33,13 +33,13 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     /// <summary>Whether reads fail at once.</summary>
     public bool IsOpen => _reads.IsOpen;
 
-    private TimeSpan Timeout => OwnTimeout?.Invoke() is { Ticks: > 0 } own ? own : DefaultTimeout;
+    private TimeSpan Timeout => OwnTimeout?.Invoke() is { Ticks: > 0 } ownTimeout ? ownTimeout : DefaultTimeout;
 
     /// <summary>The failure of a call that has not waited for its answer.</summary>
     public static FlotillaException Unavailable() => new(
         CallOutcome.Unknown, "timeout", "timeout: the cluster has not answered the cache in time (a write may still happen)");
 
-    /// <summary>Makes a call about a key under the prefix. A call that takes too long goes on without its caller.</summary>
+    /// <summary>Runs a call about a key under the prefix, unless its circuit is open. A call that times out is not cancelled.</summary>
     public async Task<T> CallAsync<T>(string key, bool isWrite, Func<Task<T>> start)
     {
         var circuit = isWrite ? _writes : _reads;
@@ -94,7 +94,7 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
             await Task.Delay(MinDuration > ProbePause ? MinDuration : ProbePause, _time, closed);
             began = _time.GetTimestamp();
         }
-        while (!await AnswersAsync(key) || _time.GetElapsedTime(began) > Timeout);
+        while (!await IsProbeAnsweredAsync(key) || _time.GetElapsedTime(began) > Timeout);
 
         if (isLogged)
         {
@@ -102,14 +102,14 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
         }
     }
 
-    private async Task<bool> AnswersAsync(string key)
+    private async Task<bool> IsProbeAnsweredAsync(string key)
     {
         try
         {
             // Probes a missing key in the same slot, because a large value might never arrive in time. A key with a hash tag keeps its
             // slot if a character is appended. Any other key becomes the hash tag of the probe's key.
-            var whole = prefix + key;
-            var probeKey = whole.Contains('}', StringComparison.Ordinal) ? whole + "?" : $"{prefix}{{{whole}}}";
+            var fullKey = prefix + key;
+            var probeKey = fullKey.Contains('}', StringComparison.Ordinal) ? fullKey + "?" : $"{prefix}{{{fullKey}}}";
             await database.GetAsync(probeKey, closed);
             return true;
         }
@@ -125,6 +125,7 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     [LoggerMessage(23, LogLevel.Information, "The cache {Prefix} uses the cluster again.")]
     private static partial void LogClosed(ILogger logger, string prefix);
 
+    /// <param name="Calls">The kind of calls that this circuit stops, for the log.</param>
     private sealed record Circuit(string Calls)
     {
         private bool _isOpen;

@@ -14,7 +14,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     private const long LongestLifeMs = 3_153_600_000_000;
 
     // The keys whose sliding expiration is being extended now. Adding a key claims that work, so that only one caller does it.
-    private readonly ConcurrentDictionary<string, bool> _sliding = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, bool> _keysBeingExtended = new(StringComparer.Ordinal);
     private readonly LogThrottle _throttle = new(database.Clock());
 
     /// <summary>Counts hits and misses; null for the shared level of a hybrid cache, which counts them itself.</summary>
@@ -48,10 +48,10 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     /// <inheritdoc/>
     public async Task RefreshAsync(string key, CancellationToken token = default)
     {
-        if (await database.GetAsync(KeyOf(key), token) is { } record && SlidingHeader.Of(record.Value.Memory.Span) is { } header
-            && header.IsDue(NowMs) && _sliding.TryAdd(key, true))
+        var record = await database.GetAsync(KeyOf(key), token);
+        if (record is not null && SlidingHeader.Of(record.Value.Memory.Span) is { } header && TryClaimExtension(key, header))
         {
-            await SlideAsync(key, record, header).WaitAsync(token);
+            await ExtendAsync(key, record, header).WaitAsync(token);
         }
     }
 
@@ -83,6 +83,9 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
 
     private string KeyOf(string key) => prefix + (key ?? throw new ArgumentNullException(nameof(key)));
 
+    // True if the entry's sliding expiration must be extended now, and no other caller in this process is already doing that.
+    private bool TryClaimExtension(string key, SlidingHeader header) => header.IsDue(NowMs) && _keysBeingExtended.TryAdd(key, true);
+
     private async ValueTask<FlotillaBytes?> ReadAsync(string key, CancellationToken cancel)
     {
         var record = await database.GetAsync(KeyOf(key), cancel);
@@ -97,10 +100,10 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
             return record.Value;
         }
 
-        // The reader does not wait: a node whose memory is full refuses writes, and still serves reads.
-        if (header.IsDue(NowMs) && _sliding.TryAdd(key, true))
+        // The reader does not wait for the extension, because a node whose memory is full refuses writes but still serves reads.
+        if (TryClaimExtension(key, header))
         {
-            Detached.Start(() => SlideAsync(key, record, header));
+            Detached.Start(() => ExtendAsync(key, record, header));
         }
 
         return new FlotillaBytes(record.Value.Memory[SlidingHeader.Size..]);
@@ -110,9 +113,11 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     {
         ArgumentNullException.ThrowIfNull(options);
         var nowMs = NowMs;
-        var endsAtMs = options.AbsoluteExpirationRelativeToNow is { } life ? nowMs + (long)Math.Ceiling(life.TotalMilliseconds)
+        var endsAtMs = options.AbsoluteExpirationRelativeToNow is { } life
+            ? nowMs + (long)Math.Ceiling(life.TotalMilliseconds)
             : options.AbsoluteExpiration?.ToUnixTimeMilliseconds() ?? long.MaxValue;
-        var header = new SlidingHeader((long)Math.Ceiling(options.SlidingExpiration?.TotalMilliseconds ?? 0), endsAtMs, nowMs);
+        var windowMs = (long)Math.Ceiling(options.SlidingExpiration?.TotalMilliseconds ?? 0);
+        var header = new SlidingHeader(windowMs, endsAtMs, WrittenAtMs: nowMs);
         if (header.LifeMs <= 0)
         {
             await RemoveAsync(key, cancel);
@@ -126,7 +131,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     }
 
     /// <summary>Extends the record's time to live, unless the record has been changed or deleted since it was read.</summary>
-    private async Task SlideAsync(string key, FlotillaRecord record, SlidingHeader header)
+    private async Task ExtendAsync(string key, FlotillaRecord record, SlidingHeader header)
     {
         try
         {
@@ -143,7 +148,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         }
         finally
         {
-            _sliding.TryRemove(key, out _);
+            _keysBeingExtended.TryRemove(key, out _);
         }
     }
 

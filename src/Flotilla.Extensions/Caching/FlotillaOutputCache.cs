@@ -14,7 +14,7 @@ namespace Flotilla.Extensions.Caching;
 /// </summary>
 internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string prefix, ILogger logger) : IOutputCacheStore
 {
-    private const int EvictedTogether = 32;
+    private const int MaxConcurrentEvictions = 32;
 
     private readonly CircuitBreaker _breaker = new(database, prefix + "page/", logger, CancellationToken.None)
     {
@@ -25,7 +25,7 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
     public async ValueTask<byte[]?> GetAsync(string key, CancellationToken cancellationToken)
     {
         var id = IdOf(key);
-        var page = await TryAsync(id, isWrite: false, cancel => database.GetAsync(Page(id), cancel), cancellationToken);
+        var page = await CallUnlessOutageAsync(id, isWrite: false, cancel => database.GetAsync(PageKeyOf(id), cancel), cancellationToken);
         _breaker.Metrics?.CountRead(isHit: page is not null);
         return page?.PlainValue().ToArray();
     }
@@ -35,33 +35,35 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
     {
         var id = IdOf(key);
         var life = FlotillaCache.Life(Math.Max(1, validFor.TotalMilliseconds));
-        var batch = new AtomicBatch().Put(Page(id), value, life);
+        var batch = new AtomicBatch().Put(PageKeyOf(id), value, life);
         foreach (var tag in tags ?? [])
         {
-            batch.Put(Tag(tag) + id, "", life);
+            batch.Put(TagPrefixOf(tag) + id, "", life);
         }
 
-        await TryAsync(id, isWrite: true, cancel => database.CommitAsync(batch, cancel), cancellationToken);
+        await CallUnlessOutageAsync(id, isWrite: true, cancel => database.CommitAsync(batch, cancel), cancellationToken);
     }
 
     /// <inheritdoc/>
     public async ValueTask EvictByTagAsync(string tag, CancellationToken cancellationToken)
     {
-        var tagPrefix = Tag(tag);
+        var tagPrefix = TagPrefixOf(tag);
         await Parallel.ForEachAsync(
             database.ScanAsync(tagPrefix, cancellationToken),
-            new ParallelOptions { MaxDegreeOfParallelism = EvictedTogether, CancellationToken = cancellationToken },
+            new ParallelOptions { MaxDegreeOfParallelism = MaxConcurrentEvictions, CancellationToken = cancellationToken },
             async (tagRecord, cancel) =>
             {
                 var id = tagRecord.Key.ToString()[tagPrefix.Length..];
-                await database.CommitAsync(new AtomicBatch().Delete(Page(id)).Delete(tagRecord.Key), cancel);
+                await database.CommitAsync(new AtomicBatch().Delete(PageKeyOf(id)).Delete(tagRecord.Key), cancel);
             });
     }
 
-    // The key of a page contains its URL and headers, which may be longer than a key may be.
+    // The cache key of a page contains its URL and headers, and may be too long for a record's key, so a digest replaces it. The braces
+    // make the digest a hash tag, which puts the page and its tag records into one slot.
     private static string IdOf(FlotillaBytes key) => $"{{{ValueDigest.Of(key.Memory.Span)}}}";
 
-    private async Task<T?> TryAsync<T>(string id, bool isWrite, Func<CancellationToken, ValueTask<T>> call, CancellationToken cancel)
+    private async Task<T?> CallUnlessOutageAsync<T>(
+        string id, bool isWrite, Func<CancellationToken, ValueTask<T>> call, CancellationToken cancel)
     {
         using var retries = CancellationTokenSource.CreateLinkedTokenSource(cancel);
         try
@@ -75,7 +77,7 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
         }
     }
 
-    private string Page(string id) => $"{prefix}page/{id}";
+    private string PageKeyOf(string id) => $"{prefix}page/{id}";
 
-    private string Tag(string tag) => $"{prefix}tag/{Uri.EscapeDataString(tag)}/";
+    private string TagPrefixOf(string tag) => $"{prefix}tag/{Uri.EscapeDataString(tag)}/";
 }

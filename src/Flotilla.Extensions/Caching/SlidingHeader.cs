@@ -8,7 +8,7 @@ namespace Flotilla.Extensions.Caching;
 /// </summary>
 /// <param name="WindowMs">How long the entry lives after a read; 0 if it does not slide.</param>
 /// <param name="EndsAtMs">The absolute expiry in milliseconds since 1970; <see cref="long.MaxValue"/> for none.</param>
-/// <param name="WrittenAtMs">When the record got its present life.</param>
+/// <param name="WrittenAtMs">When the record was last written or extended.</param>
 internal readonly record struct SlidingHeader(long WindowMs, long EndsAtMs, long WrittenAtMs)
 {
     public const int Size = 28;
@@ -27,12 +27,14 @@ internal readonly record struct SlidingHeader(long WindowMs, long EndsAtMs, long
             BinaryPrimitives.ReadInt64LittleEndian(stored[20..]))
         : null;
 
-    /// <summary>
-    /// Whether a read must extend the record's time to live. This includes a time before the last write, which means that the writer's
-    /// clock is ahead.
-    /// </summary>
-    public bool IsDue(long nowMs) =>
-        WindowMs > 0 && Math.Abs(nowMs - WrittenAtMs) > WindowMs / 4 && WrittenAtMs + LifeMs < EndsAtMs && nowMs < EndsAtMs;
+    /// <summary>Whether a read must extend the record's time to live.</summary>
+    public bool IsDue(long nowMs)
+    {
+        // The difference is negative if the writer's clock is ahead. If it is far ahead, the record is extended too.
+        var hasQuarterPassed = WindowMs > 0 && Math.Abs(nowMs - WrittenAtMs) > WindowMs / 4;
+        var canBeExtended = WrittenAtMs + LifeMs < EndsAtMs && nowMs < EndsAtMs;
+        return hasQuarterPassed && canBeExtended;
+    }
 
     /// <summary>This header, and the value behind it.</summary>
     public byte[] Before(ReadOnlySpan<byte> value)

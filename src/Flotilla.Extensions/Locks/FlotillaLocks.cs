@@ -12,9 +12,10 @@ namespace Flotilla.Extensions.Locks;
 public sealed partial class FlotillaLocks
     : IDistributedLockProvider, IDistributedSemaphoreProvider, IDistributedReaderWriterLockProvider, IDisposable
 {
-    // The names of the longest records of a lock and of a reader-writer lock. A lock's key prefix must leave space for them.
-    private const string LockFence = "fence-of-lock";
-    private static readonly string Reader = $"reader-{Guid.Empty:N}";
+    // All records of a lock share a key prefix, its folder, and the rest of a key is its part (see LockStore). These are the longest parts
+    // of a lock and of a reader-writer lock. A folder must be short enough to leave space for them in a key.
+    private const string LongestLockPart = "fence-of-lock";
+    private static readonly string LongestReaderPart = $"reader-{Guid.Empty:N}";
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
 
     private readonly LockStore _store;
@@ -65,7 +66,7 @@ public sealed partial class FlotillaLocks
     /// Returns a human-readable description of the machine and process that hold a lock or lead an election; null if the lock is free.
     /// </summary>
     public ValueTask<string?> HolderOfAsync(string name, CancellationToken cancel = default) =>
-        _store.Database.GetStringAsync(_store.FolderOf(name, LockFence) + "lock", cancel);
+        _store.Database.GetStringAsync(_store.FolderOf(name, LongestLockPart) + "lock", cancel);
 
     /// <summary>
     /// Takes part in a leader election: waits for the lock, and runs <paramref name="work"/> while this process holds it. If the lock is
@@ -107,13 +108,15 @@ public sealed partial class FlotillaLocks
     public IDistributedSemaphore CreateSemaphore(string name, int maxCount)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxCount);
-        return Named(name, maxCount, Claim.Seat, $"fence-of-seat-{maxCount - 1}", folder => _store.TrySitAsync(folder, maxCount));
+        var longestPart = $"fence-of-seat-{maxCount - 1}";
+        return CreateNamedLock(name, maxCount, Claim.Seat, longestPart, folder => _store.TrySitAsync(folder, maxCount));
     }
 
     /// <inheritdoc/>
     public IDistributedReaderWriterLock CreateReaderWriterLock(string name) => new NamedReaderWriterLock(
-        Named(name, int.MaxValue, Claim.Read, Reader, _store.TryReadAsync),
-        Measured(name, 1, Claim.Write, (timeout, cancel) => WriteAsync(_store.FolderOf(name, Reader), timeout, cancel)));
+        CreateNamedLock(name, int.MaxValue, Claim.Read, LongestReaderPart, _store.TryReadAsync),
+        CreateMeasuredLock(
+            name, 1, Claim.Write, (timeout, cancel) => AcquireWriteLockAsync(_store.FolderOf(name, LongestReaderPart), timeout, cancel)));
 
     /// <summary>
     /// Cancels all pending acquisitions. Locks that are held stay held, except in the instance that <c>WithLocks</c> registers, which
@@ -128,7 +131,7 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    private static async Task ReleaseAsync(Task<FlotillaLockHandle?> abandoned)
+    private static async Task ReleaseIfAcquiredAsync(Task<FlotillaLockHandle?> abandoned)
     {
         await ((Task)abandoned).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (abandoned.IsCompletedSuccessfully && await abandoned is { } handle)
@@ -137,15 +140,18 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    private NamedLock Lock(string name) => Named(name, 1, Claim.Lock, LockFence, folder => _store.TryTakeAsync(folder, "lock"));
+    private NamedLock Lock(string name) =>
+        CreateNamedLock(name, 1, Claim.Lock, LongestLockPart, folder => _store.TryTakeAsync(folder, "lock"));
 
-    private NamedLock Named(string name, int maxCount, Claim claim, string longestPart, Func<string, Task<FlotillaLockHandle?>> take)
+    private NamedLock CreateNamedLock(
+        string name, int maxCount, Claim claim, string longestPart, Func<string, Task<FlotillaLockHandle?>> take)
     {
         var folder = _store.FolderOf(name, longestPart);
-        return Measured(name, maxCount, claim, (timeout, cancel) => WaitAsync(folder, claim, () => take(folder), timeout, cancel));
+        return CreateMeasuredLock(
+            name, maxCount, claim, (timeout, cancel) => WaitAndTakeAsync(folder, claim, () => take(folder), timeout, cancel));
     }
 
-    private NamedLock Measured(
+    private NamedLock CreateMeasuredLock(
         string name, int maxCount, Claim claim, Func<TimeSpan, CancellationToken, Task<FlotillaLockHandle?>> acquire) =>
         new(name, maxCount, (timeout, cancel) => MeasuredWait.RunAsync(claim.Kind, _store.Time, () => acquire(timeout, cancel)));
 
@@ -170,7 +176,7 @@ public sealed partial class FlotillaLocks
         }
     }
 
-    private async Task<FlotillaLockHandle?> WaitAsync(
+    private async Task<FlotillaLockHandle?> WaitAndTakeAsync(
         string folder, Claim claim, Func<Task<FlotillaLockHandle?>> take, TimeSpan timeout, CancellationToken cancel)
     {
         FlotillaLockHandle? handle = null;
@@ -188,29 +194,27 @@ public sealed partial class FlotillaLocks
             catch (OperationCanceledException)
             {
                 // The attempt itself can't be cancelled, so release the lock if it still succeeds.
-                Detached.Start(() => ReleaseAsync(taking));
+                Detached.Start(() => ReleaseIfAcquiredAsync(taking));
                 throw;
             }
         }
     }
 
     /// <summary>Takes the writer's lease, which keeps new readers out, and then waits until the present readers have left.</summary>
-    private async Task<FlotillaLockHandle?> WriteAsync(string folder, TimeSpan timeout, CancellationToken cancel)
+    private async Task<FlotillaLockHandle?> AcquireWriteLockAsync(string folder, TimeSpan timeout, CancellationToken cancel)
     {
         var began = _store.Time.GetTimestamp();
-        TimeSpan Left() =>
-            timeout < TimeSpan.Zero ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - _store.Time.GetElapsedTime(began)).Ticks));
-
-        while (await WaitAsync(folder, Claim.Write, () => _store.TryTakeAsync(folder, "writer"), Left(), cancel) is { } handle)
+        while (await WaitAndTakeAsync(folder, Claim.Write, () => _store.TryTakeAsync(folder, "writer"), TimeLeft(), cancel) is { } handle)
         {
             var isAcquired = false;
             try
             {
-                if (!await _waiters.UntilAsync(folder, claim: null, () => _store.HasNoReadersAsync(folder, cancel), Left(), cancel))
+                if (!await _waiters.UntilAsync(folder, claim: null, () => _store.HasNoReadersAsync(folder, cancel), TimeLeft(), cancel))
                 {
                     return null;
                 }
 
+                // The lease may have been lost during the wait for the readers. The loop then takes it again.
                 isAcquired = !handle.HandleLostToken.IsCancellationRequested;
                 if (isAcquired)
                 {
@@ -227,6 +231,12 @@ public sealed partial class FlotillaLocks
         }
 
         return null;
+
+        TimeSpan TimeLeft()
+        {
+            var isInfinite = timeout < TimeSpan.Zero;
+            return isInfinite ? timeout : TimeSpan.FromTicks(Math.Max(0, (timeout - _store.Time.GetElapsedTime(began)).Ticks));
+        }
     }
 
     [LoggerMessage(32, LogLevel.Warning, "This process can't take part in the election {Name}, and tries again: {Reason}")]

@@ -9,11 +9,11 @@ internal sealed class HeldLeases(TimeSpan duration)
 {
     private const double MaxPauseMs = 1000;
 
-    // After a pause of the process, thousands of leases may end at once.
-    private const int MostThreadsForLosses = 16;
+    // After a pause of the process, thousands of leases may end at once, so their holders are notified by a limited number of threads.
+    private const int MaxThreadsForLosses = 16;
 
     private readonly HashSet<Lease> _held = [];
-    private bool _isWatched;
+    private bool _isMonitored;
     private volatile bool _isExiting;
 
     /// <summary>Whether the process is exiting: its leases have been given up, and no more may be acquired.</summary>
@@ -36,11 +36,11 @@ internal sealed class HeldLeases(TimeSpan duration)
         lock (_held)
         {
             _held.Add(lease);
-            if (!_isWatched)
+            if (!_isMonitored)
             {
-                _isWatched = true;
+                _isMonitored = true;
                 AppDomain.CurrentDomain.ProcessExit += OnExit;
-                new Thread(Watch) { IsBackground = true, Name = "flotilla leases" }.UnsafeStart();
+                new Thread(MonitorLeases) { IsBackground = true, Name = "flotilla leases" }.UnsafeStart();
             }
         }
     }
@@ -71,18 +71,19 @@ internal sealed class HeldLeases(TimeSpan duration)
         }
     }
 
-    // Renewals and the holders' callbacks may block, and must not make this thread late.
-    private void Watch()
+    // The loop of the monitor thread. It hands renewals and the holders' callbacks to other threads, because they may block.
+    private void MonitorLeases()
     {
         var renewing = Task.CompletedTask;
         while (true)
         {
             lock (_held)
             {
+                // This is only a sleep that releases the lock. Nothing signals it.
                 Monitor.Wait(_held, (int)Math.Min(duration.TotalMilliseconds / 20, MaxPauseMs));
                 if (_held.Count == 0)
                 {
-                    _isWatched = false;
+                    _isMonitored = false;
                     AppDomain.CurrentDomain.ProcessExit -= OnExit;
                     return;
                 }
@@ -91,7 +92,8 @@ internal sealed class HeldLeases(TimeSpan duration)
             var overdue = Array.FindAll(All, static lease => lease.IsOverdue);
             var ended = Array.FindAll(overdue, static lease => lease.HasRunOut);
             Array.ForEach(ended, Remove);
-            foreach (var chunk in ended.Chunk((ended.Length / MostThreadsForLosses) + 1))
+            var leasesPerThread = (ended.Length / MaxThreadsForLosses) + 1;
+            foreach (var chunk in ended.Chunk(leasesPerThread))
             {
                 _ = OnNewThread(() => Array.ForEach(chunk, static lease => lease.Lose()));
             }

@@ -14,13 +14,13 @@ internal sealed partial class Lease : IAsyncDisposable
     private static readonly TimeSpan MaxStepTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>How long a lease lasts once the process exits. It is not zero, because the holder's threads may still run.</summary>
-    private static readonly TimeSpan ExitTime = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan LeaseAtExit = TimeSpan.FromSeconds(1);
 
     private static readonly Counter<long> Losses =
         Instruments.Meter.CreateCounter<long>("flotilla.lock.losses", "{lock}", "Locks that were lost before their holder released them.");
 
     private readonly LockStore _store;
-    private readonly Seat _seat;
+    private readonly Seat _keys;
     private readonly FlotillaBytes _holder;
     private readonly CancellationTokenSource _lost;
     private readonly CancellationTokenSource _released = new();
@@ -28,16 +28,16 @@ internal sealed partial class Lease : IAsyncDisposable
     private int _isDisposed;
     private volatile bool _isAbandoned;
 
-    public Lease(LockStore store, Seat seat, FlotillaBytes holder, RecordVersion token, long sentAt, WeakReference handle)
+    public Lease(LockStore store, Seat keys, FlotillaBytes holder, RecordVersion token, long sentAt, WeakReference handle)
     {
         _store = store;
-        _seat = seat;
+        _keys = keys;
         _holder = holder;
         FencingToken = token;
         _lost = new CancellationTokenSource(Timeout.InfiniteTimeSpan, store.Time);
-        Renewed(sentAt);
+        NoteRenewal(sentAt);
         store.Held.Add(this);
-        Detached.Start(() => KeepAsync(handle));
+        Detached.Start(() => RenewUntilEndAsync(handle));
     }
 
     public RecordVersion FencingToken { get; }
@@ -53,18 +53,18 @@ internal sealed partial class Lease : IAsyncDisposable
 
     /// <summary>The check that fails once this holder has lost the lock.</summary>
     public AtomicStep.Check Fence => new(
-        _seat.Fence ?? throw new InvalidOperationException("A read lock has no fence. Acquire the write lock to write."), FencingToken);
+        _keys.Fence ?? throw new InvalidOperationException("A read lock has no fence. Acquire the write lock to write."), FencingToken);
 
     /// <summary>Whether half of the lease has passed without a renewal by the thread pool.</summary>
     public bool IsOverdue => Age >= _store.Lease / 2;
 
     /// <summary>Whether the lease has run out while the lock is still in use, so that the holder must stop.</summary>
-    public bool HasRunOut => Left <= TimeSpan.Zero && Volatile.Read(ref _isDisposed) == 0;
+    public bool HasRunOut => TimeLeft <= TimeSpan.Zero && Volatile.Read(ref _isDisposed) == 0;
 
     private TimeSpan Age => _store.Time.GetElapsedTime(Volatile.Read(ref _renewedAt));
 
     // The holder gives up when a tenth of the lease is left, so that it stops before the cluster expires the lease.
-    private TimeSpan Left => (0.9 * _store.Lease) - Age;
+    private TimeSpan TimeLeft => (0.9 * _store.Lease) - Age;
 
     public async ValueTask DisposeAsync()
     {
@@ -74,19 +74,20 @@ internal sealed partial class Lease : IAsyncDisposable
             return;
         }
 
-        LoseAfter(Timeout.InfiniteTimeSpan);
+        SetLossTimer(Timeout.InfiniteTimeSpan);
         _store.Held.Remove(this);
         await _released.CancelAsync();
         try
         {
-            var release = _seat.Fence is { } fence ? new AtomicBatch([Fence]).Delete(fence) : new AtomicBatch();
-            await _store.Database.CommitAsync(release.Delete(_seat.Lease), CancellationToken.None);
+            // The check of the fence prevents this from deleting the lease of a later holder. A reader's lease has a key of its own.
+            var release = _keys.Fence is { } fence ? new AtomicBatch([Fence]).Delete(fence) : new AtomicBatch();
+            await _store.Database.CommitAsync(release.Delete(_keys.Lease), CancellationToken.None);
         }
         catch (Exception failure) when (failure is FlotillaException or ObjectDisposedException)
         {
             if (_store.Throttle.Admits(nameof(LogNotReleased)))
             {
-                LogNotReleased(_store.Logger, _seat.Lease, failure.Message);
+                LogNotReleased(_store.Logger, _keys.Lease, failure.Message);
             }
         }
     }
@@ -117,9 +118,10 @@ internal sealed partial class Lease : IAsyncDisposable
     {
         var sentAt = _store.Time.GetTimestamp();
         var timeout = _store.Lease / 10 < MaxStepTimeout ? _store.Lease / 10 : MaxStepTimeout;
-        if (IsOverdue && !HasRunOut && !_lost.IsCancellationRequested && TryRenew(_store.Lease, timeout))
+        var needsRenewal = IsOverdue && !HasRunOut && !_lost.IsCancellationRequested;
+        if (needsRenewal && TryRenew(_store.Lease, timeout))
         {
-            Renewed(sentAt);
+            NoteRenewal(sentAt);
         }
     }
 
@@ -128,7 +130,7 @@ internal sealed partial class Lease : IAsyncDisposable
     {
         _isAbandoned = true;
         _ = _lost.CancelAsync();
-        return TryRenew(ExitTime, timeout: null);
+        return TryRenew(LeaseAtExit, timeout: null);
     }
 
     // After a pause of the process, other threads may run before the timer has cancelled the token.
@@ -145,30 +147,30 @@ internal sealed partial class Lease : IAsyncDisposable
         try
         {
             return _store.Database is FlotillaDatabase { Client: var client }
-                && client.TryRenew(((FlotillaBytes)_seat.Lease).Memory, _holder.Memory, life, timeout ?? client.Options.Timeout);
+                && client.TryRenew(((FlotillaBytes)_keys.Lease).Memory, _holder.Memory, life, timeout ?? client.Options.Timeout);
         }
         catch (Exception failure)
         {
-            LogNotRenewed(_store.Logger, _seat.Lease, failure.Message); // The other leases still need this thread.
+            LogNotRenewed(_store.Logger, _keys.Lease, failure.Message); // Not rethrown, because this thread renews other leases too.
             return false;
         }
     }
 
-    private void Renewed(long sentAt)
+    private void NoteRenewal(long sentAt)
     {
         Volatile.Write(ref _renewedAt, sentAt);
-        LoseAfter(TimeSpan.FromTicks(Math.Max(0, Left.Ticks)));
+        SetLossTimer(TimeSpan.FromTicks(Math.Max(0, TimeLeft.Ticks)));
         if (Volatile.Read(ref _isDisposed) == 1)
         {
-            LoseAfter(Timeout.InfiniteTimeSpan);
+            SetLossTimer(Timeout.InfiniteTimeSpan); // A concurrent release had stopped the timer, which must stay stopped.
         }
     }
 
 #pragma warning disable RS0030 // The source was made with the clock of the store.
-    private void LoseAfter(TimeSpan time) => _lost.CancelAfter(time);
+    private void SetLossTimer(TimeSpan time) => _lost.CancelAfter(time);
 #pragma warning restore RS0030
 
-    private async Task KeepAsync(WeakReference handle)
+    private async Task RenewUntilEndAsync(WeakReference handle)
     {
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(_lost.Token, _released.Token);
         var version = FencingToken;
@@ -181,7 +183,7 @@ internal sealed partial class Lease : IAsyncDisposable
                 await Task.Delay(pause, _store.Time, ended.Token);
                 if (!handle.IsAlive)
                 {
-                    LogForgotten(_store.Logger, _seat.Lease);
+                    LogForgotten(_store.Logger, _keys.Lease);
                     await AbandonAsync();
                 }
                 else if (!Lost.IsCancellationRequested)
@@ -201,12 +203,16 @@ internal sealed partial class Lease : IAsyncDisposable
             }
             catch (Exception failure)
             {
-                reason = failure is OperationCanceledException ? reason : failure.Message;
+                if (failure is not OperationCanceledException)
+                {
+                    reason = failure.Message;
+                }
             }
         }
 
         _store.Held.Remove(this);
-        if (_isAbandoned || (_released.IsCancellationRequested && !_lost.IsCancellationRequested))
+        var wasReleasedInTime = _released.IsCancellationRequested && !_lost.IsCancellationRequested;
+        if (_isAbandoned || wasReleasedInTime)
         {
             return;
         }
@@ -214,7 +220,7 @@ internal sealed partial class Lease : IAsyncDisposable
         Losses.Add(1);
         if (_store.Throttle.Admits(nameof(LogLost)))
         {
-            LogLost(_store.Logger, _seat.Lease, reason);
+            LogLost(_store.Logger, _keys.Lease, reason);
         }
 
         await _lost.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -224,14 +230,15 @@ internal sealed partial class Lease : IAsyncDisposable
     private async Task<RecordVersion> RenewAsync(RecordVersion version, CancellationToken cancel)
     {
         var sentAt = _store.Time.GetTimestamp();
-        if (await _store.Database.TryPutAsync(_seat.Lease, _holder, version, _store.Lease, cancel) is { } renewed)
+        if (await _store.Database.TryPutAsync(_keys.Lease, _holder, version, _store.Lease, cancel) is { } renewed)
         {
-            Renewed(sentAt);
+            NoteRenewal(sentAt);
             return renewed;
         }
 
-        // A blocking renewal, or an earlier one whose outcome was unknown, may have taken effect.
-        return await _store.Database.GetAsync(_seat.Lease, cancel) is { } lease && lease.Value == _holder ? lease.Version : default;
+        // The version has changed. The lease may still be this holder's, if RenewHere or a renewal with an unknown outcome has written it.
+        var lease = await _store.Database.GetAsync(_keys.Lease, cancel);
+        return lease is not null && lease.Value == _holder ? lease.Version : RecordVersion.None;
     }
 
     [LoggerMessage(30, LogLevel.Warning, "The lock {Key} is lost: {Reason}. If this repeats, choose a longer lease.")]

@@ -7,7 +7,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Locks;
 
-/// <summary>The records of one holder. <see cref="FlotillaLockHandle"/> says what they are for.</summary>
+/// <summary>The keys of one holder's records: its lease, which expires, and its fence, whose version is the fencing token.</summary>
 /// <param name="Lease">The key of the lease.</param>
 /// <param name="Fence">The key of the fence; null for a reader.</param>
 internal sealed record Seat(string Lease, string? Fence);
@@ -24,7 +24,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     /// <summary>The leases that were taken here, and are still held.</summary>
     public HeldLeases Held { get; } = new(Lease);
 
-    /// <summary>One outage can end thousands of locks.</summary>
+    /// <summary>Limits the log messages about locks, because one outage can end thousands of them.</summary>
     public LogThrottle Throttle { get; } = new(Time, perMinute: 10);
 
     /// <summary>How long a waiter that has crashed keeps its place in the queue.</summary>
@@ -43,22 +43,32 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
         var open = name.IndexOf('{', StringComparison.Ordinal);
         var close = name.IndexOf('}', open + 1);
         var tag = open >= 0 && close > open + 1 ? name[(open + 1)..close] : name;
+
+        // A tag with an unpaired surrogate does not survive the round trip through UTF-8.
         var isValidTag = tag is not ("" or ['}', ..]) && Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(tag)) == tag;
-        var usable = isValidTag ? tag : Digest(tag);
-        return Fitting(usable, Uri.EscapeDataString(name)) ?? Fitting(usable, Digest(name)) ?? Folder(Digest(tag), Digest(name));
+        var usableTag = isValidTag ? tag : Digest(tag);
+        return FolderIfFits(usableTag, Uri.EscapeDataString(name))
+            ?? FolderIfFits(usableTag, Digest(name))
+            ?? Folder(Digest(tag), Digest(name));
 
         // No escaped name contains "#", so a digest never collides with a name.
         static string Digest(string text) => $"#{ValueDigest.Of(MemoryMarshal.AsBytes(text.AsSpan()))}";
-        string Folder(string tag, string rest) => $"{Prefix}{{{tag}}}{rest}/";
-        string? Fitting(string tag, string rest) =>
-            Folder(tag, rest) is var folder && Encoding.UTF8.GetByteCount(folder) + longestPart.Length <= MaxKeyBytes ? folder : null;
+        string Folder(string tag, string encodedName) => $"{Prefix}{{{tag}}}{encodedName}/";
+        string? FolderIfFits(string tag, string encodedName)
+        {
+            var folder = Folder(tag, encodedName);
+            return Encoding.UTF8.GetByteCount(folder) + longestPart.Length <= MaxKeyBytes ? folder : null;
+        }
     }
 
     /// <summary>Takes the lease <paramref name="part"/> of a folder; null if it is taken.</summary>
     public Task<FlotillaLockHandle?> TryTakeAsync(string folder, string part) =>
         TryTakeAsync(new Seat(folder + part, $"{folder}fence-of-{part}"), new AtomicBatch().CheckAbsent(folder + part));
 
-    /// <summary>Becomes a reader; null if there is a writer. A writer whose lease has expired loses its fence.</summary>
+    /// <summary>
+    /// Takes a read lock; null if there is a writer. It deletes the fence of a writer whose lease has expired, so that this writer's
+    /// fenced writes fail.
+    /// </summary>
     public Task<FlotillaLockHandle?> TryReadAsync(string folder) => TryTakeAsync(
         new Seat($"{folder}reader-{Guid.NewGuid():N}", Fence: null),
         new AtomicBatch().CheckAbsent(folder + "writer").Delete(folder + "fence-of-writer"));
@@ -119,7 +129,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
             return handle;
         }
 
-        // The answer took longer than the lease. The release or the expiry wakes the waiters, this one too.
+        // The answer took so long that the lease has already run out. Its release or expiry wakes all waiters, including this caller.
         await handle.DisposeAsync();
         return null;
     }
@@ -127,7 +137,8 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     /// <summary>Deletes a lease that may have been taken without an answer, as soon as the cluster serves again.</summary>
     private async Task AbandonAsync(string key, FlotillaBytes holder)
     {
-        for (var began = Time.GetTimestamp(); Time.GetElapsedTime(began) < Lease; await Task.Delay(TimeSpan.FromSeconds(1), Time))
+        var began = Time.GetTimestamp();
+        while (Time.GetElapsedTime(began) < Lease)
         {
             try
             {
@@ -140,7 +151,7 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
             }
             catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
             {
-                continue;
+                await Task.Delay(TimeSpan.FromSeconds(1), Time);
             }
             catch (Exception failure) when (failure is FlotillaException or ObjectDisposedException)
             {

@@ -13,10 +13,16 @@ internal sealed class NamedLock(string name, int maxCount, Func<TimeSpan, Cancel
 
     public int MaxCount => maxCount;
 
-    public Task<FlotillaLockHandle?> TryTakeAsync(TimeSpan timeout, CancellationToken cancel) =>
-        timeout >= TimeSpan.Zero || timeout == Timeout.InfiniteTimeSpan
-            ? tryAcquire(timeout.TotalMilliseconds > int.MaxValue ? Timeout.InfiniteTimeSpan : timeout, cancel)
-            : throw new ArgumentOutOfRangeException(nameof(timeout), timeout, "The time can't be negative.");
+    public Task<FlotillaLockHandle?> TryTakeAsync(TimeSpan timeout, CancellationToken cancel)
+    {
+        if (timeout < TimeSpan.Zero && timeout != Timeout.InfiniteTimeSpan)
+        {
+            throw new ArgumentOutOfRangeException(nameof(timeout), timeout, "The time can't be negative.");
+        }
+
+        var isTooLongForTimer = timeout.TotalMilliseconds > int.MaxValue;
+        return tryAcquire(isTooLongForTimer ? Timeout.InfiniteTimeSpan : timeout, cancel);
+    }
 
     public async Task<FlotillaLockHandle> TakeAsync(TimeSpan? timeout, CancellationToken cancel) =>
         await TryTakeAsync(timeout ?? Timeout.InfiniteTimeSpan, cancel)

@@ -48,11 +48,11 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
 
     private string? _key;
     private RecordVersion _place;
-    private long _shownAt;
+    private long _writtenAt;
     private Task _writing = Task.CompletedTask;
 
     /// <summary>The time until the ticket must be renewed.</summary>
-    public TimeSpan UntilRenewal => TimeSpan.FromTicks(Math.Max(0, ((store.TicketLife / 3) - store.Time.GetElapsedTime(_shownAt)).Ticks));
+    public TimeSpan UntilRenewal => TimeSpan.FromTicks(Math.Max(0, ((store.TicketLife / 3) - store.Time.GetElapsedTime(_writtenAt)).Ticks));
 
     /// <summary>
     /// Returns a place after all earlier ones: the version of a commit that writes a record and deletes it again. Thread-safe.
@@ -63,15 +63,25 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
     /// <summary>
     /// Whether no rival has an earlier place. A caller without a place passes null, and is first only if no rival waits at all.
     /// </summary>
-    public async Task<bool> IsFirstAsync(RecordVersion? place, CancellationToken cancel) =>
-        !await store.Database.ScanAsync(folder + claim.Rivals, cancel).AnyAsync(
-            other => other.Key.ToString() != _key
-                && RecordVersion.TryParse(other.Value.ToString(), out var rivalPlace)
-                && (place is not { } own || rivalPlace < own),
-            cancel);
+    public async Task<bool> IsFirstAsync(RecordVersion? place, CancellationToken cancel)
+    {
+        return !await store.Database.ScanAsync(folder + claim.Rivals, cancel).AnyAsync(IsAhead, cancel);
+
+        bool IsAhead(FlotillaRecord ticket)
+        {
+            var isOwn = ticket.Key.ToString() == _key;
+            if (isOwn || !RecordVersion.TryParse(ticket.Value.ToString(), out var rivalPlace))
+            {
+                return false;
+            }
+
+            return place is null || rivalPlace < place.Value;
+        }
+    }
 
     /// <summary>
-    /// Writes the ticket if its place has changed or a renewal is due. Cancellation ends only the wait, so that no write arrives late.
+    /// Writes the ticket if its place has changed or a renewal is due. Cancellation ends only the wait. The write continues, and the next
+    /// write or the deletion waits for it, so that they cannot be reordered.
     /// </summary>
     public async Task ShowAsync(RecordVersion place, CancellationToken cancel)
     {
@@ -80,7 +90,10 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
         var batch = new AtomicBatch();
         if (_key is null || place != _place)
         {
-            batch = _key is null ? batch : batch.Delete(_key);
+            if (_key is not null)
+            {
+                batch.Delete(_key);
+            }
 
             // No longer than the name of a fence, so the key stays within the length limit.
             _key = $"{folder}{claim.Tickets}-{RandomNumberGenerator.GetHexString(6, lowercase: true)}";
@@ -90,7 +103,8 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
             return;
         }
 
-        (_place, _shownAt) = (place, store.Time.GetTimestamp());
+        _place = place;
+        _writtenAt = store.Time.GetTimestamp();
         _writing = store.Database.CommitAsync(batch.Put(_key, place.ToString(), store.TicketLife), CancellationToken.None).AsTask();
         await _writing.WaitAsync(cancel);
     }

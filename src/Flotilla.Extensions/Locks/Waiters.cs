@@ -26,7 +26,8 @@ internal sealed class Waiters : IDisposable
 
     /// <summary>Makes an attempt, and another whenever a record of the folder has gone. Returns false if the time is over first.</summary>
     /// <param name="folder">The folder of the lock.</param>
-    /// <param name="claim">What the caller waits for in its turn; null if it needs no turn.</param>
+    /// <param name="claim">The kind of access that the caller queues for; null for a caller that need not queue, such as a
+    /// writer that only waits for the readers to leave.</param>
     /// <param name="attempt">Returns whether it has succeeded.</param>
     /// <param name="timeout">How long to wait; zero for one attempt.</param>
     /// <param name="cancel">Ends the wait with an exception.</param>
@@ -35,40 +36,42 @@ internal sealed class Waiters : IDisposable
         cancel.ThrowIfCancellationRequested();
         if (timeout == TimeSpan.Zero)
         {
-            return (claim is null || await new Ticket(_store, folder, claim).IsFirstAsync(place: null, cancel)) && await attempt();
+            var mayAttempt = claim is null || await new Ticket(_store, folder, claim).IsFirstAsync(place: null, cancel);
+            return mayAttempt && await attempt();
         }
 
-        using var limit = new CancellationTokenSource(timeout, Watch.Time);
-        using var waitTimeout = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, limit.Token);
+        using var timer = new CancellationTokenSource(timeout, Watch.Time);
+        using var endOfWait = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, timer.Token);
         var queue = Enter(folder, claim);
         var ticket = queue.Ticket;
         var isFirstHere = queue.Turn.Wait(0, CancellationToken.None);
-        var turn = isFirstHere ? null : queue.Turn.WaitAsync(waitTimeout.Token);
+        var turn = isFirstHere ? Task.CompletedTask : queue.Turn.WaitAsync(endOfWait.Token);
         try
         {
             // A caller behind others in this process draws its place now, so that the place reflects its arrival. The first caller draws
             // one only if its first attempt fails.
-            RecordVersion? place = turn is null ? null : await ticket!.DrawAsync(waitTimeout.Token);
-            await (turn ?? Task.CompletedTask);
+            RecordVersion? place = isFirstHere ? null : await ticket!.DrawAsync(endOfWait.Token);
+            await turn;
             while (true)
             {
                 // Take the signal before the attempt, so that a release during the attempt is not missed.
                 var freed = queue.Freed;
-                if ((ticket is null || await ticket.IsFirstAsync(place, cancel)) && await attempt())
+                var isNext = ticket is null || await ticket.IsFirstAsync(place, cancel);
+                if (isNext && await attempt())
                 {
                     return true;
                 }
 
                 Watch.Start();
-                waitTimeout.Token.ThrowIfCancellationRequested();
+                endOfWait.Token.ThrowIfCancellationRequested();
                 if (ticket is null)
                 {
-                    await freed.WaitAsync(waitTimeout.Token);
+                    await freed.WaitAsync(endOfWait.Token);
                 }
                 else
                 {
-                    place ??= await ticket.DrawAsync(waitTimeout.Token);
-                    await KeepPlaceAsync(ticket, place.Value, freed, waitTimeout.Token);
+                    place ??= await ticket.DrawAsync(endOfWait.Token);
+                    await KeepPlaceAsync(ticket, place.Value, freed, endOfWait.Token);
                 }
             }
         }
@@ -80,8 +83,8 @@ internal sealed class Waiters : IDisposable
         }
         finally
         {
-            await waitTimeout.CancelAsync();
-            await LeaveAsync(folder, queue, turn ?? Task.CompletedTask);
+            await endOfWait.CancelAsync();
+            await LeaveAsync(folder, queue, turn);
         }
     }
 
@@ -124,8 +127,10 @@ internal sealed class Waiters : IDisposable
                 _queues[folder] = queues;
             }
 
-            // Readers may all succeed, so each has a queue of its own.
-            if (claim is null || claim == Claim.Read || queues.Find(other => other.Claim == claim) is not { } queue)
+            // Callers with the same claim share a queue. Readers do not, because they may all succeed at once.
+            var sharesQueue = claim is not null && claim != Claim.Read;
+            var queue = sharesQueue ? queues.Find(other => other.Claim == claim) : null;
+            if (queue is null)
             {
                 queue = new Queue(claim, claim is null ? null : new Ticket(_store, folder, claim));
                 queues.Add(queue);
@@ -173,7 +178,13 @@ internal sealed class Waiters : IDisposable
         var folder = LockStore.FolderOfKey(key);
         lock (_gate)
         {
-            foreach (var queue in _queues.GetValueOrDefault(folder)?.Where(one => Claim.MayHinder(one.Claim, key[folder.Length..])) ?? [])
+            if (!_queues.TryGetValue(folder, out var queues))
+            {
+                return;
+            }
+
+            var recordName = key[folder.Length..];
+            foreach (var queue in queues.Where(queue => Claim.MayHinder(queue.Claim, recordName)))
             {
                 queue.Wake();
             }

@@ -44,7 +44,8 @@ internal sealed class DueJobs
     {
         lock (_gate)
         {
-            if (key.State == JobState.Dead || (_firstUnread.TryGetValue(key.State, out var first) && Compare(first, key) <= 0))
+            var willBeReadAnyway = _firstUnread.TryGetValue(key.State, out var first) && Compare(first, key) <= 0;
+            if (key.State == JobState.Dead || willBeReadAnyway)
             {
                 return false;
             }
@@ -77,7 +78,12 @@ internal sealed class DueJobs
     {
         lock (_gate)
         {
-            var starts = _firstUnread.Values.Where(key => _jobs.Count == 0 && DueMsOf(key) <= nowMs).ToList();
+            if (_jobs.Count > 0)
+            {
+                return [];
+            }
+
+            var starts = _firstUnread.Values.Where(key => DueMsOf(key) <= nowMs).ToList();
             starts.ForEach(key => _firstUnread.Remove(key.State));
             return starts;
         }
@@ -88,6 +94,7 @@ internal sealed class DueJobs
     {
         foreach (var page in pages)
         {
+            // The next read starts at the first job that is not due yet, or else directly after the page.
             if (page.Jobs.FirstOrDefault(job => DueMsOf(job.Key) > nowMs) is { } later)
             {
                 NoteJob(later.Key);
@@ -110,13 +117,13 @@ internal sealed class DueJobs
     }
 
     /// <summary>Removes and returns the next jobs, as many as fit into one claim.</summary>
-    public List<StoredJob> Take(int most)
+    public List<StoredJob> Take(int maxJobs)
     {
         var taken = new List<StoredJob>();
         var bytes = 0;
         lock (_gate)
         {
-            while (taken.Count < Math.Min(most, MaxJobsPerClaim) && _jobs.First?.Value is { } job)
+            while (taken.Count < Math.Min(maxJobs, MaxJobsPerClaim) && _jobs.First?.Value is { } job)
             {
                 bytes += job.Value.Memory.Length;
                 if (bytes > MaxBytesPerClaim && taken.Count > 0)
@@ -147,7 +154,7 @@ internal sealed class DueJobs
             skipped.ForEach(job => Remove(job.Key));
         }
 
-        // If the claim had only one job, that job is certainly gone.
+        // It is unknown which job of the failed claim was taken, so all are read again. But if it had only one job, that job is gone.
         foreach (var job in jobs.Count == 1 ? skipped : jobs.Concat(skipped))
         {
             NoteJob(job.Key);

@@ -13,7 +13,7 @@ internal sealed class HeldJob : IDisposable
     private readonly JobStore _store;
     private readonly TimeSpan _lease;
     private readonly WorkerLog _log;
-    private readonly SemaphoreSlim _turn = new(1);
+    private readonly SemaphoreSlim _writeLock = new(1);
     private readonly CancellationTokenSource _expired;
     private readonly CancellationTokenSource _disposed = new();
 
@@ -41,7 +41,7 @@ internal sealed class HeldJob : IDisposable
     /// <exception cref="JobLostException">Another worker has taken the job since.</exception>
     public async Task StartAsync(long claimedAt, CancellationToken cancel)
     {
-        // A claim that has waited out an outage has little or nothing left of its lease.
+        // If an outage has delayed the claim's response, little or nothing is left of the lease, so it is renewed before the job starts.
         _renewedAt = claimedAt;
         if (TimeUntil(_lease / 3) == TimeSpan.Zero)
         {
@@ -54,7 +54,7 @@ internal sealed class HeldJob : IDisposable
         }
 
         ExpireAfter(TimeUntil(_lease));
-        _ = KeepAsync();
+        _ = KeepRenewingAsync();
     }
 
     /// <summary>Commits a handler's batch and completes the job, unless one of the batch's own checks fails.</summary>
@@ -64,7 +64,8 @@ internal sealed class HeldJob : IDisposable
     {
         CommitResult? result = null;
 
-        // Jobs that wait for space must not fill all slots for ever, because the jobs behind them could free that space.
+        // If the handler's writes are refused for lack of space, they wait only for a limited time. Otherwise such jobs could use up the
+        // worker's concurrency for ever, although the jobs behind them might free that space.
         var longestWaitForSpace = batch.Steps.Count > 0 ? _store.Database.Client.Options.Timeout : TimeSpan.MaxValue;
         await WriteAsync(CompleteOnceAsync, cancel, longestWaitForSpace);
         return result ?? throw new JobLostException();
@@ -72,7 +73,8 @@ internal sealed class HeldJob : IDisposable
         async Task CompleteOnceAsync(StoredJob job)
         {
             result = await _store.CompleteAsync(job, batch, cancel);
-            _job = result is { Committed: false } ? job : null;
+            var hasOwnCheckFailed = result is { Committed: false };
+            _job = hasOwnCheckFailed ? job : null; // Otherwise the job is completed or lost.
         }
     }
 
@@ -103,7 +105,7 @@ internal sealed class HeldJob : IDisposable
         long? firstRefusedAt = null;
         while (true)
         {
-            await _turn.WaitAsync(cancel);
+            await _writeLock.WaitAsync(cancel);
             try
             {
                 if (_job is { } job)
@@ -129,14 +131,14 @@ internal sealed class HeldJob : IDisposable
             }
             finally
             {
-                _turn.Release();
+                _writeLock.Release();
             }
 
             await Task.Delay(RetryPause, _store.Time, cancel);
         }
     }
 
-    private async Task KeepAsync()
+    private async Task KeepRenewingAsync()
     {
         var stop = _disposed.Token;
         try

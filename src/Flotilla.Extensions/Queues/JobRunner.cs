@@ -8,7 +8,7 @@ namespace Flotilla.Extensions.Queues;
 internal delegate Task JobCall(JobKey key, JobRecord record, FlotillaTransaction transaction, CancellationToken cancel);
 
 /// <summary>Runs the attempts of a queue's claimed jobs, and stores how each attempt has ended. Thread-safe.</summary>
-internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCall call, WorkerLog log)
+internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCall handler, WorkerLog log)
 {
     private const string Crashed =
         "The worker stopped renewing the job's lease. Its process has probably crashed, was paused, or could not reach the cluster.";
@@ -25,7 +25,7 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
     {
         var record = JobRecord.Decode(job.Value.Memory);
 
-        // The key of a running job has the end of its lease, which is one lease after the claim.
+        // The time in a running job's key is the end of its lease. So the job was claimed one lease before that time.
         var waited = TimeSpan.FromMilliseconds(job.Key.AtMs - dueMs) - options.Lease;
         using var measured = new MeasuredJob(store.Keys.Name, job.Key, record, waited, store.Time);
         using var held = new HeldJob(store, job, options.Lease, log);
@@ -65,15 +65,21 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
     {
         try
         {
-            // A handler that ignores its token must not hold up a shutdown. The handler's commit is then cancelled or fenced.
+            // A handler that ignores its token must not hold up a shutdown. Its commit is then cancelled, or fails its check.
             await Task.Run(() => HandleAsync(held, job.Key, record, abort), abort).Observed().WaitAsync(abort);
             return JobResult.Completed;
         }
         catch (Exception failure) when (failure is not JobLostException && !abort.IsCancellationRequested)
         {
             var hasExpired = failure is OperationCanceledException && held.Expired.IsCancellationRequested;
-            measured.ErrorType = hasExpired ? MeasuredJob.ExpiredLease : (failure as FlotillaException)?.Code ?? failure.GetType().FullName;
-            return await FailAsync(held, job, hasExpired ? new TimeoutException("The job's lease has expired.", failure) : failure, abort);
+            if (hasExpired)
+            {
+                measured.ErrorType = MeasuredJob.ExpiredLease;
+                return await FailAsync(held, job, new TimeoutException("The job's lease has expired.", failure), abort);
+            }
+
+            measured.ErrorType = (failure as FlotillaException)?.Code ?? failure.GetType().FullName;
+            return await FailAsync(held, job, failure, abort);
         }
     }
 
@@ -85,7 +91,7 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
 
         async Task<bool> CallAsync(FlotillaTransaction transaction)
         {
-            await call(key, record ?? throw new FormatException(JobRecord.Unreadable), transaction, cancel.Token);
+            await handler(key, record ?? throw new FormatException(JobRecord.Unreadable), transaction, cancel.Token);
             return true;
         }
     }

@@ -45,7 +45,7 @@ internal sealed class JobStore(FlotillaDatabase database, QueueKeys keys)
         var cursor = new ScanRange(keys.KeyOf(from), to: default, limit, folder).FirstCursor();
         var jobs = new List<StoredJob>();
 
-        // Somebody may have written other records among the jobs.
+        // Somebody may have written other records among the jobs. If a page has only such records, go on to the next page.
         do
         {
             var page = await database.ListAsync(folder, limit, cursor, cancel);
@@ -143,6 +143,7 @@ internal sealed class JobStore(FlotillaDatabase database, QueueKeys keys)
                     return Array.ConvertAll(moves, move => new StoredJob(move.To, move.Value, result.Version));
                 }
 
+                // A check has failed. After a lost response, the cause may be this worker's own earlier attempt.
                 return isInDoubt ? await FindMovedAsync(moves, cancel) : [];
             }
             catch (FlotillaException failure) when (failure.Outcome == CallOutcome.Unknown || (isInDoubt && IsOutage(failure)))
@@ -158,12 +159,16 @@ internal sealed class JobStore(FlotillaDatabase database, QueueKeys keys)
     private async Task<IReadOnlyList<StoredJob>> FindMovedAsync(Move[] moves, CancellationToken cancel)
     {
         var records = await database.GetManyAsync(moves.Select(move => keys.KeyOf(move.To)), cancel);
-        return
-        [
-            .. moves.Zip(records)
-                .Where(static found => found.Second is not null)
-                .Select(static found => new StoredJob(found.First.To, found.Second!.Value, found.Second.Version)),
-        ];
+        var moved = new List<StoredJob>();
+        foreach (var (move, record) in moves.Zip(records))
+        {
+            if (record is not null)
+            {
+                moved.Add(new StoredJob(move.To, record.Value, record.Version));
+            }
+        }
+
+        return moved;
     }
 
     private sealed record Move(StoredJob From, JobState State, long AtMs, int Attempts)

@@ -14,7 +14,7 @@ internal sealed class QueueGauges : IDisposable
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
 
-    // A process can have several hosts with workers, but each instrument must exist only once.
+    // The latest reading of each queue. It is static, because a process can have several hosts, but each gauge must exist only once.
     private static readonly ConcurrentDictionary<(QueueGauges Owner, string Queue), QueueDocument> Latest = [];
 
     private static readonly ObservableGauge<long> Depth = Instruments.Meter.CreateObservableGauge(
@@ -65,7 +65,7 @@ internal sealed class QueueGauges : IDisposable
                 var document = read.Document?.Queues[0];
                 if (document is null)
                 {
-                    // During an outage, no value is better than an old one.
+                    // During an outage, report nothing rather than an outdated value.
                     Latest.TryRemove((this, queue.Name), out _);
                 }
                 else if (document.Counted)
@@ -73,8 +73,9 @@ internal sealed class QueueGauges : IDisposable
                     Latest[(this, queue.Name)] = document;
                 }
 
-                // The node has waited for its count already, so the request for the finished count follows soon.
-                await Task.Delay(document is { Counted: false } ? Interval / 10 : Interval, client.Options.TimeProvider, _disposed.Token);
+                // Counted is false while the node is still counting the jobs. The finished count is then requested soon.
+                var pause = document is { Counted: false } ? Interval / 10 : Interval;
+                await Task.Delay(pause, client.Options.TimeProvider, _disposed.Token);
             }
         }
         catch (Exception failure) when (failure is OperationCanceledException or ObjectDisposedException)

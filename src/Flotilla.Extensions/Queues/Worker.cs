@@ -16,7 +16,7 @@ namespace Flotilla.Extensions.Queues;
 internal sealed class Worker : IDisposable
 {
     private const int JobsReadPerSlot = 16;
-    private const int MostJobsRead = 1000;
+    private const int MaxJobsPerRead = 1000;
 
     private static readonly TimeSpan PauseAfterFailure = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan LongestPauseAfterLostRace = TimeSpan.FromMilliseconds(10);
@@ -141,13 +141,13 @@ internal sealed class Worker : IDisposable
         }
 
         var nowMs = (await _store.NowAsync(stop)).EarliestMs;
-        var limit = Math.Min(JobsReadPerSlot * Options.Concurrency, MostJobsRead);
+        var limit = Math.Min(JobsReadPerSlot * Options.Concurrency, MaxJobsPerRead);
         var pages = await Task.WhenAll(_due.BeginReads(nowMs).Select(from => _store.ReadAsync(from, limit, stop)));
         _due.EndReads(pages, nowMs);
         var jobs = _due.Take(freeSlots);
         if (jobs.Count > 0)
         {
-            await StartAsync(jobs, abort);
+            await ClaimAndStartAsync(jobs, abort);
         }
 
         _problem = null;
@@ -161,9 +161,9 @@ internal sealed class Worker : IDisposable
     }
 
     // Only an abort cancels these writes, because a cancelled claim can leave jobs without a worker until their leases expire.
-    private async Task StartAsync(List<StoredJob> jobs, CancellationToken abort)
+    private async Task ClaimAndStartAsync(List<StoredJob> jobs, CancellationToken abort)
     {
-        // After an outage, the lease of a job that is still running here has expired. Its renewal or its completion is on the way.
+        // Skip jobs that are still running in this process. An outage has let their leases expire, but a renewal or completion follows.
         jobs.RemoveAll(job => job.Key.State == JobState.Running && _ownAttempts.ContainsKey((job.Key.Serial, job.Key.Attempts)));
         foreach (var job in jobs.Where(HasNoAttemptLeft))
         {
@@ -173,7 +173,12 @@ internal sealed class Worker : IDisposable
         jobs.RemoveAll(HasNoAttemptLeft);
 
         // Keep at most one suspect, and only if no other suspect runs in this process.
-        var suspect = jobs.Find(IsSuspect) is { } first && _suspects.TryTake() ? first : null;
+        var suspect = jobs.Find(IsSuspect);
+        if (suspect is not null && !_suspects.TryTake())
+        {
+            suspect = null;
+        }
+
         jobs.RemoveAll(job => IsSuspect(job) && job != suspect);
         IReadOnlyList<StoredJob> claimed = [];
         var claimedAt = _store.Time.GetTimestamp();
@@ -198,24 +203,25 @@ internal sealed class Worker : IDisposable
         foreach (var job in claimed)
         {
             Interlocked.Increment(ref _runningJobs);
-            _ = RunInSlotAsync(job, jobs.Find(due => due.Key.Serial == job.Key.Serial)!, claimedAt, abort);
+            var beforeClaim = jobs.Find(candidate => candidate.Key.Serial == job.Key.Serial)!;
+            _ = RunInSlotAsync(job, beforeClaim, claimedAt, abort);
         }
     }
 
-    private async Task RunInSlotAsync(StoredJob job, StoredJob due, long claimedAt, CancellationToken abort)
+    private async Task RunInSlotAsync(StoredJob job, StoredJob beforeClaim, long claimedAt, CancellationToken abort)
     {
         var attempt = (job.Key.Serial, job.Key.Attempts);
         var result = JobResult.Lost;
         _ownAttempts[attempt] = true;
         try
         {
-            if (due.Key.State == JobState.Running)
+            if (beforeClaim.Key.State == JobState.Running)
             {
-                _log.WasRecovered(due);
+                _log.WasRecovered(beforeClaim);
                 MeasuredJob.CountFailure(Keys.Name, JobResult.Retried, MeasuredJob.ExpiredLease);
             }
 
-            result = await _runner.RunAsync(job, due.Key.AtMs, claimedAt, abort);
+            result = await _runner.RunAsync(job, beforeClaim.Key.AtMs, claimedAt, abort);
         }
         finally
         {
@@ -226,7 +232,7 @@ internal sealed class Worker : IDisposable
                 _due.ReadAgain(JobState.Running);
             }
 
-            if (IsSuspect(due))
+            if (IsSuspect(beforeClaim))
             {
                 _suspects.Free();
             }
@@ -238,7 +244,8 @@ internal sealed class Worker : IDisposable
 
     private bool HasNoAttemptLeft(StoredJob job) => job.Key.State == JobState.Running && job.Key.Attempts >= Options.MaxAttempts;
 
-    // One expired lease is usually a deployment or a failed machine. Those jobs run again at full speed, unless this is their last chance.
+    // The first expired lease is usually due to a deployment or a failed machine. So a job is a suspect only from its second attempt on,
+    // or if it has just one attempt left.
     private bool IsSuspect(StoredJob job) =>
         job.Key.State == JobState.Running && job.Key.Attempts >= Math.Min(2, Options.MaxAttempts - 1);
 }

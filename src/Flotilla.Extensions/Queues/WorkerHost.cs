@@ -20,7 +20,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     private readonly IServiceProvider _services;
     private readonly FlotillaDatabase _database;
     private readonly ILogger _logger;
-    private readonly string _root;
+    private readonly string _queuesPrefix;
     private readonly Dictionary<string, Worker> _workers = new(StringComparer.Ordinal);
     private readonly EndlessWatch _watch;
     private readonly CancellationTokenSource _stop = new();
@@ -36,7 +36,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
         // A worker needs more than the interface offers, so it bypasses a wrapper or a fake.
         _database = services.GetRequiredService<IFlotillaDatabase>() as FlotillaDatabase ?? services.GetRequiredService<FlotillaDatabase>();
         _logger = services.GetRequiredService<ILoggerFactory>().CreateLogger("Flotilla.Extensions.Queues");
-        _root = QueueKeys.RootOf(registration.Prefix);
+        _queuesPrefix = QueueKeys.RootOf(registration.Prefix);
         var suspects = new SuspectTurn();
         foreach (var (queue, options, _, callOf) in setups)
         {
@@ -46,7 +46,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
             registration.Problems.Enqueue(() => worker.Problem);
         }
 
-        _watch = new EndlessWatch(_database, _root, NoteChange, NoteMissedChanges, () => _logger);
+        _watch = new EndlessWatch(_database, _queuesPrefix, NoteChange, NoteMissedChanges, () => _logger);
         registration.Watches.Enqueue(_watch);
         registration.Problems.Enqueue(() => _quotaProblem);
     }
@@ -58,7 +58,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     /// <exception cref="InvalidOperationException">A quota could evict jobs, or a handler needs a service that is missing.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
-        // Otherwise a missing registration would show only when the jobs have failed.
+        // Create each handler once. Otherwise a missing dependency would be noticed only when jobs fail.
         await using (var scope = _services.CreateAsyncScope())
         {
             foreach (var setup in _services.GetServices<WorkerSetup>())
@@ -120,7 +120,8 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
         if (hasCheckedQuotas || await WaitForSafeQuotasAsync())
         {
             _watch.Start();
-            using var gauges = _gauges = new QueueGauges(_database.Client, [.. _workers.Values.Select(static worker => worker.Keys)]);
+            using var gauges = new QueueGauges(_database.Client, [.. _workers.Values.Select(static worker => worker.Keys)]);
+            _gauges = gauges;
             await Task.WhenAll(_workers.Values.Select(RunWorkerAsync).Append(MonitorQuotasAsync()));
             _watch.Dispose();
         }
@@ -134,7 +135,8 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
         await worker.RunAsync(_stop.Token, abort.Token);
     }
 
-    // Workers that are running continue under an evicting quota, because a job that has run cannot be evicted.
+    // Reports a quota that could evict jobs and was set after the start. The workers keep running, because stopping them would only
+    // leave more jobs waiting to be evicted.
     private async Task MonitorQuotasAsync()
     {
         try
@@ -192,7 +194,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     private void NoteChange(FlotillaChange change)
     {
         var key = change.Key.ToString();
-        if (QueueKeys.NameIn(key.AsSpan(_root.Length)) is { } name && _workers.TryGetValue(name, out var worker)
+        if (QueueKeys.NameIn(key.AsSpan(_queuesPrefix.Length)) is { } name && _workers.TryGetValue(name, out var worker)
             && worker.Keys.JobOf(key) is { } job)
         {
             worker.NoteChange(change.Kind, job);

@@ -18,11 +18,11 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// <param name="services">Provides the serializers of <c>HybridCache</c>; null for a plain FusionCache.</param>
 internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProvider? services) : IFusionCacheSerializer
 {
-    private const int HeadAt = 8; // After the mark and the length.
+    private const int HeadOffset = 8; // After the mark and the length.
     private const int DefaultMaxValue = 1 << 20;
 
-    private readonly ConcurrentDictionary<Type, object> _values = [];
-    private readonly ConcurrentDictionary<Type, IEntryCodec?> _entries = [];
+    private readonly ConcurrentDictionary<Type, object> _valueCodecs = [];
+    private readonly ConcurrentDictionary<Type, IEntryCodec?> _entryCodecs = [];
 
     private interface IEntryCodec
     {
@@ -35,24 +35,23 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
 
     /// <summary>How the values of a type are written and copied.</summary>
     public ValueCodec<T> ValuesOf<T>() =>
-        (ValueCodec<T>)_values.GetOrAdd(typeof(T), static (_, of) => new ValueCodec<T>(of.inner, of.services), (inner, services));
+        (ValueCodec<T>)_valueCodecs.GetOrAdd(typeof(T), static (_, of) => new ValueCodec<T>(of.inner, of.services), (inner, services));
 
     /// <summary>Whether one entry was made before another; false if either is missing or can't be read.</summary>
-    public bool IsOlder(byte[]? one, byte[]? other) => IsLess(one, other, data => data.AsSpan().StartsWith(Mark)
-        ? HeadOf(inner, data, out _).Timestamp
-        : inner.Deserialize<FusionCacheDistributedEntry<object>>(data)?.Timestamp);
+    public bool IsOlder(byte[]? entry, byte[]? other) => IsLess(entry, other, TimestampOf);
 
     /// <summary>
-    /// Whether one entry of a tag has an earlier removal time than another. FusionCache may write an old time in a new entry.
+    /// Compares two of the entries in which FusionCache stores when a tag was invalidated. The times in their values count, and not the
+    /// entries' own timestamps, because FusionCache may write an old time into a new entry.
     /// </summary>
-    public bool IsOlderTag(byte[]? one, byte[]? other) =>
-        IsLess(one, other, data => inner.Deserialize<FusionCacheDistributedEntry<long>>(data)?.Value);
+    public bool IsOlderTag(byte[]? entry, byte[]? other) =>
+        IsLess(entry, other, data => inner.Deserialize<FusionCacheDistributedEntry<long>>(data)?.Value);
 
     /// <inheritdoc/>
-    public byte[] Serialize<T>(T? obj) => obj is not null && EntriesOf(typeof(T)) is { } codec ? codec.Write(obj) : inner.Serialize(obj);
+    public byte[] Serialize<T>(T? obj) => obj is not null && EntryCodecOf(typeof(T)) is { } codec ? codec.Write(obj) : inner.Serialize(obj);
 
     /// <inheritdoc/>
-    public T? Deserialize<T>(byte[] data) => EntriesOf(typeof(T)) is { } codec ? (T?)codec.Read(data) : inner.Deserialize<T>(data);
+    public T? Deserialize<T>(byte[] data) => EntryCodecOf(typeof(T)) is { } codec ? (T?)codec.Read(data) : inner.Deserialize<T>(data);
 
     /// <inheritdoc/>
     public ValueTask<byte[]> SerializeAsync<T>(T? obj, CancellationToken token = default) => new(Serialize(obj));
@@ -60,11 +59,11 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
     /// <inheritdoc/>
     public ValueTask<T?> DeserializeAsync<T>(byte[] data, CancellationToken token = default) => new(Deserialize<T>(data));
 
-    private static bool IsLess(byte[]? one, byte[]? other, Func<byte[], long?> timeOf)
+    private static bool IsLess(byte[]? entry, byte[]? other, Func<byte[], long?> timeOf)
     {
         try
         {
-            return one is not null && other is not null && timeOf(one) < timeOf(other);
+            return entry is not null && other is not null && timeOf(entry) < timeOf(other);
         }
         catch (Exception)
         {
@@ -74,25 +73,37 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
 
     private static FusionCacheDistributedEntry<int> HeadOf(IFusionCacheSerializer inner, byte[] data, out int end)
     {
-        end = HeadAt + BinaryPrimitives.ReadInt32LittleEndian(data.AsSpan(Mark.Length));
-        return inner.Deserialize<FusionCacheDistributedEntry<int>>(data[HeadAt..end])!;
+        end = HeadOffset + BinaryPrimitives.ReadInt32LittleEndian(data.AsSpan(Mark.Length));
+        return inner.Deserialize<FusionCacheDistributedEntry<int>>(data[HeadOffset..end])!;
     }
 
-    private static FusionCacheDistributedEntry<TNew> With<TOld, TNew>(FusionCacheDistributedEntry<TOld> entry, TNew value) =>
+    private static FusionCacheDistributedEntry<TNew> WithValue<TOld, TNew>(FusionCacheDistributedEntry<TOld> entry, TNew value) =>
         new(value, entry.Timestamp, entry.LogicalExpirationTimestamp, entry.Tags, entry.Metadata);
 
-    private IEntryCodec? EntriesOf(Type type) => _entries.GetOrAdd(
-        type,
-        static (type, of) => type.IsGenericType && type.GetGenericTypeDefinition() == typeof(FusionCacheDistributedEntry<>)
-            ? (IEntryCodec?)Activator.CreateInstance(typeof(EntryCodec<>).MakeGenericType(type.GenericTypeArguments), of.Owner, of.inner)
-            : null,
-        (Owner: this, inner));
+    private long? TimestampOf(byte[] data) => data.AsSpan().StartsWith(Mark)
+        ? HeadOf(inner, data, out _).Timestamp
+        : inner.Deserialize<FusionCacheDistributedEntry<object>>(data)?.Timestamp;
+
+    /// <summary>The codec for a type <c>FusionCacheDistributedEntry&lt;T&gt;</c>; null for any other type.</summary>
+    private IEntryCodec? EntryCodecOf(Type type) => _entryCodecs.GetOrAdd(type, static (type, owner) => owner.CreateEntryCodec(type), this);
+
+    private IEntryCodec? CreateEntryCodec(Type type)
+    {
+        var isEntry = type.IsGenericType && type.GetGenericTypeDefinition() == typeof(FusionCacheDistributedEntry<>);
+        if (!isEntry)
+        {
+            return null;
+        }
+
+        var codecType = typeof(EntryCodec<>).MakeGenericType(type.GenericTypeArguments);
+        return (IEntryCodec?)Activator.CreateInstance(codecType, this, inner);
+    }
 
     private sealed class EntryCodec<T>(EntrySerializer owner, IFusionCacheSerializer inner) : IEntryCodec
     {
         private readonly ValueCodec<T> _values = owner.ValuesOf<T>();
 
-        // Numbers stay as they are, since FusionCache keeps the times of tags as such.
+        // A primitive value always stays inside its entry, because IsOlderTag must be able to read the time of a tag there.
         private bool IsAlwaysApart => _values.IsOwn && !typeof(T).IsPrimitive;
 
         public byte[] Write(object entry)
@@ -107,7 +118,7 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
                 }
             }
 
-            var head = inner.Serialize(With(typed, 0));
+            var head = inner.Serialize(WithValue(typed, 0));
             byte[] data = [.. Mark, 0, 0, 0, 0, .. head, .. _values.Write(typed.Value)];
             BinaryPrimitives.WriteInt32LittleEndian(data.AsSpan(Mark.Length), head.Length);
             return data;
@@ -117,12 +128,13 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
         {
             if (data.AsSpan().StartsWith(Mark))
             {
-                return With(HeadOf(inner, data, out var end), _values.Read(data[end..]));
+                return WithValue(HeadOf(inner, data, out var end), _values.Read(data[end..]));
             }
 
-            // What was written without the type's own serializer may lack members, so it counts as a miss.
+            // If the value should have been stored apart, then it was written without the type's own serializer, and may lack members.
             var entry = inner.Deserialize<FusionCacheDistributedEntry<T>>(data);
-            return IsAlwaysApart && !ValueCodec<T>.IsRaw && entry is { Value: not null } ? null : entry;
+            var mayLackMembers = IsAlwaysApart && !ValueCodec<T>.IsRaw && entry is { Value: not null };
+            return mayLackMembers ? null : entry; // Null counts as a miss.
         }
     }
 }

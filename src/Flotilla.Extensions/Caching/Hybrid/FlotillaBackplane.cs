@@ -27,21 +27,21 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 {
     private const string Sender = "flotilla";
 
-    private static readonly TimeSpan NewsLife = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan AnnouncementLife = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan SweepPause = TimeSpan.FromMilliseconds(50);
 
     private readonly IFlotillaDatabase _database;
     private readonly ILogger _logger;
     private readonly TimeProvider _time;
     private readonly CancellationTokenSource _closed = new();
-    private readonly FlotillaBytes _id = Guid.NewGuid().ToString("N"); // The value of this process's announcements, to recognize them.
-    private readonly string _news;
-    private readonly string _removed;
-    private readonly string _expired;
+    private readonly FlotillaBytes _processId = Guid.NewGuid().ToString("N"); // The value of this process's announcement records.
+    private readonly string _newsPrefix;
+    private readonly string _removedPrefix;
+    private readonly string _expiredPrefix;
     private readonly UnexplainedDeletions _deletions;
     private Action<BackplaneMessage> _notifyCache = static _ => { };
     private volatile bool _isInUse;
-    private volatile bool _areClearsUnknown; // The times of the last Clear must be read again (see FusionTags).
+    private volatile bool _mustReadClearTimes; // The times of the last Clear must be read again (see FusionTags).
 
     public FlotillaBackplane(IFlotillaDatabase database, string prefix, MemoryCache memory, ILogger logger)
     {
@@ -50,11 +50,11 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         _logger = logger;
         Copies = new LocalCopies(() => (long)_time.GetElapsedTime(0).TotalMilliseconds, memory, Expire);
         Entries = $"{prefix}{FusionCacheOptions.DistributedCacheWireFormatVersion}/";
-        _news = $"{prefix}news/";
-        _removed = $"{prefix}removed/";
-        _expired = $"{prefix}expired/";
+        _newsPrefix = $"{prefix}news/";
+        _removedPrefix = $"{prefix}removed/";
+        _expiredPrefix = $"{prefix}expired/";
         _deletions = new UnexplainedDeletions(() => Copies.NowMs);
-        Watch = new EndlessWatch(database, prefix, Take, DoubtAll, () => logger);
+        Watch = new EndlessWatch(database, prefix, OnChange, DoubtAll, () => logger);
     }
 
     /// <summary>The prefix of the entries. It names FusionCache's format, so that releases with different ones do not meet.</summary>
@@ -75,7 +75,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     /// <summary>Cancelled when the cache is disposed of.</summary>
     public CancellationToken Closed => _closed.Token;
 
-    /// <summary>Whether this is the key of a tag.</summary>
+    /// <summary>Whether this is the key of an entry in which FusionCache stores when a tag was last invalidated.</summary>
     public bool IsTag(string key) => Tags?.IsTag(key) == true;
 
     /// <inheritdoc/>
@@ -114,7 +114,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             await announced.Observed().WaitAsync(token).ConfigureAwait(false);
         }
 
-        if (ReasonOf(message, options) is not { } reason)
+        if (ReasonPrefixOf(message, options) is not { } reasonPrefix)
         {
             return;
         }
@@ -122,15 +122,16 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         if (options.AllowBackgroundBackplaneOperations)
         {
             // FusionCache's synchronous methods would block a thread of the pool for it.
-            Detached.Start(() => ExplainAsync(reason + key));
+            Detached.Start(() => PublishReasonAsync(reasonPrefix + key));
             return;
         }
 
-        await ExplainAsync(reason + key).WaitAsync(token).ConfigureAwait(false);
+        await PublishReasonAsync(reasonPrefix + key).WaitAsync(token).ConfigureAwait(false);
     }
 
     /// <summary>
-    /// Deletes an entry's record. If there is none, other processes may still have copies; <paramref name="announces"/> expires those.
+    /// Deletes an entry's record. If there is none, the watch reports nothing, although other processes may still have copies. With
+    /// <paramref name="announces"/>, an announcement then expires those copies.
     /// </summary>
     public async Task DeleteAsync(string key, bool announces, CancellationToken cancel)
     {
@@ -171,23 +172,23 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 
     /// <summary>Makes the other processes stop using their copies of an entry whose record has not changed.</summary>
     private async Task AnnounceAsync(string key, CancellationToken cancel) =>
-        await _database.PutAsync(_news + key, _id, NewsLife, cancel);
+        await _database.PutAsync(_newsPrefix + key, _processId, AnnouncementLife, cancel);
 
     /// <summary>The prefix of the record that says what becomes of the expired copies; null if the message needs none.</summary>
-    private string? ReasonOf(BackplaneMessage message, FusionCacheEntryOptions options) => message.Action switch
+    private string? ReasonPrefixOf(BackplaneMessage message, FusionCacheEntryOptions options) => message.Action switch
     {
-        BackplaneMessageAction.EntryRemove => _removed,
-        BackplaneMessageAction.EntryExpire => _expired,
-        _ => options is { SkipDistributedCacheWrite: true, IsFailSafeEnabled: true } ? _expired : null,
+        BackplaneMessageAction.EntryRemove => _removedPrefix,
+        BackplaneMessageAction.EntryExpire => _expiredPrefix,
+        _ => options is { SkipDistributedCacheWrite: true, IsFailSafeEnabled: true } ? _expiredPrefix : null,
     };
 
     /// <summary>Writes the record of a reason, for as long as the other processes wait for it. Never throws.</summary>
-    private async Task ExplainAsync(string record)
+    private async Task PublishReasonAsync(string recordKey)
     {
         using var tooLate = new CancellationTokenSource(TimeSpan.FromMilliseconds(UnexplainedDeletions.WaitMs), _time);
         try
         {
-            await _database.PutAsync(record, _id, NewsLife, tooLate.Token).ConfigureAwait(false);
+            await _database.PutAsync(recordKey, _processId, AnnouncementLife, tooLate.Token).ConfigureAwait(false);
         }
         catch (Exception failure)
         {
@@ -195,20 +196,21 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         }
     }
 
-    private void Take(FlotillaChange change)
+    private void OnChange(FlotillaChange change)
     {
-        var record = change.Key.ToString();
-        if (record.StartsWith(Entries, StringComparison.Ordinal))
+        var recordKey = change.Key.ToString();
+        if (recordKey.StartsWith(Entries, StringComparison.Ordinal))
         {
-            TakeEntry(record[Entries.Length..], change);
+            OnEntryChange(recordKey[Entries.Length..], change);
         }
-        else if (change.Digest is { } writer && writer != ValueDigest.Of(_id.Memory.Span))
+        else if (change.Digest is { } writer && writer != ValueDigest.Of(_processId.Memory.Span))
         {
-            TakeAnnouncement(record);
+            // The value of an announcement identifies its writer, and this one comes from another process.
+            OnAnnouncement(recordKey);
         }
     }
 
-    private void TakeEntry(string key, FlotillaChange change)
+    private void OnEntryChange(string key, FlotillaChange change)
     {
         var isOutdated = Copies.Heard(key, change.Digest);
         if (change.Kind == FlotillaChangeKind.Put)
@@ -230,25 +232,27 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         Expire(key);
     }
 
-    private void TakeAnnouncement(string record)
+    private void OnAnnouncement(string recordKey)
     {
-        if (record.StartsWith(_news, StringComparison.Ordinal))
+        if (recordKey.StartsWith(_newsPrefix, StringComparison.Ordinal))
         {
-            _deletions.NoteDeletion(record[_news.Length..]);
-            Expire(record[_news.Length..]);
+            var key = recordKey[_newsPrefix.Length..];
+            _deletions.NoteDeletion(key);
+            Expire(key);
         }
-        else if (record.StartsWith(_removed, StringComparison.Ordinal))
+        else if (recordKey.StartsWith(_removedPrefix, StringComparison.Ordinal))
         {
-            _deletions.NoteReason(record[_removed.Length..]);
-            Drop(record[_removed.Length..]);
+            var key = recordKey[_removedPrefix.Length..];
+            _deletions.NoteReason(key);
+            Drop(key);
         }
-        else if (record.StartsWith(_expired, StringComparison.Ordinal))
+        else if (recordKey.StartsWith(_expiredPrefix, StringComparison.Ordinal))
         {
-            _deletions.NoteReason(record[_expired.Length..]);
+            _deletions.NoteReason(recordKey[_expiredPrefix.Length..]);
         }
     }
 
-    // Always sends a removal, because FusionCache ignores other messages if its copy is newer by the machines' clocks.
+    // Drops a copy. The message is a removal even after a put, as FusionCache ignores other messages if its copy has a later timestamp.
     private void Drop(string key)
     {
         if (key.Length > 0)
@@ -258,7 +262,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
 
         if (Tags?.IsClear(key) == true)
         {
-            _areClearsUnknown = true;
+            _mustReadClearTimes = true;
         }
     }
 
@@ -277,12 +281,13 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         }
     }
 
+    // The watch may have missed changes, so every local copy may be outdated.
     private void DoubtAll()
     {
         if (_isInUse && !_closed.IsCancellationRequested)
         {
             Copies.DoubtAll();
-            _areClearsUnknown = true;
+            _mustReadClearTimes = true;
         }
     }
 
@@ -293,11 +298,12 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
         return Task.CompletedTask;
     });
 
+    // Tells FusionCache when the whole cache was last cleared, whenever that time may have changed.
     private Task FollowClearsAsync() => RepeatAsync(async () =>
     {
-        if (_areClearsUnknown && Tags is { } tags)
+        if (_mustReadClearTimes && Tags is { } tags)
         {
-            _areClearsUnknown = false;
+            _mustReadClearTimes = false;
             try
             {
                 await tags.TellClearsAsync(Sender, _notifyCache, _closed.Token);
@@ -305,7 +311,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             catch (Exception)
             {
                 // FusionCache has logged it.
-                _areClearsUnknown = true;
+                _mustReadClearTimes = true;
                 await Task.Delay(EndlessWatch.LongestSilence, _time, _closed.Token);
             }
         }

@@ -28,27 +28,28 @@ internal sealed partial class FlotillaHybridCache(
         cancellationToken.ThrowIfCancellationRequested();
         var flags = FlagsOf(options);
         var hasFactory = !flags.HasFlag(HybridCacheEntryFlags.DisableUnderlyingData);
-        if (!IsCached(key))
+        if (!IsCacheableKey(key))
         {
             return hasFactory ? await factory(state, cancellationToken).ConfigureAwait(false) : default!;
         }
 
-        var values = serializer.ValuesOf<T>();
-        var entry = OptionsOf(key, options);
-        var copy = await TryGetCopyAsync<T>(key, entry, cancellationToken).ConfigureAwait(false);
-        if (copy.HasValue && entry.EagerRefreshThreshold is null)
+        var codec = serializer.ValuesOf<T>();
+        var entryOptions = OptionsOf(key, options);
+        var copy = await TryGetCopyAsync<T>(key, entryOptions, cancellationToken).ConfigureAwait(false);
+        if (copy.HasValue && entryOptions.EagerRefreshThreshold is null)
         {
             metrics.CountRead(isHit: true);
-            return values.CopyCached(copy.Value);
+            return codec.CopyCached(copy.Value);
         }
 
-        // With a local copy, the call only starts the eager refresh. It must not join a fill, whose value may be older.
-        var fill = FillOf(key, state, hasFactory ? factory : null, entry, tags);
+        // If there is a local copy, FusionCache is called only so that it can start an eager refresh. Such a call must not join a running
+        // fill, whose value may be older than the copy.
+        var fill = FillOf(key, state, hasFactory ? factory : null, entryOptions, tags);
         var (value, isHit) = copy.HasValue
             ? await fill(new SharedFills.Fill(canBeCancelled: false)).Observed().WaitAsync(cancellationToken).ConfigureAwait(false)
             : await _fills.JoinAsync(key, flags, fill, cancellationToken).ConfigureAwait(false);
         metrics.CountRead(isHit || copy.HasValue);
-        return values.CopyCached(value);
+        return codec.CopyCached(value);
     }
 
     /// <inheritdoc/>
@@ -56,17 +57,17 @@ internal sealed partial class FlotillaHybridCache(
         string key, T value, HybridCacheEntryOptions? options = null, IEnumerable<string>? tags = null,
         CancellationToken cancellationToken = default)
     {
-        var values = serializer.ValuesOf<T>();
-        var entry = OptionsOf(key, options);
-        if (!IsCached(key))
+        var codec = serializer.ValuesOf<T>();
+        var entryOptions = OptionsOf(key, options);
+        if (!IsCacheableKey(key))
         {
             return default;
         }
 
         // A value that is too large is not stored, and the old value must not stay in its place.
-        return IsTooLarge(values, value)
-            ? fusion.RemoveAsync(key, entry, cancellationToken)
-            : fusion.SetAsync(key, values.Copy(value), entry, tags, cancellationToken);
+        return IsTooLarge(codec, value)
+            ? fusion.RemoveAsync(key, entryOptions, cancellationToken)
+            : fusion.SetAsync(key, codec.Copy(value), entryOptions, tags, cancellationToken);
     }
 
     /// <inheritdoc/>
@@ -81,54 +82,54 @@ internal sealed partial class FlotillaHybridCache(
     [UnsafeAccessor(UnsafeAccessorKind.Constructor)]
     private static extern FusionCacheEntryOptionsProviderContext ContextOf(IFusionCache cache);
 
-    private async ValueTask<MaybeValue<T>> TryGetCopyAsync<T>(string key, FusionCacheEntryOptions entry, CancellationToken cancel)
+    private async ValueTask<MaybeValue<T>> TryGetCopyAsync<T>(string key, FusionCacheEntryOptions entryOptions, CancellationToken cancel)
     {
-        if (entry.SkipMemoryCacheRead)
+        if (entryOptions.SkipMemoryCacheRead)
         {
             return default;
         }
 
         // Change the options and restore them. They belong to this call alone, and duplicating them would make each hit slower.
-        var skipsShared = entry.SkipDistributedCacheRead;
-        var allowsStale = entry.AllowStaleOnReadOnly;
-        entry.SkipDistributedCacheRead = true;
-        entry.AllowStaleOnReadOnly = false;
-        var copy = await fusion.TryGetAsync<T>(key, entry, cancel).ConfigureAwait(false);
-        entry.SkipDistributedCacheRead = skipsShared;
-        entry.AllowStaleOnReadOnly = allowsStale;
+        var skipsShared = entryOptions.SkipDistributedCacheRead;
+        var allowsStale = entryOptions.AllowStaleOnReadOnly;
+        entryOptions.SkipDistributedCacheRead = true;
+        entryOptions.AllowStaleOnReadOnly = false;
+        var copy = await fusion.TryGetAsync<T>(key, entryOptions, cancel).ConfigureAwait(false);
+        entryOptions.SkipDistributedCacheRead = skipsShared;
+        entryOptions.AllowStaleOnReadOnly = allowsStale;
         return copy;
     }
 
     /// <summary>The work after a local miss: reads the shared cache, and else calls the factory if there is one.</summary>
     private Func<SharedFills.Fill, Task<(T Value, bool IsHit)>> FillOf<TState, T>(
-        string key, TState state, Func<TState, CancellationToken, ValueTask<T>>? factory, FusionCacheEntryOptions entry,
+        string key, TState state, Func<TState, CancellationToken, ValueTask<T>>? factory, FusionCacheEntryOptions entryOptions,
         IEnumerable<string>? tags) => async fill =>
     {
         FillScope.IsActive = true;
         if (factory is null)
         {
-            var found = await fusion.TryGetAsync<T>(key, entry, fill.Abandoned).ConfigureAwait(false);
+            var found = await fusion.TryGetAsync<T>(key, entryOptions, fill.Abandoned).ConfigureAwait(false);
             return (found.GetValueOrDefault()!, found.HasValue);
         }
 
-        var value = await fusion.GetOrSetAsync<T>(key, CreateAsync, default, entry, tags, fill.Abandoned).ConfigureAwait(false);
-        return (value, !fill.HasValue);
+        var value = await fusion.GetOrSetAsync<T>(key, CreateAsync, default, entryOptions, tags, fill.Abandoned).ConfigureAwait(false);
+        return (value, IsHit: !fill.HasValue); // The fill has a value only if the factory has run.
 
         async Task<T> CreateAsync(FusionCacheFactoryExecutionContext<T> context, CancellationToken cancel)
         {
-            FillScope.IsActive = false; // What the factory itself writes is a change.
-            var made = await factory(state, cancel).ConfigureAwait(false);
+            FillScope.IsActive = false; // Cache writes that the factory makes itself are not part of the fill.
+            var created = await factory(state, cancel).ConfigureAwait(false);
 
             // If all callers have left, a later fill may have stored a newer value.
             fill.Abandoned.ThrowIfCancellationRequested();
             fill.HasValue = true;
-            var values = serializer.ValuesOf<T>();
-            if (IsTooLarge(values, made))
+            var codec = serializer.ValuesOf<T>();
+            if (IsTooLarge(codec, created))
             {
                 context.Options.SetSkipDistributedCacheWrite(skip: true, skipBackplaneNotifications: true);
             }
 
-            return values.Copy(made);
+            return codec.Copy(created);
         }
     };
 
@@ -136,43 +137,46 @@ internal sealed partial class FlotillaHybridCache(
 
     private FusionCacheEntryOptions OptionsOf(string key, HybridCacheEntryOptions? options)
     {
-        var ofKey = fusion.DefaultEntryOptionsProvider?.GetEntryOptions(ContextOf(fusion), key, out _);
-        var entry = (ofKey ?? fusion.DefaultEntryOptions).Duplicate();
+        var optionsOfKey = fusion.DefaultEntryOptionsProvider?.GetEntryOptions(ContextOf(fusion), key, out _);
+        var entryOptions = (optionsOfKey ?? fusion.DefaultEntryOptions).Duplicate();
         if ((options?.Expiration ?? settings.Entry?.Expiration) is { } expiration)
         {
-            entry.Duration = expiration;
-            entry.DistributedCacheDuration = null;
+            entryOptions.Duration = expiration;
+            entryOptions.DistributedCacheDuration = null;
         }
-        else if (entry.Duration == NoDuration)
+        else if (entryOptions.Duration == NoDuration)
         {
-            entry.Duration = DefaultDuration;
+            entryOptions.Duration = DefaultDuration;
         }
 
         if ((options?.LocalCacheExpiration ?? options?.Expiration ?? settings.Entry?.LocalCacheExpiration) is { } local)
         {
-            entry.MemoryCacheDuration = local > options?.Expiration ? options.Expiration : local;
+            var outlivesEntry = local > options?.Expiration;
+            entryOptions.MemoryCacheDuration = outlivesEntry ? options!.Expiration : local;
         }
 
         var flags = FlagsOf(options);
-        entry.SkipMemoryCacheRead |= flags.HasFlag(HybridCacheEntryFlags.DisableLocalCacheRead);
-        entry.SkipMemoryCacheWrite |= flags.HasFlag(HybridCacheEntryFlags.DisableLocalCacheWrite);
-        entry.SkipDistributedCacheRead |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheRead);
-        entry.SkipDistributedCacheWrite |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite);
-        entry.SkipBackplaneNotifications |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite);
+        entryOptions.SkipMemoryCacheRead |= flags.HasFlag(HybridCacheEntryFlags.DisableLocalCacheRead);
+        entryOptions.SkipMemoryCacheWrite |= flags.HasFlag(HybridCacheEntryFlags.DisableLocalCacheWrite);
+        entryOptions.SkipDistributedCacheRead |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheRead);
+        entryOptions.SkipDistributedCacheWrite |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite);
+        entryOptions.SkipBackplaneNotifications |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite);
 
-        // SharedFills decides who waits for whom. But with fail-safe, FusionCache would return an expired copy instead of waiting.
-        if (!entry.IsFailSafeEnabled && (entry.MemoryLockTimeout ?? entry.LockTimeout) == Timeout.InfiniteTimeSpan)
+        // SharedFills already makes concurrent callers wait for one factory, so they need not wait for FusionCache's lock too. With
+        // fail-safe the wait must stay, because FusionCache returns an expired copy to a caller that does not get the lock.
+        if (!entryOptions.IsFailSafeEnabled && (entryOptions.MemoryLockTimeout ?? entryOptions.LockTimeout) == Timeout.InfiniteTimeSpan)
         {
-            entry.MemoryLockTimeout = TimeSpan.Zero;
+            entryOptions.MemoryLockTimeout = TimeSpan.Zero;
         }
 
-        entry.ReThrowSerializationExceptions = false; // A record that can't be read is logged, and counts as a miss.
-        return entry;
+        entryOptions.ReThrowSerializationExceptions = false; // A record that can't be read is logged, and counts as a miss.
+        return entryOptions;
     }
 
-    private bool IsCached(string key)
+    private bool IsCacheableKey(string key)
     {
-        var isCached = !string.IsNullOrWhiteSpace(key) && !(key.Length > settings.MaxKeyLength);
+        var isTooLong = key?.Length > settings.MaxKeyLength;
+        var isCached = !string.IsNullOrWhiteSpace(key) && !isTooLong;
         if (!isCached)
         {
             LogNotCached(logger, "its key is empty, or longer than MaximumKeyLength");
@@ -181,9 +185,9 @@ internal sealed partial class FlotillaHybridCache(
         return isCached;
     }
 
-    private bool IsTooLarge<T>(ValueCodec<T> values, T value)
+    private bool IsTooLarge<T>(ValueCodec<T> codec, T value)
     {
-        var isTooLarge = settings.MaxPayloadBytes is { } most && value is not null && values.Write(value).Length > most;
+        var isTooLarge = settings.MaxPayloadBytes is { } maxBytes && value is not null && codec.Write(value).Length > maxBytes;
         if (isTooLarge)
         {
             LogNotCached(logger, "its value is larger than MaximumPayloadBytes");

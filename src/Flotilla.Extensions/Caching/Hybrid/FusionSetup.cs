@@ -17,24 +17,27 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
     /// <summary>Set once the cache is built.</summary>
     public EntrySerializer? Serializer { get; private set; }
 
-    /// <summary>Gives the builder its parts. Returns the watch of the records.</summary>
+    /// <summary>Sets the builder's serializer, caches and backplane. Returns the watch of the cache's records.</summary>
     public EndlessWatch Apply(IServiceProvider services, FusionCacheOptions options, string prefix)
     {
         // The application must not have chosen a distributed cache or a backplane, in any of the ways that FusionCache offers.
-        if (((object?)fusion.DistributedCache ?? fusion.DistributedCacheFactory ?? (object?)fusion.Backplane ?? fusion.BackplaneFactory)
-            is not null || fusion.ThrowIfMissingDistributedCache || fusion.ThrowIfMissingBackplane)
+        var hasOtherCache = fusion.DistributedCache is not null || fusion.DistributedCacheFactory is not null
+            || fusion.ThrowIfMissingDistributedCache;
+        var hasOtherBackplane = fusion.Backplane is not null || fusion.BackplaneFactory is not null || fusion.ThrowIfMissingBackplane;
+        if (hasOtherCache || hasOtherBackplane)
         {
             throw new NotSupportedException($"{fusion.CacheName} uses Flotilla. Remove its other distributed cache or backplane.");
         }
 
-        var memory = Chosen(fusion.UseRegisteredMemoryCache, fusion.MemoryCacheServiceKey, fusion.MemoryCacheFactory, fusion.MemoryCache);
-        if (memory is not MemoryCache && (memory is not null || fusion.ThrowIfMissingMemoryCache))
+        var memory = Resolve(fusion.UseRegisteredMemoryCache, fusion.MemoryCacheServiceKey, fusion.MemoryCacheFactory, fusion.MemoryCache);
+        var wantsOwnMemory = memory is not null || fusion.ThrowIfMissingMemoryCache;
+        if (wantsOwnMemory && memory is not MemoryCache)
         {
             throw new NotSupportedException($"The memory cache of {fusion.CacheName} must be a MemoryCache, which lists its keys.");
         }
 
         Serializer = new EntrySerializer(
-            Chosen(fusion.UseRegisteredSerializer, fusion.SerializerServiceKey, fusion.SerializerFactory, fusion.Serializer)
+            Resolve(fusion.UseRegisteredSerializer, fusion.SerializerServiceKey, fusion.SerializerFactory, fusion.Serializer)
                 ?? throw new InvalidOperationException($"{fusion.CacheName} needs a serializer, such as WithSystemTextJsonSerializer."),
             isHybrid ? services : null);
         var database = services.GetRequiredService<IFlotillaDatabase>();
@@ -50,10 +53,12 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
             MinDuration = options.DistributedCacheCircuitBreakerDuration,
             OwnTimeout = () => options.DefaultEntryOptions.DistributedCacheHardTimeout,
         };
-        var outage = backplane.Outage = new Outage(breaker, backplane, pending, options, logger);
+        var outage = new Outage(breaker, backplane, pending, options, logger);
+        backplane.Outage = outage;
 
         // The breaker and the pending writes replace FusionCache's circuit breaker and auto-recovery, so those are switched off.
-        (options.EnableAutoRecovery, options.DistributedCacheCircuitBreakerDuration) = (false, TimeSpan.Zero);
+        options.EnableAutoRecovery = false;
+        options.DistributedCacheCircuitBreakerDuration = TimeSpan.Zero;
 
         // FusionCache would warn of each failed call, with a stack trace. The breaker logs an outage once, and Outage the other failures.
         options.DistributedCacheErrorsLogLevel = Quiet(options.DistributedCacheErrorsLogLevel);
@@ -61,7 +66,8 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
         options.BackplaneErrorsLogLevel = Quiet(options.BackplaneErrorsLogLevel);
 
         // A record must have the same key as its local copy, and the cache must wait at its start until the watch has begun.
-        (options.DistributedCacheKeyModifierMode, options.WaitForInitialBackplaneSubscribe) = (CacheKeyModifierMode.None, true);
+        options.DistributedCacheKeyModifierMode = CacheKeyModifierMode.None;
+        options.WaitForInitialBackplaneSubscribe = true;
         var records = new FlotillaCache(database, backplane.Entries, services.GetRequiredService<TimeProvider>(), logger);
         fusion
             .WithSerializer(Serializer)
@@ -73,9 +79,16 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
 
         static LogLevel Quiet(LogLevel level) => level == LogLevel.Warning ? LogLevel.Debug : level;
 
-        // Resolves a part as FusionCache does: from the services (by key, if there is one), or else from a factory or a given instance.
-        T? Chosen<T>(bool isRegistered, object? key, Func<IServiceProvider, T>? factory, T? given)
-            where T : class =>
-            !isRegistered ? factory?.Invoke(services) ?? given : key is null ? services.GetService<T>() : services.GetKeyedService<T>(key);
+        // Finds a component as FusionCache does: from the services (by key, if there is one), or else from a factory or a given instance.
+        T? Resolve<T>(bool isRegistered, object? key, Func<IServiceProvider, T>? factory, T? given)
+            where T : class
+        {
+            if (!isRegistered)
+            {
+                return factory?.Invoke(services) ?? given;
+            }
+
+            return key is null ? services.GetService<T>() : services.GetKeyedService<T>(key);
+        }
     }
 }

@@ -16,7 +16,7 @@ internal sealed class FusionTags(IFusionCache cache, FusionCacheOptions options)
         options.InternalStrings.TagCacheKeyPrefix + options.InternalStrings.ClearExpireTag,
     ];
 
-    private readonly FusionCacheEntryOptions _fromRecords = new()
+    private readonly FusionCacheEntryOptions _bypassLocalCopies = new()
     {
         SkipMemoryCacheRead = true,
         SkipMemoryCacheWrite = true,
@@ -28,16 +28,17 @@ internal sealed class FusionTags(IFusionCache cache, FusionCacheOptions options)
         key.StartsWith(options.CacheKeyPrefix + options.InternalStrings.TagCacheKeyPrefix, StringComparison.Ordinal);
 
     /// <summary>Whether this is the key of a time of <c>Clear</c>.</summary>
-    public bool IsClear(string key) => _clearKeys.Any(own => key == options.CacheKeyPrefix + own);
+    public bool IsClear(string key) => _clearKeys.Any(clearKey => key == options.CacheKeyPrefix + clearKey);
 
     /// <summary>Reads the times of the last <c>Clear</c>, and passes them on as the backplane messages that FusionCache expects.</summary>
-    public async Task TellClearsAsync(string sender, Action<BackplaneMessage> tell, CancellationToken cancel)
+    public async Task TellClearsAsync(string sender, Action<BackplaneMessage> notifyCache, CancellationToken cancel)
     {
         foreach (var key in _clearKeys)
         {
-            if (await cache.GetOrDefaultAsync(key, 0L, _fromRecords, cancel) is > 0 and var time)
+            var time = await cache.GetOrDefaultAsync(key, 0L, _bypassLocalCopies, cancel);
+            if (time > 0)
             {
-                tell(BackplaneMessage.CreateForEntrySet(sender, options.CacheKeyPrefix + key, time));
+                notifyCache(BackplaneMessage.CreateForEntrySet(sender, options.CacheKeyPrefix + key, time));
             }
         }
     }

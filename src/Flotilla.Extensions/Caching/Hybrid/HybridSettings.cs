@@ -6,7 +6,7 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
 /// What an application has set in <c>HybridCacheOptions</c>. That class comes with Microsoft's implementation, which applications need not
-/// have. So it is read by name.
+/// have. So its properties are read by reflection.
 /// </summary>
 internal sealed record HybridSettings(HybridCacheEntryOptions? Entry, int? MaxKeyLength, long? MaxPayloadBytes)
 {
@@ -23,16 +23,22 @@ internal sealed record HybridSettings(HybridCacheEntryOptions? Entry, int? MaxKe
 
         var options = ((IOptions<object>)services.GetRequiredService(typeof(IOptions<>).MakeGenericType(type))).Value;
         var defaults = Activator.CreateInstance(type);
-        object? Changed(string name) =>
-            type.GetProperty(name) is { } option && option.GetValue(options) is { } value && !value.Equals(option.GetValue(defaults))
-                ? value
-                : null;
+        if (Array.Find(["DistributedCacheServiceKey", "ReportTagMetrics"], name => ValueIfChanged(name) is not null) is { } unsupported)
+        {
+            throw new NotSupportedException($"WithHybridCache does not support HybridCacheOptions.{unsupported}. Remove that option.");
+        }
 
-        return Array.Find(["DistributedCacheServiceKey", "ReportTagMetrics"], name => Changed(name) is not null) is { } unsupported
-            ? throw new NotSupportedException($"WithHybridCache does not support HybridCacheOptions.{unsupported}. Remove that option.")
-            : new HybridSettings(
-                (HybridCacheEntryOptions?)Changed("DefaultEntryOptions"),
-                (int?)Changed("MaximumKeyLength"),
-                (long?)Changed("MaximumPayloadBytes"));
+        return new HybridSettings(
+            (HybridCacheEntryOptions?)ValueIfChanged("DefaultEntryOptions"),
+            (int?)ValueIfChanged("MaximumKeyLength"),
+            (long?)ValueIfChanged("MaximumPayloadBytes"));
+
+        // Returns null if the option does not exist, or has its default value.
+        object? ValueIfChanged(string name)
+        {
+            var property = type.GetProperty(name);
+            var value = property?.GetValue(options);
+            return value is null || value.Equals(property!.GetValue(defaults)) ? null : value;
+        }
     }
 }

@@ -17,17 +17,17 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// </remarks>
 /// <param name="nowMs">A clock that never goes back.</param>
 /// <param name="memory">Has the copies. It may be the application's, with other entries too.</param>
-/// <param name="drop">Makes the next read pass over the copy of a key.</param>
+/// <param name="drop">Invalidates the copy of a key, so that the next read does not use it.</param>
 internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<string> drop) : IMemoryCache
 {
     /// <summary>The longest time that a thread is assumed to take between reading a value and storing its local copy.</summary>
     public const int DoubtMs = 1000;
 
     private readonly Lock _gate = new();
-    private readonly (long Value, long DoubtsUntilMs)[] _notes = new (long, long)[1 << 17];
+    private readonly (long Fingerprint, long RaceUntilMs)[] _notes = new (long, long)[1 << 17];
     private readonly Dictionary<string, long> _doubtedUntilMs = new(StringComparer.Ordinal);
     private long _allDoubtedUntilMs; // Until then, each new copy is in doubt.
-    private long _allSweptUntilMs; // Until then, a sweep drops all copies; 0 if it need not.
+    private long _dropAllUntilMs; // Until then, a sweep drops all copies; 0 if it need not.
 
     /// <summary>The time, for <see cref="Saw"/>.</summary>
     public long NowMs => nowMs();
@@ -51,7 +51,8 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
     }
 
     /// <summary>
-    /// Marks all copies as possibly stale, because changes may have been missed. If that continues, sweeps visit only new copies.
+    /// Marks all copies as possibly stale, because changes may have been missed. The first call makes sweeps drop all copies for a while.
+    /// Calls that follow closely only keep new copies in doubt, so that a long outage does not keep the sweeps scanning the whole cache.
     /// </summary>
     public void DoubtAll()
     {
@@ -60,7 +61,7 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
             var now = NowMs;
             if (now > _allDoubtedUntilMs)
             {
-                _allSweptUntilMs = now + DoubtMs; // A new period of doubt begins, so the existing copies must go too.
+                _dropAllUntilMs = now + DoubtMs; // A new period of doubt begins, so the existing copies must go too.
             }
 
             _allDoubtedUntilMs = now + DoubtMs;
@@ -71,15 +72,15 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
     public void Sweep()
     {
         var now = NowMs;
-        bool isAll;
+        bool dropsAll;
         string[] keys;
         lock (_gate)
         {
-            isAll = _allSweptUntilMs > 0;
+            dropsAll = _dropAllUntilMs > 0;
             keys = [.. _doubtedUntilMs.Keys];
-            if (now > _allSweptUntilMs)
+            if (now > _dropAllUntilMs)
             {
-                _allSweptUntilMs = 0;
+                _dropAllUntilMs = 0;
             }
 
             foreach (var key in keys.Where(key => _doubtedUntilMs[key] < now))
@@ -88,7 +89,7 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
             }
         }
 
-        foreach (var key in isAll ? memory.Keys.OfType<string>() : keys)
+        foreach (var key in dropsAll ? memory.Keys.OfType<string>() : keys)
         {
             drop(key);
         }
@@ -123,20 +124,21 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
         var hash = StringComparer.Ordinal.GetHashCode(key);
 
         // A fingerprint of the key and its value: the key's hash, mixed with the first 64 bits of the digest.
-        var value = ((long)hash << 32) ^ (digest is null ? 1 : Convert.ToInt64(digest[..16], 16));
+        var fingerprint = ((long)hash << 32) ^ (digest is null ? 1 : Convert.ToInt64(digest[..16], 16));
         lock (_gate)
         {
             var until = NowMs + DoubtMs;
             ref var note = ref _notes[hash & (_notes.Length - 1)];
-            var isNew = note.Value != value;
-            var racesWithOtherValue = isNew && beganMs < note.DoubtsUntilMs;
-            var beganBeforeDoubtAll = beganMs < _allDoubtedUntilMs - DoubtMs;
+            var isNew = note.Fingerprint != fingerprint;
+            var racesWithOtherValue = isNew && beganMs < note.RaceUntilMs;
+            var lastDoubtAllMs = _allDoubtedUntilMs - DoubtMs;
+            var beganBeforeDoubtAll = beganMs < lastDoubtAllMs;
             if (racesWithOtherValue || beganBeforeDoubtAll)
             {
                 _doubtedUntilMs[key] = until;
             }
 
-            note = (value, until);
+            note = (fingerprint, until);
             return isNew;
         }
     }

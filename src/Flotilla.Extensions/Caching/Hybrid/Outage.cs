@@ -19,12 +19,14 @@ internal sealed partial class Outage(
     /// </summary>
     public async Task<byte[]?> ReadAsync(string key, Func<CancellationToken, Task<byte[]?>> read, CancellationToken cancel)
     {
-        // After an overflow of the pending writes, any record may be outdated, so each entry counts as removed. A pending removal is a
-        // miss, except while the breaker is open: the read then fails below, like any other.
+        // After an overflow of the pending writes, any record may be outdated, so each entry counts as removed. Records of tags are exempt.
         var isPending = pending.TryRead(key, out var pendingValue) || (pending.HasOverflowed && !backplane.IsTag(key));
-        if (isPending && (pendingValue is not null || !breaker.IsOpen))
+
+        // A pending removal, whose value is null, is a miss. But while the breaker is open, that read fails below like any other.
+        var isRemovalDuringOutage = isPending && pendingValue is null && breaker.IsOpen;
+        if (isPending && !isRemovalDuringOutage)
         {
-            pending.NoteMiss(key); // FusionCache may find this value expired.
+            pending.NoteMiss(key); // Even a value can be a miss for FusionCache, if the value has expired.
             return pendingValue;
         }
 
@@ -47,19 +49,31 @@ internal sealed partial class Outage(
         }
     }
 
-    /// <summary>Writes an entry, or for no value removes it. If the cluster does not serve, this throws, and the write is kept.</summary>
+    /// <summary>
+    /// Calls <paramref name="write"/>, which stores the value, or removes the entry if the value is null. If the cluster is unavailable,
+    /// this method keeps the write for a later repetition, and throws.
+    /// </summary>
     public async Task WriteAsync(string key, byte[]? value, TimeSpan? life, Func<Task> write)
     {
         var origin = pending.OriginOf(key, isRemoval: value is null);
-        Task<bool>? attempt = null;
+        Task<bool>? attempt = null; // Stays null if the write is never started.
         try
         {
-            // Three cases. If a write of the key is pending, this one must not overtake it, so it fails and is kept. If the application
-            // wants to see exceptions, the write bypasses the breaker and waits as long as the client does. Otherwise the breaker guards
-            // it. `attempt` stays null if the write was never started.
-            await (pending.TryRead(key, out _) ? throw CircuitBreaker.Unavailable()
-                : options.DefaultEntryOptions.ReThrowDistributedCacheExceptions ? attempt = AttemptAsync()
-                : breaker.CallAsync(key, isWrite: true, () => attempt = AttemptAsync()));
+            if (pending.TryRead(key, out _))
+            {
+                // This write must not overtake the pending write of its key. So it fails, and becomes pending too.
+                throw CircuitBreaker.Unavailable();
+            }
+
+            if (options.DefaultEntryOptions.ReThrowDistributedCacheExceptions)
+            {
+                // The application wants to see the real failure, so the write bypasses the breaker and waits as long as the client does.
+                await StartAttempt();
+            }
+            else
+            {
+                await breaker.CallAsync(key, isWrite: true, StartAttempt);
+            }
         }
         catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
         {
@@ -72,6 +86,13 @@ internal sealed partial class Outage(
             throw;
         }
 
+        Task<bool> StartAttempt()
+        {
+            attempt = AttemptAsync();
+            return attempt;
+        }
+
+        // The result has no meaning. The breaker accepts only calls that have one.
         async Task<bool> AttemptAsync()
         {
             await write();
@@ -79,7 +100,7 @@ internal sealed partial class Outage(
         }
     }
 
-    /// <summary>Repeats pending writes, also during the outage: other shards may serve. Called again and again.</summary>
+    /// <summary>Runs one round of repeating pending writes. Rounds also run during an outage, as some shards may be available.</summary>
     public async Task RepeatWritesAsync()
     {
         if (!await pending.RepeatAsync())

@@ -12,12 +12,14 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// the <see cref="WriteOrigin"/>. A fill stores what the factory has computed after a miss; a change is the application's set or removal.
 /// <list type="number">
 /// <item>A fill is not repeated. It is kept only while its attempt runs, so that no later write of its key overtakes it.</item>
-/// <item>Any other write replaces a record that is older by the machines' clocks. A missing record may have been removed later.</item>
+/// <item>Any other write is stored only over a record that is older by the machines' clocks. If the record is missing, the write is not
+/// stored, because somebody may have removed the entry after the write.</item>
 /// <item>If a change does not replace the record, it removes it. That is always safe, since the next reader calls the factory. A probable
-/// fill leaves a newer record alone.</item>
+/// fill, which is a write that closely follows a miss, leaves a newer record alone.</item>
 /// <item>A write becomes a removal if there is no space for its value. Without space for its key, all entries are removed.</item>
 /// </list>
-/// The entry of a tag says when the tag was removed. It is never removed itself, and the later one wins.
+/// FusionCache invalidates entries by tag through a special entry for each tag, which holds the time of the tag's last invalidation. Such
+/// an entry is never removed, and of two writes the one with the later time wins.
 /// </remarks>
 internal sealed partial class PendingWrites(
     IFlotillaDatabase database, FlotillaBackplane backplane, EntrySerializer serializer, ILogger logger)
@@ -25,10 +27,10 @@ internal sealed partial class PendingWrites(
     private const long MaxBytes = 64 << 20;
 
     /// <summary>A write that follows a miss of its key within this time is probably the factory's result.</summary>
-    private const int FactoryMs = 5000;
+    private const int LongestFactoryMs = 5000;
 
     /// <summary>After a node has refused a write as overloaded, entries are removed instead of stored for this long.</summary>
-    private const int FullMs = 30_000;
+    private const int AssumeFullMs = 30_000;
 
     private const int RoundMs = 1000;
     private const int RepeatedTogether = 32;
@@ -38,14 +40,14 @@ internal sealed partial class PendingWrites(
     private readonly Dictionary<string, long> _missedAtMs = new(StringComparer.Ordinal);
     private readonly LogThrottle _throttle = new(database.Clock());
     private long _bytes;
-    private long _dropped;
+    private long _droppedWrites;
     private long _fullUntilMs;
 
     /// <summary>The most keys, and as many more for tags; null if failed writes are not repeated.</summary>
     public int? MaxKeys { get; init; }
 
     /// <summary>Whether some writes did not fit into the buffer, so that the whole cache still has to be cleared.</summary>
-    public bool HasOverflowed => Volatile.Read(ref _dropped) > 0;
+    public bool HasOverflowed => Volatile.Read(ref _droppedWrites) > 0;
 
     /// <summary>Whether a write of this key is pending. Its value is null for a removal.</summary>
     public bool TryRead(string key, out byte[]? value)
@@ -76,7 +78,7 @@ internal sealed partial class PendingWrites(
     {
         lock (_gate)
         {
-            var followsMiss = _missedAtMs.Remove(key, out var missedAt) && backplane.Copies.NowMs - missedAt <= FactoryMs;
+            var followsMiss = _missedAtMs.Remove(key, out var missedAt) && backplane.Copies.NowMs - missedAt <= LongestFactoryMs;
             if (backplane.IsTag(key))
             {
                 return WriteOrigin.Change;
@@ -104,13 +106,18 @@ internal sealed partial class PendingWrites(
             var now = backplane.Copies.NowMs;
             var isTag = backplane.IsTag(key);
             var earlier = _writes.GetValueOrDefault(key);
-            if (earlier is null && _writes.Count >= (isTag ? 2L : 1L) * MaxKeys)
+            var capacity = isTag ? 2L * MaxKeys : MaxKeys;
+            if (earlier is null && _writes.Count >= capacity)
             {
-                _dropped += origin == WriteOrigin.Fill ? 0 : 1;
+                if (origin != WriteOrigin.Fill)
+                {
+                    _droppedWrites++;
+                }
+
                 return;
             }
 
-            // A write that was attempted began before the pending one was added, so it is unknown which of the two is the later.
+            // A write is attempted only while its key has no pending write. So this one raced with `earlier`, and their order is unknown.
             var isOutOfOrder = attempt is not null && earlier is not null;
             var kept = value;
             if (isTag)
@@ -127,14 +134,15 @@ internal sealed partial class PendingWrites(
                 : attempt ?? earlier?.Attempts ?? Task.CompletedTask;
             _bytes += (kept?.Length ?? 0) - (earlier?.Value?.Length ?? 0);
 
-            // A fill that replaces a pending change must still end the old record.
-            _writes[key] = new Write(kept, now + life?.TotalMilliseconds, attempts, earlier?.Origin > origin ? earlier.Origin : origin);
+            // The origin that demands more wins: if a fill replaces a pending change, the outdated record must still be removed.
+            var strongestOrigin = earlier?.Origin > origin ? earlier.Origin : origin;
+            _writes[key] = new Write(kept, EndsAtMs: now + life?.TotalMilliseconds, attempts, strongestOrigin);
         }
     }
 
     /// <summary>
     /// Repeats writes for a short round. Those that have failed least go first, so that a dead shard does not hold up the others.
-    /// Returns false if the cluster has not served one.
+    /// Returns false if the cluster was unavailable for at least one write.
     /// </summary>
     public async Task<bool> RepeatAsync()
     {
@@ -143,35 +151,43 @@ internal sealed partial class PendingWrites(
         lock (_gate)
         {
             writes = [.. _writes];
-            dropped = _dropped;
+            dropped = _droppedWrites;
         }
 
         var isServed = true;
-        var together = new ParallelOptions { MaxDegreeOfParallelism = RepeatedTogether, CancellationToken = backplane.Closed };
-        if (dropped > 0 && await TryFinishAsync(() => RemoveAllAsync(together)))
+        var parallelism = new ParallelOptions { MaxDegreeOfParallelism = RepeatedTogether, CancellationToken = backplane.Closed };
+        if (dropped > 0 && await TryFinishAsync(() => RemoveAllAsync(parallelism)))
         {
             lock (_gate)
             {
-                _dropped -= dropped;
+                _droppedWrites -= dropped;
             }
         }
 
         var endMs = backplane.Copies.NowMs + RoundMs;
-        var round = writes.OrderBy(static kept => kept.Value.Tries).TakeWhile(_ => backplane.Copies.NowMs < endMs);
-        await (writes is [] ? Task.CompletedTask : Parallel.ForEachAsync(round, together, async (kept, cancel) =>
+        var round = writes.OrderBy(static pending => pending.Value.Tries).TakeWhile(_ => backplane.Copies.NowMs < endMs);
+        if (writes.Length > 0)
         {
-            kept.Value.Tries++;
-            var hasEnded = await TryFinishAsync(() => RepeatAsync(kept.Key, kept.Value, cancel));
+            await Parallel.ForEachAsync(round, parallelism, RepeatAndForgetAsync);
+        }
+
+        return isServed;
+
+        async ValueTask RepeatAndForgetAsync(KeyValuePair<string, Write> pending, CancellationToken cancel)
+        {
+            var (key, write) = pending;
+            write.Tries++;
+            var hasEnded = await TryFinishAsync(() => RepeatAsync(key, write, cancel));
             lock (_gate)
             {
-                if (hasEnded && ReferenceEquals(_writes[kept.Key], kept.Value))
+                // A newer write of the key may have replaced this one in the meantime, and must stay pending.
+                if (hasEnded && ReferenceEquals(_writes[key], write))
                 {
-                    _bytes -= kept.Value.Value?.Length ?? 0;
-                    _writes.Remove(kept.Key);
+                    _bytes -= write.Value?.Length ?? 0;
+                    _writes.Remove(key);
                 }
             }
-        }));
-        return isServed;
+        }
 
         // Returns true if the attempt needs no repetition: it has succeeded, or was refused for good.
         async Task<bool> TryFinishAsync(Func<Task> attempt)
@@ -197,10 +213,10 @@ internal sealed partial class PendingWrites(
         }
     }
 
-    private Task RemoveAllAsync(ParallelOptions together) => Parallel.ForEachAsync(
+    private Task RemoveAllAsync(ParallelOptions parallelism) => Parallel.ForEachAsync(
         database.ScanAsync(backplane.Entries, backplane.Closed)
             .Where(record => !backplane.IsTag(record.Key.ToString()[backplane.Entries.Length..])),
-        together,
+        parallelism,
         async (record, cancel) => await database.DeleteAsync(record.Key, cancel));
 
     private async Task RepeatAsync(string key, Write write, CancellationToken cancel)
@@ -222,18 +238,18 @@ internal sealed partial class PendingWrites(
         var leftMs = write.EndsAtMs - backplane.Copies.NowMs ?? double.MaxValue;
         try
         {
-            var isStored = hasCapacity && leftMs >= 1 && write.Value is { } value
-                && await TryStoreAsync(key, value, FlotillaCache.Life(leftMs), cancel);
+            var mayStore = hasCapacity && leftMs >= 1;
+            var isStored = mayStore && write.Value is { } value && await TryStoreAsync(key, value, FlotillaCache.Life(leftMs), cancel);
             if (!isStored && !isTag)
             {
-                backplane.Copies.Doubt(key); // This process does not hear its own announcement.
+                backplane.Copies.Doubt(key); // The watch ignores this process's own announcement, so the local copy is dropped here.
                 await backplane.DeleteAsync(key, announces: write.Origin == WriteOrigin.Change && hasCapacity, cancel);
             }
         }
         catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !isTag)
         {
             // A full node still deletes. The client would retry each put for seconds, so the next writes are removals at once.
-            Volatile.Write(ref _fullUntilMs, refusal.Code is "overloaded" ? backplane.Copies.NowMs + FullMs : 0);
+            Volatile.Write(ref _fullUntilMs, refusal.Code is "overloaded" ? backplane.Copies.NowMs + AssumeFullMs : 0);
             await backplane.DeleteAsync(key, announces: false, cancel);
         }
     }
@@ -250,7 +266,8 @@ internal sealed partial class PendingWrites(
             var stored = record?.PlainValue().ToArray();
 
             // A tag's entry is written unless the stored one is later. Any other entry replaces only a record that exists and is older.
-            if (backplane.IsTag(key) ? serializer.IsOlderTag(value, stored) : !serializer.IsOlder(stored, value))
+            var keepsStored = backplane.IsTag(key) ? serializer.IsOlderTag(value, stored) : !serializer.IsOlder(stored, value);
+            if (keepsStored)
             {
                 return stored.AsSpan().SequenceEqual(value);
             }
@@ -265,6 +282,11 @@ internal sealed partial class PendingWrites(
     [LoggerMessage(24, LogLevel.Error, "A hybrid cache write was refused when retried after an outage. The entry may be stale: {Reason}")]
     private static partial void LogRefused(ILogger logger, string reason);
 
+    /// <summary>A pending write.</summary>
+    /// <param name="Value">The entry; null for a removal.</param>
+    /// <param name="EndsAtMs">When the entry expires; null for never.</param>
+    /// <param name="Attempts">The original attempts, which must have ended before the write is repeated.</param>
+    /// <param name="Origin">Why the entry was written.</param>
     private sealed record Write(byte[]? Value, double? EndsAtMs, Task Attempts, WriteOrigin Origin)
     {
         public int Tries { get; set; }

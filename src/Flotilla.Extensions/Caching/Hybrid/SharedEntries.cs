@@ -5,8 +5,10 @@ using Microsoft.Extensions.Caching.Distributed;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// The shared level of a hybrid cache. Tells <see cref="LocalCopies"/> which values this process reads and writes, and
-/// <see cref="Outage"/> which calls have failed. A token ends the wait for a write, but not the write. Thread-safe.
+/// The distributed cache that a hybrid cache gives to the library FusionCache. It tells <see cref="LocalCopies"/> which values this process
+/// reads and writes, and makes its calls through <see cref="Outage"/>, which handles an unavailable cluster. Cancelling a write ends the
+/// caller's wait, but not the write. Thread-safe.
+/// <para>FusionCache stores the time at which a tag was last invalidated as an entry of its own. Such an entry is called a tag here.</para>
 /// </summary>
 internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane backplane, Outage outage) : IDistributedCache
 {
@@ -28,7 +30,8 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
         }
         catch (Exception failure) when (backplane.IsTag(key))
         {
-            // FusionCache takes a failed read for "never removed", and would keep that for an hour.
+            // FusionCache treats a failed read as "this tag was never invalidated", and would cache that for an hour. A key that is in
+            // doubt soon loses its local copy.
             backplane.Copies.Doubt(key);
             if (failure is FlotillaException { Outcome: not CallOutcome.Failed })
             {
@@ -77,7 +80,7 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
         catch (FlotillaException refusal)
             when (refusal.Code is "too_large" or "overloaded" && !backplane.IsTag(key) && !FillScope.IsActive)
         {
-            // The old value must not stay, and a full node still deletes.
+            // The new value was refused, so delete the outdated one. Even a full node accepts deletes.
             await backplane.DeleteAsync(key, announces: refusal.Code is "too_large", cancel);
             throw;
         }

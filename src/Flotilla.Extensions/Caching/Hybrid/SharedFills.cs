@@ -26,11 +26,12 @@ internal sealed class SharedFills
         {
             var (fill, isFirst) = Enter(id, cancel);
 
-            // The entry may have been removed since the factory returned, so a caller that comes now must read it again.
-            var isLate = fill.HasValue;
+            // If the factory has already returned, its value may be older than a removal that this caller knows of. The caller then waits
+            // for this fill to end, ignores its result, and goes round the loop again.
+            var joinedTooLate = fill.HasValue;
             if (isFirst)
             {
-                // A factory that blocks its thread must not keep this caller from leaving.
+                // A caller that can be cancelled starts the fill on another thread, so that it can leave even if the factory blocks.
                 _ = cancel.CanBeCanceled ? Task.Run(() => RunAsync(id, fill, work), CancellationToken.None) : RunAsync(id, fill, work);
             }
 
@@ -41,7 +42,7 @@ internal sealed class SharedFills
                 throw new OperationCanceledException(cancel);
             }
 
-            if (!isLate)
+            if (!joinedTooLate)
             {
                 return (T)(await fill.Result.Task.ConfigureAwait(false))!;
             }
@@ -73,7 +74,7 @@ internal sealed class SharedFills
                 return;
             }
 
-            Remove(id, fill);
+            RemoveIfCurrent(id, fill);
         }
 
         await fill.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -84,18 +85,18 @@ internal sealed class SharedFills
         try
         {
             var value = await work(fill).ConfigureAwait(false);
-            Remove(id, fill);
+            RemoveIfCurrent(id, fill);
             fill.Result.SetResult(value);
         }
         catch (Exception failure)
         {
-            Remove(id, fill);
+            RemoveIfCurrent(id, fill);
             fill.Result.SetException(failure);
             _ = fill.Result.Task.Observed(); // All callers may have left.
         }
     }
 
-    private void Remove((string, HybridCacheEntryFlags, Type) id, Fill fill)
+    private void RemoveIfCurrent((string, HybridCacheEntryFlags, Type) id, Fill fill)
     {
         lock (_gate)
         {

@@ -21,7 +21,7 @@ internal sealed class UnexplainedDeletions(Func<long> nowMs)
     /// <summary>Notes the reason for one deletion of a key.</summary>
     public void NoteReason(string key) => Add(key, -1);
 
-    /// <summary>Notes that a key has a new value, which earlier deletions do not concern.</summary>
+    /// <summary>Notes that a key has a new value. Its earlier deletions then need no reason, and must not drop the new copy.</summary>
     public void NoteWrite(string key)
     {
         lock (_gate)
@@ -57,7 +57,11 @@ internal sealed class UnexplainedDeletions(Func<long> nowMs)
     {
         lock (_gate)
         {
-            var before = _keys.Remove(key, out var known) ? known : new Balance(0, nowMs() + WaitMs);
+            if (!_keys.Remove(key, out var before))
+            {
+                before = new Balance(MissingReasons: 0, UntilMs: nowMs() + WaitMs);
+            }
+
             var missing = before.MissingReasons + missingReasons;
             if (missing != 0)
             {

@@ -14,7 +14,7 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// Writes, reads and copies the values of one type. It chooses as Microsoft's <c>HybridCache</c> does: a serializer for the type, the
 /// last factory that takes the type, or keyed options for JSON. Without these, the cache's serializer does it. Thread-safe.
 /// </summary>
-internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvider? services)
+internal sealed class ValueCodec<T>(IFusionCacheSerializer cacheSerializer, IServiceProvider? services)
 {
     /// <summary>Text and bytes are stored as they are.</summary>
     public static readonly bool IsRaw = typeof(T) == typeof(string) || typeof(T) == typeof(byte[]);
@@ -22,41 +22,41 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
     private static readonly bool IsImmutable = typeof(T) == typeof(string) || !RuntimeHelpers.IsReferenceOrContainsReferences<T>()
         || (typeof(T).IsSealed && typeof(T).GetCustomAttribute<ImmutableObjectAttribute>() is { Immutable: true });
 
-    private readonly IHybridCacheSerializer<T>? _own = services is null ? null : Registered(services);
-    private readonly ConditionalWeakTable<object, byte[]> _written = [];
+    private readonly IHybridCacheSerializer<T>? _customSerializer = services is null ? null : FindCustomSerializer(services);
+    private readonly ConditionalWeakTable<object, byte[]> _serializedValues = [];
 
     /// <summary>The application has registered a serializer for this type.</summary>
-    public bool IsOwn => _own is not null;
+    public bool IsOwn => _customSerializer is not null;
 
     /// <summary>Serializes a value into a new array.</summary>
     public byte[] Write(T value)
     {
-        if (_own is null)
+        if (_customSerializer is not null)
         {
-            if (!IsRaw)
-            {
-                return usual.Serialize(value);
-            }
-
-            return value is byte[] bytes ? [.. bytes] : Encoding.UTF8.GetBytes(value as string ?? "");
+            var buffer = new ArrayBufferWriter<byte>();
+            _customSerializer.Serialize(value, buffer);
+            return buffer.WrittenSpan.ToArray();
         }
 
-        var to = new ArrayBufferWriter<byte>();
-        _own.Serialize(value, to);
-        return to.WrittenSpan.ToArray();
+        if (!IsRaw)
+        {
+            return cacheSerializer.Serialize(value);
+        }
+
+        return value is byte[] bytes ? [.. bytes] : Encoding.UTF8.GetBytes(value as string ?? "");
     }
 
     /// <summary>Deserializes a value, which may keep a reference to the bytes.</summary>
     public T Read(byte[] bytes)
     {
-        if (_own is not null)
+        if (_customSerializer is not null)
         {
-            return _own.Deserialize(new ReadOnlySequence<byte>(bytes));
+            return _customSerializer.Deserialize(new ReadOnlySequence<byte>(bytes));
         }
 
         if (!IsRaw)
         {
-            return usual.Deserialize<T>(bytes)!;
+            return cacheSerializer.Deserialize<T>(bytes)!;
         }
 
         return bytes is T same ? same : (T)(object)Encoding.UTF8.GetString(bytes);
@@ -66,16 +66,23 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
     public T Copy(T value) => IsImmutable || value is null ? value : Read(Write(value));
 
     /// <summary>As <see cref="Copy"/>, for a value in the memory cache. Such a value never changes, so it is serialized once.</summary>
-    public T CopyCached(T value) => IsImmutable || IsRaw || typeof(T).IsValueType || value is null
-        ? Copy(value)
-        : Read(_written.GetOrAdd(value, static (value, codec) => codec.Write((T)value), this));
+    public T CopyCached(T value)
+    {
+        var hasNoSerializationToReuse = IsImmutable || IsRaw || typeof(T).IsValueType;
+        if (hasNoSerializationToReuse || value is null)
+        {
+            return Copy(value);
+        }
 
-    private static IHybridCacheSerializer<T>? Registered(IServiceProvider services)
+        return Read(_serializedValues.GetOrAdd(value, static (value, codec) => codec.Write((T)value), this));
+    }
+
+    private static IHybridCacheSerializer<T>? FindCustomSerializer(IServiceProvider services)
     {
         // AddHybridCache registers defaults for text, bytes and JSON, which are no choice of the application.
-        static bool IsChosen(object service) => service.GetType().Assembly.GetName().Name != HybridSettings.MicrosoftsAssembly;
+        static bool IsFromApplication(object service) => service.GetType().Assembly.GetName().Name != HybridSettings.MicrosoftsAssembly;
 
-        if (services.GetService<IHybridCacheSerializer<T>>() is { } serializer && IsChosen(serializer))
+        if (services.GetService<IHybridCacheSerializer<T>>() is { } serializer && IsFromApplication(serializer))
         {
             return serializer;
         }
@@ -85,7 +92,7 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
             return null;
         }
 
-        foreach (var factory in services.GetServices<IHybridCacheSerializerFactory>().Where(IsChosen).Reverse())
+        foreach (var factory in services.GetServices<IHybridCacheSerializerFactory>().Where(IsFromApplication).Reverse())
         {
             if (factory.TryCreateSerializer<T>(out var created))
             {

@@ -3,7 +3,7 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// <summary>Why an entry is written. If the write fails, this decides what must become of the entry's record.</summary>
 internal enum WriteOrigin
 {
-    /// <summary>The factory of <c>HybridCache</c> has made the value. The record is as good as before.</summary>
+    /// <summary>The factory of <c>HybridCache</c> made the value after a miss. If the write fails, no record becomes outdated.</summary>
     Fill,
 
     /// <summary>The write follows a miss. FusionCache does not say whether its factory has made the value.</summary>

@@ -32,15 +32,14 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
             others.Add(contact);
         }
 
-        // A node that listens on all addresses is found at its address in the initial cluster. Each machine may resolve a name
-        // there differently.
+        // A node that listens on all addresses advertises its address from the initial cluster. If that is a host name, it is not checked
+        // for loopback here, because each machine may resolve the name differently.
         var listensOnAll = IsAny(options.Rpc.Host);
         var portsShareHost = options.Rpc.Host == options.Http.Host;
         if (!listensOnAll || rpc.IsLoopback)
         {
-            var flag = listensOnAll ? $"--initial-cluster {options.NodeId}=HOST:RPC"
-                : portsShareHost ? $"{options.HttpFlag} and {options.RpcFlag}"
-                : options.RpcFlag;
+            var listenFlags = portsShareHost ? $"{options.HttpFlag} and {options.RpcFlag}" : options.RpcFlag;
+            var flag = listensOnAll ? $"--initial-cluster {options.NodeId}=HOST:RPC" : listenFlags;
             await CheckAsync(flag, rpc, others, cancellation);
         }
 
@@ -70,7 +69,12 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
     public async Task CheckAsync(string flag, HostPort address, IReadOnlyList<HostPort> others, CancellationToken cancellation)
     {
         // If no other process is known, a literal loopback address is taken as intended, whereas a host name is meant for other machines.
-        if ((address.IsLoopback && others.Count == 0) || await LoopbackOfAsync(address.Host, cancellation) is not { } loopback)
+        if (address.IsLoopback && others.Count == 0)
+        {
+            return;
+        }
+
+        if (await LoopbackOfAsync(address.Host, cancellation) is not { } loopback)
         {
             return;
         }
@@ -91,8 +95,11 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
     }
 
     /// <summary>A loopback address of the host, if it has only such addresses.</summary>
-    private async Task<IPAddress?> LoopbackOfAsync(string host, CancellationToken cancellation) =>
-        await ResolveAsync(host, cancellation) is [var first, ..] all && all.All(IPAddress.IsLoopback) ? first : null;
+    private async Task<IPAddress?> LoopbackOfAsync(string host, CancellationToken cancellation)
+    {
+        var addresses = await ResolveAsync(host, cancellation);
+        return addresses.Length > 0 && addresses.All(IPAddress.IsLoopback) ? addresses[0] : null;
+    }
 
     /// <summary>The addresses of a host; none if it has none or the name server does not answer in time.</summary>
     private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation)

@@ -36,7 +36,7 @@ internal sealed class ClusterEntry
         Invitee = new Invitee(options.NodeId, directory.Incarnation, answer => StoreCluster(directory, answer));
     }
 
-    /// <summary>Stores the cluster, and answers invitations.</summary>
+    /// <summary>Answers the nodes that invite this node into their cluster, and stores the first cluster that is found.</summary>
     public Invitee Invitee { get; }
 
     /// <summary>The node belongs to no cluster yet.</summary>
@@ -91,14 +91,17 @@ internal sealed class ClusterEntry
         return BootstrapCodec.ToProto(_bootstrapper?.AnswerProbe() ?? new EmptyNode(self, FlagsHash: 0, Flags: "", Refusal: null));
     }
 
-    /// <summary>Learns from a stream, which the node then refuses, that a cluster expects a node here.</summary>
+    /// <summary>
+    /// Records that a node of an existing cluster has opened a peer stream to this address, which shows that the cluster expects a node
+    /// here. The caller refuses the stream afterwards.
+    /// </summary>
     public Task NoteCallerAsync(RpcDuplex stream) => _bootstrapper?.NoteCallerAsync(stream) ?? Task.CompletedTask;
 
     /// <summary>Returns once the node belongs to a cluster. Call it when the RPC port is open.</summary>
     public async Task RunAsync(CancellationToken cancellation)
     {
-        using var found = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        var search = _bootstrapper?.RunAsync(Invitee, found.Token) ?? RequestAsync(found.Token);
+        using var stopSearch = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
+        var search = _bootstrapper?.RunAsync(Invitee, stopSearch.Token) ?? JoinOrAwaitInvitationAsync(stopSearch.Token);
         try
         {
             await Waits.Any(Invitee.Entered, search).Until(cancellation);
@@ -108,11 +111,11 @@ internal sealed class ClusterEntry
         }
         finally
         {
-            await Machine.Current.CancelAsync(found);
+            await Machine.Current.CancelAsync(stopSearch);
             await search.Quietly();
         }
 
-        Log(await Invitee.Entered);
+        LogHowEntered(await Invitee.Entered);
     }
 
     private static void StoreCluster(DataDirectory directory, JoinAnswer answer)
@@ -142,7 +145,7 @@ internal sealed class ClusterEntry
         }
     }
 
-    private async Task RequestAsync(CancellationToken cancellation)
+    private async Task JoinOrAwaitInvitationAsync(CancellationToken cancellation)
     {
         if (_requester is null)
         {
@@ -155,7 +158,8 @@ internal sealed class ClusterEntry
         Invitee.Enter(cluster, caller: default);
     }
 
-    private void Log(NodeId caller)
+    // `caller` is the node that has added this one; none if this node has found its cluster by itself.
+    private void LogHowEntered(NodeId caller)
     {
         var identity = _directory.Identity;
         var nodes = identity.Known.Count;

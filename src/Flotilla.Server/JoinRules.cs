@@ -21,12 +21,12 @@ internal static class JoinRules
     {
         var authorizer = served.Authorizer;
         var identity = call.Security.Identity;
-        var what = $"join of node {request.NodeId}";
+        var auditedAction = $"join of node {request.NodeId}";
         if (call.Security.IsTls && identity != new Identity(IdentityKind.Node, request.NodeId))
         {
             var who = identity?.ToString() ?? "nobody";
             var mismatch = $"The certificate names {who}, and the node calls itself {request.NodeId}.";
-            authorizer?.NoteRefusal(who, call.PeerAddress, what, mismatch);
+            authorizer?.NoteRefusal(who, call.PeerAddress, auditedAction, mismatch);
             return KvStatus.Of(Problems.Forbidden, mismatch);
         }
 
@@ -35,14 +35,14 @@ internal static class JoinRules
             var caller = authorizer.Identify(last: null, call.Security, token, call.PeerAddress);
             if (!caller.Has(PermissionKind.Operate))
             {
-                // Refuse even with --auth log, because the node would stay admitted afterwards.
+                // --auth log usually only logs a refusal. Here it must refuse, because the node would stay admitted under --auth on.
                 var reason = caller.Problem ?? $"{caller} needs the operate permission to add a node.";
-                authorizer.NoteRefusal(caller.ToString(), caller.From, what, reason);
+                authorizer.NoteRefusal(caller.ToString(), caller.From, auditedAction, reason);
                 return KvStatus.Of(Problems.Forbidden, reason);
             }
 
             var admitted = await served.Cluster.Users.AdmitAsync(request.NodeId, Timeout);
-            authorizer.Note(caller, what, Problems.StatusOf(admitted.Code));
+            authorizer.Note(caller, auditedAction, Problems.StatusOf(admitted.Code));
             if (admitted.Code != Wire.Peers.ChangeCode.Done)
             {
                 return KvStatus.Of(Problems.NoQuorum, admitted.Detail ?? "The node could not be admitted now.");
@@ -52,7 +52,7 @@ internal static class JoinRules
         var reply = shell.Join(request);
         if (reply.Status is { Code: RpcCode.FailedPrecondition, Message: { } refusal })
         {
-            authorizer?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, what, refusal);
+            authorizer?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, auditedAction, refusal);
         }
 
         return reply;

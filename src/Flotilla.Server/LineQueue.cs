@@ -18,14 +18,14 @@ public sealed class LineQueue : TextWriter
     /// <summary>How long <c>Dispose</c> waits for the reader.</summary>
     private const int DrainTimeoutMs = 2000;
 
-    private readonly object _gate = new();
+    private readonly object _lock = new();
     private readonly Stream _output;
     private readonly Queue<string> _waiting = new();
-    private int _chars;
-    private long _dropped;
+    private int _waitingChars;
+    private long _droppedLines;
     private volatile string? _failure;
     private bool _isWriting;
-    private bool _ended;
+    private bool _isDisposed;
 
     /// <summary>Starts to write to <paramref name="to"/>. The queue does not own the stream.</summary>
     public LineQueue(Stream to)
@@ -43,19 +43,21 @@ public sealed class LineQueue : TextWriter
     /// </summary>
     public bool IsStuck { get; private set; }
 
-    /// <summary>Why lines are lost at present, with the remedy; null if none is.</summary>
+    /// <summary>Why lines are being lost at present, with the remedy; null if no lines are being lost.</summary>
     public string? Problem
     {
         get
         {
-            lock (_gate)
+            lock (_lock)
             {
                 if (_failure is { } failure)
                 {
                     return failure;
                 }
 
-                return _dropped > 0 ? $"nobody reads it, and {_dropped} lines are lost. Restart the program that reads it" : null;
+                return _droppedLines > 0
+                    ? $"nobody reads it, and {_droppedLines} lines are lost. Restart the program that reads it"
+                    : null;
             }
         }
     }
@@ -72,43 +74,43 @@ public sealed class LineQueue : TextWriter
     /// <summary>Adds text.</summary>
     public override void Write(string? value)
     {
-        lock (_gate)
+        lock (_lock)
         {
-            if (string.IsNullOrEmpty(value) || _ended)
+            if (string.IsNullOrEmpty(value) || _isDisposed)
             {
                 return;
             }
 
             _waiting.Enqueue(value);
-            _chars += value.Length;
-            while (_chars > MaxChars && _waiting.Count > 1)
+            _waitingChars += value.Length;
+            while (_waitingChars > MaxChars && _waiting.Count > 1)
             {
-                _chars -= _waiting.Dequeue().Length;
-                _dropped++;
+                _waitingChars -= _waiting.Dequeue().Length;
+                _droppedLines++;
             }
 
-            Monitor.PulseAll(_gate);
+            Monitor.PulseAll(_lock);
         }
     }
 
     /// <summary>Writes the rest of the queue, for two seconds at most.</summary>
     protected override void Dispose(bool disposing)
     {
-        lock (_gate)
+        lock (_lock)
         {
-            _ended = true;
-            Monitor.PulseAll(_gate);
+            _isDisposed = true;
+            Monitor.PulseAll(_lock);
             var deadline = Environment.TickCount64 + DrainTimeoutMs;
             while (_waiting.Count > 0 || _isWriting)
             {
-                var left = deadline - Environment.TickCount64;
-                if (left <= 0)
+                var leftMs = deadline - Environment.TickCount64;
+                if (leftMs <= 0)
                 {
                     IsStuck = true;
                     break;
                 }
 
-                Monitor.Wait(_gate, (int)left);
+                Monitor.Wait(_lock, (int)leftMs);
             }
         }
 
@@ -136,31 +138,31 @@ public sealed class LineQueue : TextWriter
     /// <summary>The next text to write; null at the end.</summary>
     private string? Take()
     {
-        lock (_gate)
+        lock (_lock)
         {
             _isWriting = false;
-            Monitor.PulseAll(_gate);
+            Monitor.PulseAll(_lock);
             while (_waiting.Count == 0)
             {
-                if (_ended)
+                if (_isDisposed)
                 {
                     return null;
                 }
 
-                Monitor.Wait(_gate);
+                Monitor.Wait(_lock);
             }
 
             _isWriting = true;
-            if (_dropped > 0)
+            if (_droppedLines > 0)
             {
-                var dropped = _dropped;
-                _dropped = 0;
+                var dropped = _droppedLines;
+                _droppedLines = 0;
                 return $"{DateTime.UtcNow:yyyy-MM-ddTHH:mm:ss.fffZ} warn 3010 {dropped} lines are missing here, "
                     + "since nobody read them in time.\n";
             }
 
             var text = _waiting.Dequeue();
-            _chars -= text.Length;
+            _waitingChars -= text.Length;
             return text;
         }
     }

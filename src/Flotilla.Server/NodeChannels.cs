@@ -17,12 +17,12 @@ internal sealed class NodeChannels : IChannels
     /// <summary>The approximate number of bytes of notifications that are published together.</summary>
     private const int BytesAtOnce = 1 << 20;
 
-    private const int BytesBesideKey = 64;
+    private const int EventOverheadBytes = 64;
 
     /// <summary>The maximum size of the pending events. Further events are dropped, and their subscribers are disconnected.</summary>
     private readonly long _maxWaitingBytes = MemoryBudget.OfProcess.RequestBytes / 2;
 
-    private readonly Lock _gate = new();
+    private readonly Lock _lock = new();
     private List<KeyEvent> _waiting = [];
     private long _waitingBytes;
     private Task? _sending; // The task that publishes the waiting events; null while there are none.
@@ -38,7 +38,8 @@ internal sealed class NodeChannels : IChannels
     public Served Serve(Served served, RedisServer? redis)
     {
         _subscribers = redis?.Subscribers;
-        return _served = served;
+        _served = served;
+        return served;
     }
 
     /// <inheritdoc/>
@@ -47,12 +48,16 @@ internal sealed class NodeChannels : IChannels
     /// <inheritdoc/>
     public void Notify(IReadOnlyList<KeyEvent> events)
     {
-        var bytes = events.Sum(static one => (long)one.Key.Length + BytesBesideKey);
-        lock (_gate)
+        var bytes = events.Sum(static keyEvent => (long)keyEvent.Key.Length + EventOverheadBytes);
+        lock (_lock)
         {
             // Dropped events are counted too. A total above the limit tells TakeWaiting that some were dropped.
             _waitingBytes += bytes;
-            _waiting.AddRange(_waitingBytes <= _maxWaitingBytes ? events : []);
+            if (_waitingBytes <= _maxWaitingBytes)
+            {
+                _waiting.AddRange(events);
+            }
+
             _sending ??= Machine.Current.Pool.Run(SendAsync);
         }
     }
@@ -60,7 +65,7 @@ internal sealed class NodeChannels : IChannels
     /// <summary>Completes when the events so far are published.</summary>
     public Task SentAsync()
     {
-        lock (_gate)
+        lock (_lock)
         {
             return _sending ?? Task.CompletedTask;
         }
@@ -80,10 +85,10 @@ internal sealed class NodeChannels : IChannels
         }
     }
 
-    // Null if nothing waits.
+    // Takes the waiting events, encoded as messages that each hold a list of events. Null if nothing waits, which ends the sending task.
     private IEnumerable<ChannelMessage>? TakeWaiting()
     {
-        lock (_gate)
+        lock (_lock)
         {
             if (_waitingBytes == 0)
             {

@@ -118,17 +118,18 @@ public sealed class NodeHost : IAsyncDisposable
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
             await Task.WhenAll(Shell.HandOverAsync(), LocalStopCheck.WarnAsync(Gateway, _options.Credentials, _loggers));
-            using var farewell = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
-            var redisStopped = Listeners.Redis?.StopAsync(farewell.Token) ?? Task.CompletedTask;
+            using var redisGrace = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
+            var redisStopped = Listeners.Redis?.StopAsync(redisGrace.Token) ?? Task.CompletedTask;
             await Listeners.StopHttpAsync(RequestGrace);
             await Task.WhenAll(redisStopped, _channels.SentAsync());
 
-            // From here on no new clients are accepted. Open streams continue until the shell closes them, or until the time is over.
-            using var grace = new TimeLimit(Timeout.InfiniteTimeSpan, Machine.Current, CancellationToken.None);
-            var rpcStopped = Listeners.StopRpcAsync(grace.Token);
+            // From here on no new clients are accepted. Open streams continue until the shell closes them. Their time limit starts only
+            // once the shell has stopped.
+            using var rpcGrace = new TimeLimit(Timeout.InfiniteTimeSpan, Machine.Current, CancellationToken.None);
+            var rpcStopped = Listeners.StopRpcAsync(rpcGrace.Token);
             await Shell.SettleAsync();
             await Shell.StopAsync();
-            grace.Restart(RequestGrace);
+            rpcGrace.Restart(RequestGrace);
             await rpcStopped;
             await Listeners.DisposeAsync();
             CloseFiles();
@@ -178,14 +179,16 @@ public sealed class NodeHost : IAsyncDisposable
         await EnterClusterAsync(_storage, rpc, log, cancellation);
         var genesis = _storage.ComputeGenesis();
 
-        // Other nodes take a closed port for a dead node. They must wait for this one, which may know that their disks were rolled back.
+        // Open the RPC port before the data is loaded, because other nodes take a closed port for a dead node. They must wait for this
+        // node instead: it may be the only one that can tell them that their disks were rolled back.
         if (!_listeners.IsRpcOpen)
         {
             await _listeners.ListenRpcAsync(rpc.WhileStarting(InviteeOf(directory)), cancellation);
         }
 
-        var shell = _startup.Shell = await _storage.LoadAsync(
+        var shell = await _storage.LoadAsync(
             genesis, _startup, _problems, new Obstacles(log), state => new NodeShell(_options, state, _loops, _loggers));
+        _startup.Shell = shell;
         var served = _channels.Serve(_security.CreateServices(shell), _listeners.Redis);
         shell.Start(_listeners.Reachable(Http), _listeners.Reachable(Rpc), _listeners.RedisAddresses);
         _startup.Activity = null;
@@ -199,10 +202,11 @@ public sealed class NodeHost : IAsyncDisposable
 
         // A cluster id of 0 means that the directory belongs to no cluster yet. An initial node that need not wait for others gets its
         // cluster now. Any other node opens its RPC port below, and waits.
-        if (directory.ClusterId == 0 && !_options.Enters && Bootstrapper.BootstrapAtOnce(_options, directory.Incarnation) is { } first)
+        var isEmptyInitialNode = directory.ClusterId == 0 && !_options.Enters;
+        if (isEmptyInitialNode && Bootstrapper.BootstrapAtOnce(_options, directory.Incarnation) is { } genesisFlags)
         {
             await Ports.TryAsync(_options, _loops, _loggers, cancellation);
-            await ClusterEntry.BootstrapOrJoinAsync(_options, directory, first, log, cancellation);
+            await ClusterEntry.BootstrapOrJoinAsync(_options, directory, genesisFlags, log, cancellation);
         }
 
         if (directory.MovedAside is { } aside)
@@ -216,7 +220,8 @@ public sealed class NodeHost : IAsyncDisposable
             return;
         }
 
-        var entry = _startup.Entry = new ClusterEntry(_options, directory, log);
+        var entry = new ClusterEntry(_options, directory, log);
+        _startup.Entry = entry;
         await Listeners.ListenRpcAsync(rpc.WhileStarting(entry.Invitee), cancellation);
         if (_options.Enters)
         {

@@ -75,9 +75,11 @@ internal sealed class NodeListeners(
             return listen;
         }
 
-        // A node that joined has given an RPC address that others can reach.
-        var own = !options.Enters ? options.InitialCluster.First(m => m.Node == options.NodeId).Rpc : options.Rpc.ToString();
-        return HostPort.TryParse(own, out var named, out _) ? listen with { Host = named.Host } : listen;
+        // A node that joins a running cluster (Enters) is not in the initial cluster, but it has given an RPC address that others reach.
+        var advertisedRpc = options.Enters
+            ? options.Rpc.ToString()
+            : options.InitialCluster.First(member => member.Node == options.NodeId).Rpc;
+        return HostPort.TryParse(advertisedRpc, out var named, out _) ? listen with { Host = named.Host } : listen;
     }
 
     /// <summary>
@@ -99,7 +101,9 @@ internal sealed class NodeListeners(
                 AllowedHosts = options.AllowedHosts,
                 Single = options.Single?.Shard,
                 Lab = options.Lab,
-                FileQuarters = ServesRedis ? 1 : 2, // With a Redis port, the other quarter goes to Redis clients.
+
+                // Clients may use two quarters of the open file limit. With a Redis port, HTTP and Redis clients get one quarter each.
+                FileQuarters = ServesRedis ? 1 : 2,
                 OtherConnections = () => [_rpc?.Connections, _redis?.Connections],
                 PendingBootstrap = () => security.Audit is null && options.Credentials is null ? startup.Entry?.Pending : null,
             },

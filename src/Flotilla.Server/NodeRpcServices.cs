@@ -34,7 +34,8 @@ internal sealed class NodeRpcServices(
         var services = new RpcServices(loggers)
         {
             Later = served is null ? _services.Task : null,
-            Refusal = (path, connection) => Refused(path, connection) ?? Starting(path) ?? WithoutCluster(path),
+            Refusal = (path, connection) =>
+                RefusalOfConnection(path, connection) ?? RefusalWhileLoading(path) ?? RefusalWithoutCluster(path),
             Http1Answer = () =>
                 $"{listeners.Reachable(listeners.Rpc)} is where node {options.NodeId} serves other nodes and gRPC clients (RPC). "
                     + $"HTTP is served at {listeners.Reachable(listeners.Http)}. Nothing was done.",
@@ -60,15 +61,18 @@ internal sealed class NodeRpcServices(
     }
 
     // A node that waits for a cluster serves only the methods by which it can get one. Null if the call may go on.
-    private RpcStatus? WithoutCluster(string path) =>
-        path is JoinCodec.AdoptPath or BootstrapCodec.ProbePath or PeerCodec.StreamPath || !startup.IsWaiting ? null : NotJoinedToPeers();
+    private RpcStatus? RefusalWithoutCluster(string path)
+    {
+        var helpsToFindCluster = path is JoinCodec.AdoptPath or BootstrapCodec.ProbePath or PeerCodec.StreamPath;
+        return startup.IsWaiting && !helpsToFindCluster ? NotJoinedStatus() : null;
+    }
 
     private async Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream)
     {
         if (startup.Entry is { IsWaiting: true } entry)
         {
             await entry.NoteCallerAsync(stream);
-            return NotJoinedToPeers();
+            return NotJoinedStatus();
         }
 
         await _services.Task.Until(stream.Closed);
@@ -83,18 +87,28 @@ internal sealed class NodeRpcServices(
     }
 
     /// <summary>The refusal of a node that reads its data; null afterwards. Clients try another node, and nodes wait for it.</summary>
-    private RpcStatus? Starting(string path) => startup.Entry is null && listeners.NotServing() is { } why
-        ? RpcStatus.WithCode(
-            RpcCode.Unavailable, path is PeerCodec.StreamPath or JoinCodec.Path ? NodeShell.NotYetCode : "not_joined", why)
-        : null;
+    private RpcStatus? RefusalWhileLoading(string path)
+    {
+        // A node with an Entry began with an empty directory, and so has no data to read.
+        if (startup.Entry is not null || listeners.NotServing() is not { } why)
+        {
+            return null;
+        }
 
-    /// <summary>The <c>not_joined</c> status for gRPC. Omits the last reply to <c>--join</c>, which could contain this message.</summary>
-    private RpcStatus NotJoinedToPeers() => RpcStatus.WithCode(
+        var isFromNode = path is PeerCodec.StreamPath or JoinCodec.Path;
+        return RpcStatus.WithCode(RpcCode.Unavailable, isFromNode ? NodeShell.NotYetCode : "not_joined", why);
+    }
+
+    /// <summary>
+    /// The <c>not_joined</c> status for gRPC. Unlike the HTTP answer, it does not quote the last reply to this node's <c>--join</c>. That
+    /// reply could be this same status from another waiting node, so the messages would nest.
+    /// </summary>
+    private RpcStatus NotJoinedStatus() => RpcStatus.WithCode(
         RpcCode.Unavailable, "not_joined",
         $"Node {options.NodeId} belongs to no cluster yet. "
             + (options.Enters ? listeners.HowToAdd : "Its /readyz says what it waits for."));
 
-    private RpcStatus? Refused(string path, ConnectionSecurity connection) =>
+    private RpcStatus? RefusalOfConnection(string path, ConnectionSecurity connection) =>
         PeerRules.Refusal(path, connection, options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
 
     /// <summary>Writes the status into the audit log, if it refuses the other process.</summary>

@@ -17,7 +17,7 @@ public sealed class NodeRunner : INodeRunner
     public async Task RunNodeAsync(NodeOptions options, TextWriter log, CancellationToken stop)
     {
         using var loggers = new TextLoggerFactory(log);
-        using var lost = new LostWork(loggers.CreateLogger("Flotilla.Node"));
+        using var lostWork = new LostWork(loggers.CreateLogger("Flotilla.Node"));
         HeapLimit.Apply(options.Memory, loggers.CreateLogger("Flotilla.Node"));
 
         // By default, Linux kills a process that exceeds its file size limit (ulimit -f). If the signal is ignored, the write fails
@@ -28,9 +28,9 @@ public sealed class NodeRunner : INodeRunner
 
         // Notify systemd early: a node may wait for hours to be added, and whoever started it must be able to continue and add it.
         options = options with { OnWaitingToJoin = TellSystemd };
-        while (!await RunOnceAsync(options, loggers, stop))
+        while (await RunOnceAsync(options, loggers, stop) == RunEnd.MustRestart)
         {
-            // The node restarts with an empty data directory. The operator's consent was about the old one.
+            // The node restarts with an empty data directory. The operator had accepted a rollback only for the old directory.
             options = options with { AcceptRollback = false };
         }
     }
@@ -39,7 +39,7 @@ public sealed class NodeRunner : INodeRunner
     public async Task RunRouterAsync(RouterOptions options, TextWriter log, CancellationToken stop)
     {
         using var loggers = new TextLoggerFactory(log);
-        using var lost = new LostWork(loggers.CreateLogger("Flotilla.Router"));
+        using var lostWork = new LostWork(loggers.CreateLogger("Flotilla.Router"));
         HeapLimit.Apply(memory: null, loggers.CreateLogger("Flotilla.Router"));
         await using var host = await RouterHost.StartAsync(options, loggers, CancellationToken.None);
         TellSystemd();
@@ -60,8 +60,8 @@ public sealed class NodeRunner : INodeRunner
         }
     }
 
-    /// <summary>False if the node must be restarted at once.</summary>
-    private static async Task<bool> RunOnceAsync(NodeOptions options, TextLoggerFactory loggers, CancellationToken stop)
+    /// <summary>Starts the node, and runs it until it is told to stop or fails.</summary>
+    private static async Task<RunEnd> RunOnceAsync(NodeOptions options, TextLoggerFactory loggers, CancellationToken stop)
     {
         NodeHost host;
         try
@@ -70,7 +70,7 @@ public sealed class NodeRunner : INodeRunner
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
-            return true;
+            return RunEnd.Stopped;
         }
 
         await using (host)
@@ -90,7 +90,7 @@ public sealed class NodeRunner : INodeRunner
                     var reason = await host.Failed;
                     if (reason is NodeRebuildsException)
                     {
-                        return false;
+                        return RunEnd.MustRestart;
                     }
 
                     throw reason as NodeFailedException ?? new NodeFailedException(reason.Message, reason);
@@ -98,7 +98,13 @@ public sealed class NodeRunner : INodeRunner
             }
 
             await host.StopAsync();
-            return true;
+            return RunEnd.Stopped;
         }
+    }
+
+    private enum RunEnd
+    {
+        Stopped,
+        MustRestart,
     }
 }

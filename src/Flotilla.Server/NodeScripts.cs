@@ -9,6 +9,7 @@ namespace Flotilla.Server;
 /// <summary>Gives the Lua engine the limits, the clock and the log of its node.</summary>
 internal static partial class NodeScripts
 {
+    // Indexed by the level of redis.log: LOG_DEBUG, LOG_VERBOSE, LOG_NOTICE and LOG_WARNING.
     private static readonly LogLevel[] Levels = [LogLevel.Trace, LogLevel.Debug, LogLevel.Information, LogLevel.Warning];
 
     /// <summary>The options of a node's replicas, with the node's script engine and pub/sub delivery.</summary>
@@ -17,7 +18,8 @@ internal static partial class NodeScripts
 
     private static ScriptEngine EngineOf(NodeOptions options, ILoggerFactory loggers)
     {
-        var (machine, log) = (Machine.Current, loggers.CreateLogger<ScriptEngine>());
+        var machine = Machine.Current;
+        var log = loggers.CreateLogger<ScriptEngine>();
         var began = machine.GetTimestamp();
         return new ScriptEngine
         {

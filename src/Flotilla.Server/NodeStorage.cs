@@ -40,7 +40,7 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
                     + "Nothing was changed. Start the node with the release that wrote it.");
         }
 
-        return genesis with { Members = [.. genesis.Members.Select(CurrentAddress)] };
+        return genesis with { Members = [.. genesis.Members.Select(WithCurrentAddress)] };
     }
 
     /// <summary>Reads the log and the records, and builds the node from them. Call <see cref="CheckRollback"/> first.</summary>
@@ -55,7 +55,8 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         var directory = Directory;
         var disk = directory.WalDisk;
         startup.Activity = "reading its log";
-        var wal = _wal = await OnOwnThreadAsync(() => directory.OpenLog(options.Wal));
+        var wal = await OnOwnThreadAsync(() => directory.OpenLog(options.Wal));
+        _wal = wal;
         startup.Activity = "loading its records";
         var records = await OnOwnThreadAsync(directory.OpenRecords);
         return await OnOwnThreadAsync(() => build(StateOf(directory.Identity)));
@@ -91,6 +92,7 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
 
     private static DataDirectory OpenDirectory(NodeOptions options)
     {
+        // A node either joins a running cluster (Enters), or is one of the initial nodes that bootstrap a new cluster.
         if (!options.Enters && options.InitialCluster.All(m => m.Node != options.NodeId))
         {
             throw new NodeFailedException(
@@ -119,9 +121,8 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
             var identity = directory.Identity;
 
             // A node that bootstrapped a cluster by itself, and has never known another node, can't join a different cluster.
-            if (options.Join is { } contact
-                && identity is { ClusterId: not 0, HasEntered: false, Genesis.Members: [_] }
-                && !KnowsOthers(directory))
+            var hasBootstrappedAlone = identity is { ClusterId: not 0, HasEntered: false, Genesis.Members: [_] };
+            if (options.Join is { } contact && hasBootstrappedAlone && !KnowsOthers(directory))
             {
                 throw new NodeFailedException(
                     $"{directory.Path} belongs to another cluster, which node {options.NodeId} bootstrapped, so the node "
@@ -142,7 +143,7 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         TableCodec.Decode(directory.Topology.Read(), directory.ClusterId, out _).Nodes
             .Any(node => node.Record.Node != directory.NodeId.Value);
 
-    /// <summary>Reads much data on a thread of its own, so that the few threads of the pool answer probes meanwhile.</summary>
+    /// <summary>Runs a long read on a dedicated thread, so that the few threads of the pool stay free to answer health probes.</summary>
     private static async Task<T> OnOwnThreadAsync<T>(Func<T> read)
     {
         using var thread = Machine.Current.StartThread("start");
@@ -150,7 +151,7 @@ internal sealed class NodeStorage(NodeOptions options) : IDisposable
         return read();
     }
 
-    private ClusterMember CurrentAddress(ClusterMember member)
+    private ClusterMember WithCurrentAddress(ClusterMember member)
     {
         foreach (var current in options.InitialCluster)
         {

@@ -38,10 +38,10 @@ internal static class PeerRules
 
         return RpcStatus.WithCode(
             RpcCode.PermissionDenied, "forbidden",
-            $"Only nodes and routers of this cluster may call this, and the certificate {Named(security)}. "
+            $"Only nodes and routers of this cluster may call this, and the certificate {DescribeCertificate(security)}. "
             + "Make one with flotilla cert node.");
     }
 
-    private static string Named(ConnectionSecurity security) =>
+    private static string DescribeCertificate(ConnectionSecurity security) =>
         security.Refusal is { } why ? $"is refused: {why}" : $"names {security.Identity?.ToString() ?? "nobody"}";
 }

@@ -8,7 +8,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
 
-/// <summary>The ports of a node.</summary>
+/// <summary>Opens the RPC port of a node, and explains to the operator why that fails.</summary>
 internal static class Ports
 {
     /// <summary>Opens the RPC listener.</summary>
@@ -23,8 +23,8 @@ internal static class Ports
         }
         catch (Exception e) when (e is IOException or SocketException)
         {
-            var alsoThere = options.InitialCluster.Count > 1 ? " (and in --initial-cluster of a new cluster)" : "";
-            var why = ListenFailures.Describe(options.Rpc, options.RpcFlag + alsoThere, e);
+            var initialClusterHint = options.InitialCluster.Count > 1 ? " (and in --initial-cluster of a new cluster)" : "";
+            var why = ListenFailures.Describe(options.Rpc, options.RpcFlag + initialClusterHint, e);
             throw new NodeFailedException($"RPC can't listen on {options.Rpc}: {why}", e);
         }
     }

@@ -16,7 +16,7 @@ internal static class Printable
     /// <summary>Text as one field of a line.</summary>
     public static string Field(string text)
     {
-        StringBuilder? changed = null;
+        StringBuilder? escaped = null; // Null until the first control character, so that ordinary text is not copied.
         for (var i = 0; i < text.Length; i++)
         {
             var c = text[i];
@@ -30,16 +30,16 @@ internal static class Printable
             };
             if (replacement is not null)
             {
-                changed ??= new StringBuilder(text, 0, i, text.Length + 16);
-                changed.Append(replacement);
+                escaped ??= new StringBuilder(text, 0, i, text.Length + 16);
+                escaped.Append(replacement);
             }
             else
             {
-                changed?.Append(c);
+                escaped?.Append(c);
             }
         }
 
-        return changed?.ToString() ?? text;
+        return escaped?.ToString() ?? text;
     }
 
     /// <summary>Text of several lines. Escapes control characters other than tab and line breaks.</summary>

@@ -11,17 +11,17 @@ namespace Flotilla.Server;
 /// </summary>
 public sealed class TextLoggerFactory(TextWriter output) : ILoggerFactory
 {
-    private readonly Lock _gate = new();
+    private readonly Lock _lock = new();
 
-    /// <summary>Why lines are lost at present, with the remedy; null if none is.</summary>
+    /// <summary>Why lines are lost at present, with the remedy; null if no lines are being lost.</summary>
     public string? Problem => (output as LineQueue)?.Problem;
 
     /// <inheritdoc/>
     public ILogger CreateLogger(string categoryName)
     {
         ArgumentNullException.ThrowIfNull(categoryName);
-        var ours = categoryName.StartsWith("Flotilla", StringComparison.Ordinal);
-        return new TextLogger(this, ours ? LogLevel.Information : LogLevel.Warning);
+        var isFlotillaCategory = categoryName.StartsWith("Flotilla", StringComparison.Ordinal);
+        return new TextLogger(this, isFlotillaCategory ? LogLevel.Information : LogLevel.Warning);
     }
 
     /// <inheritdoc/>
@@ -30,7 +30,7 @@ public sealed class TextLoggerFactory(TextWriter output) : ILoggerFactory
     /// <inheritdoc/>
     public void Dispose()
     {
-        lock (_gate)
+        lock (_lock)
         {
             output.Flush();
         }
@@ -38,7 +38,7 @@ public sealed class TextLoggerFactory(TextWriter output) : ILoggerFactory
 
     private void Write(string line)
     {
-        lock (_gate)
+        lock (_lock)
         {
             try
             {
@@ -52,12 +52,12 @@ public sealed class TextLoggerFactory(TextWriter output) : ILoggerFactory
         }
     }
 
-    private sealed class TextLogger(TextLoggerFactory factory, LogLevel least) : ILogger
+    private sealed class TextLogger(TextLoggerFactory factory, LogLevel minLevel) : ILogger
     {
         public IDisposable? BeginScope<TState>(TState state)
             where TState : notnull => null;
 
-        public bool IsEnabled(LogLevel logLevel) => logLevel >= least && logLevel != LogLevel.None;
+        public bool IsEnabled(LogLevel logLevel) => logLevel >= minLevel && logLevel != LogLevel.None;
 
         public void Log<TState>(
             LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)

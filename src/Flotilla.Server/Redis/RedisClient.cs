@@ -74,7 +74,12 @@ internal sealed class RedisClient : IDisposable
     public RespWriter Reply => Replies.Writer;
 
     /// <summary>The server mode that the client's port reports, in Redis's terms.</summary>
-    public string Mode => Ends.IsCluster ? "cluster" : Server.Sentinel is null ? "standalone" : "sentinel";
+    public string Mode => this switch
+    {
+        { Ends.IsCluster: true } => "cluster",
+        { Server.Sentinel: null } => "standalone",
+        _ => "sentinel",
+    };
 
     /// <summary>The current masters of the slots. Only for clients of the cluster port.</summary>
     public MasterMap Masters => Server.Masters.Get(Served.Gateway, KnownMasters.FreshMs);

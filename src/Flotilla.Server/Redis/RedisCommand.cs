@@ -23,7 +23,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     static RedisCommand()
     {
-        // The data commands that need no handler of their own. The listings, OBJECT and MEMORY have one.
+        // The data commands that simply run on the replicas. Commands that list a database, OBJECT and MEMORY are defined separately.
         var onReplicas = DataCommand.All
             .Where(static data => !data.IsOfDatabase && InspectionCommands.All.All(own => own.Name != data.Name));
         RedisCommand[] all =
@@ -51,7 +51,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public IReadOnlyList<RedisCommand> Subcommands { get; init; } = [];
 
     /// <summary>A command that runs on the replicas.</summary>
-    public static RedisCommand Of(DataCommand data) => new(data.Name, data.Arity, FlagsOf(data), RunsElsewhere)
+    public static RedisCommand Of(DataCommand data) => new(data.Name, data.Arity, FlagsOf(data), ThrowNoHandler)
     {
         FirstKey = data.FirstKey,
         LastKey = data.LastKey,
@@ -62,7 +62,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
 
     /// <summary>A command whose second word selects one of its subcommands.</summary>
     public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> subcommands) =>
-        new(name, -2, flags, RunsElsewhere)
+        new(name, -2, flags, ThrowNoHandler)
         {
             Subcommands =
             [
@@ -82,9 +82,9 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         refusal = found is null ? RedisErrors.Unknown(command) : CountRefusal(found, command);
         if (refusal is null && found!.Subcommands.Count > 0 && command.Count > 1)
         {
-            var whole = found;
-            found = whole.FindSubcommand(command[1]);
-            refusal = found is null ? RedisErrors.UnknownSubcommand(whole.Name, command[1]) : CountRefusal(found, command);
+            var parent = found;
+            found = parent.FindSubcommand(command[1]);
+            refusal = found is null ? RedisErrors.UnknownSubcommand(parent.Name, command[1]) : CountRefusal(found, command);
         }
 
         return refusal is null ? found : null;
@@ -100,7 +100,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public RedisCommand? FindSubcommand(ReadOnlyMemory<byte> word) =>
         Subcommands.FirstOrDefault(sub => Ascii.EqualsIgnoreCase(word.Span, sub.Name.AsSpan(Name.Length + 1)));
 
-    private static ValueTask RunsElsewhere(RedisClient client, RespCommand command) =>
+    private static ValueTask ThrowNoHandler(RedisClient client, RespCommand command) =>
         throw new InvalidOperationException("A replica or a subcommand runs this command.");
 
     /// <summary>Answers <c>HELP</c> with the words of a command's subcommands.</summary>

@@ -26,12 +26,12 @@ public sealed partial class RedisServer : IAsyncDisposable
     private const string ClusterFlag = "--resp-cluster";
     private const string ReplicaFlag = "--resp-replica";
 
-    private readonly BulkPlaces _bulk;
+    private readonly BulkPlaces _bulkPlaces;
     private readonly ILogger _log;
     private readonly TlsConnections? _tls;
     private readonly EventLoops _loops;
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
-    private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _open = new();
+    private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _openSockets = new();
     private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
     private RedisServer? _sentinelPort; // The Sentinel port has its own clients and subscribers.
     private volatile bool _isLoading = true;
@@ -43,7 +43,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     private RedisServer(RedisServerOptions options, ILoggerFactory loggers, RedisServer? dataServer = null)
     {
         Options = options;
-        _bulk = new BulkPlaces(options.Memory);
+        _bulkPlaces = new BulkPlaces(options.Memory);
         Intake = new Intake(options);
         Scripts = new KnownScripts(options.Scripts);
         _log = loggers.CreateLogger<RedisServer>();
@@ -151,7 +151,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     }
 
     /// <summary>
-    /// Returns an id for a blocking command that is unique across all processes. Its upper half is random, and rarely changes.
+    /// Returns an id for a blocking command that is unique across all processes: a random number in the upper 32 bits, plus a counter.
     /// </summary>
     internal long NewTicket() => _firstTicket.Value + Interlocked.Increment(ref _lastTicket);
 
@@ -176,7 +176,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     {
         foreach (var client in Clients.Values.Where(static client => !client.Ends.IsCluster))
         {
-            if (_open.TryGetValue(client.Ends.Id, out var open))
+            if (_openSockets.TryGetValue(client.Ends.Id, out var open))
             {
                 open.Socket.EndReading();
             }
@@ -194,13 +194,13 @@ public sealed partial class RedisServer : IAsyncDisposable
             await accepting;
         }
 
-        foreach (var (socket, _) in _open.Values)
+        foreach (var (socket, _) in _openSockets.Values)
         {
             socket.EndReading();
         }
 
-        await Waits.All(_open.Values.Select(static open => open.Ended)).Until(cancellation).Quietly();
-        foreach (var (socket, _) in _open.Values)
+        await Waits.All(_openSockets.Values.Select(static open => open.Ended)).Until(cancellation).Quietly();
+        foreach (var (socket, _) in _openSockets.Values)
         {
             socket.Abort();
         }
@@ -214,6 +214,8 @@ public sealed partial class RedisServer : IAsyncDisposable
         _sentinelPort?.Metrics.Dispose();
     }
 
+    // Listens on all addresses of a host, and returns the address with its real port. Null if no address is wanted, or if the port is in
+    // use and the node may run without it. `flag` is the command-line flag of the address, which also tells the kind of port.
     private async Task<HostPort?> ListenAsync(HostPort? wanted, string flag, CancellationToken cancellation)
     {
         if (wanted is not { } address)
@@ -229,12 +231,12 @@ public sealed partial class RedisServer : IAsyncDisposable
                 try
                 {
                     opened.Add(new Acceptor(new IPEndPoint(ip, address.Port), Connections));
-                    address = address with { Port = opened[0].Address.Port };
+                    address = address with { Port = opened[0].Address.Port }; // After port 0, all addresses use the first one's port.
                 }
                 catch (SocketException e) when (opened.Count > 0 && IPAddress.IsLoopback(ip)
                     && e.SocketErrorCode is SocketError.AddressNotAvailable or SocketError.AddressFamilyNotSupported)
                 {
-                    // The name localhost may have an address of IPv6 on a machine without it.
+                    // Skip this address: localhost may resolve to an IPv6 address even on a machine without IPv6.
                 }
             }
         }
@@ -247,7 +249,7 @@ public sealed partial class RedisServer : IAsyncDisposable
                 throw new NodeFailedException(why, e);
             }
 
-            DoesWithout(_log, why);
+            RunsWithoutPort(_log, why);
             return null;
         }
 
@@ -258,12 +260,12 @@ public sealed partial class RedisServer : IAsyncDisposable
     private async Task AcceptAllAsync(Acceptor acceptor, string flag)
     {
         // The callback starts to serve each connection, so the loop has nothing else to do.
-        while (await acceptor.AcceptAsync(accepted => Begin(accepted, flag)) is not null)
+        while (await acceptor.AcceptAsync(accepted => StartServing(accepted, flag)) is not null)
         {
         }
     }
 
-    private Task Begin(TcpSocket accepted, string flag)
+    private Task StartServing(TcpSocket accepted, string flag)
     {
         var id = Interlocked.Increment(ref _lastId);
         var ends = new ClientEnds(id, accepted.Remote, accepted.Local, IsCluster: flag == ClusterFlag, IsReplica: flag == ReplicaFlag);
@@ -273,8 +275,8 @@ public sealed partial class RedisServer : IAsyncDisposable
     private async Task ServeAsync(LoopSocket socket, ClientEnds ends)
     {
         var ended = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        _open[ends.Id] = (socket, ended.Task);
-        using var closed = new CancellationTokenSource();
+        _openSockets[ends.Id] = (socket, ended.Task);
+        using var connectionClosed = new CancellationTokenSource();
         try
         {
             if (Sentinel is not null && _isLoading)
@@ -282,11 +284,12 @@ public sealed partial class RedisServer : IAsyncDisposable
                 return; // The Sentinel knows no master yet. Only a failed connection makes all libraries try the next Sentinel.
             }
 
-            var admitted = Connections.Add(socket.Abort, closed.Token);
+            var admitted = Connections.Add(socket.Abort, connectionClosed.Token);
             var (stream, security) = _tls is null
                 ? (socket, new ConnectionSecurity { From = ends.From.Address })
-                : await _tls.AcceptAsync(socket, ends.From, socket.Abort, closed.Token);
-            using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.Memory, _bulk, Metrics), security);
+                : await _tls.AcceptAsync(socket, ends.From, socket.Abort, connectionClosed.Token);
+            var clientStream = new ClientStream(socket, stream, Options.Memory, _bulkPlaces, Metrics);
+            using var client = new RedisClient(this, ends, clientStream, security);
             Clients[ends.Id] = client;
             await new CommandLoop(client).ServeAsync(admitted);
         }
@@ -301,9 +304,9 @@ public sealed partial class RedisServer : IAsyncDisposable
         finally
         {
             _ = Clients.TryRemove(ends.Id, out _);
-            await Machine.Current.CancelAsync(closed);
+            await Machine.Current.CancelAsync(connectionClosed);
             await socket.DisposeAsync();
-            _ = _open.TryRemove(ends.Id, out _);
+            _ = _openSockets.TryRemove(ends.Id, out _);
             ended.SetResult();
         }
     }
@@ -312,5 +315,5 @@ public sealed partial class RedisServer : IAsyncDisposable
     private static partial void ConnectionFailed(ILogger logger, Exception exception);
 
     [LoggerMessage(1032, LogLevel.Warning, "{Reason} The node runs without this port.")]
-    private static partial void DoesWithout(ILogger logger, string reason);
+    private static partial void RunsWithoutPort(ILogger logger, string reason);
 }

@@ -65,7 +65,8 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>The limits for the commands of a client that has authenticated.</summary>
     internal RespLimits CommandLimits => new()
     {
-        // A value that is a little too long is read, and gets the usual error.
+        // A command beyond these limits is dropped, and the connection stays open. The limits are above the largest value, so that a value
+        // that is a little too long is still read, and gets the usual error.
         MayDrop = true,
         MaxArgumentBytes = (2 * MaxValueBytes) + (64 << 10),
         MaxCommandBytes = (16 << 20) + (2 * MaxValueBytes),

@@ -39,7 +39,10 @@ internal static class ReplyExtensions
         return default;
     }
 
-    /// <summary>Replies with an error, and returns true, if the client lacks a permission that does not concern particular keys.</summary>
+    /// <summary>
+    /// Replies with an error, and returns true, if the client lacks a permission that does not concern particular keys. With a null
+    /// permission, the client only has to be authenticated. <c>what</c> names the command for the error and the audit log.
+    /// </summary>
     public static bool RefuseIfForbidden(this RedisClient client, string what, PermissionKind? permission = PermissionKind.Operate)
     {
         if (client.Served.Authorizer is not { } authorizer || authorizer.Check(client.State.Caller!, permission, what) is not { } refusal)

@@ -52,8 +52,9 @@ internal sealed class ClientMemory(Intake intake, RequestMemory memory)
             return true;
         }
 
-        // Half of the memory is in use. Writes may go on up to three quarters, but they queue for it: a write polls for free memory only
-        // while it holds one of the few turns that BeginPageAsync gives out. The turn is null if none came in time.
+        // Half of the memory is in use. Writes may still reserve until three quarters are in use, but only a few writes at a time may poll
+        // for free memory. They take turns in the queue that also limits the pages of key listings (BeginPageAsync). The turn is null if
+        // the wait in that queue has timed out.
         var began = Machine.Current.GetTimestamp();
         using var turn = await memory.BeginPageAsync();
         while (turn is not null && Machine.Current.GetElapsedTime(began) < LongestWait)
@@ -70,8 +71,8 @@ internal sealed class ClientMemory(Intake intake, RequestMemory memory)
     }
 
     /// <summary>
-    /// Whether the reserved memory covers unsent replies of this size. Half of the size is enough, because the bytes may include short
-    /// replies to earlier commands, which need no reservation.
+    /// Whether the reserved memory covers unsent replies of this size. A reservation of half that size is enough, because the unsent bytes
+    /// may include short replies to earlier commands, which need no reservation.
     /// </summary>
     public bool Covers(int replyBytes) => 2 * Bytes >= Math.Min(replyBytes, MaxBytesForWrite);
 }

@@ -11,6 +11,8 @@ namespace Flotilla.Server.Redis.Clients;
 /// <summary>
 /// The user, the database and the protocol of one client: all that is needed to turn its commands into requests for shards. Only the
 /// client's own task uses this class, except where a member says otherwise.
+/// <para>A client works either in the sharded key space, whose keys are spread over all slots, or in a <see cref="RedisDatabase"/>, whose
+/// keys share a prefix and lie in one slot. A null database always means the sharded key space.</para>
 /// </summary>
 /// <param name="server">The services and settings of the server.</param>
 /// <param name="ends">The client's id and addresses.</param>
@@ -21,6 +23,7 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
         [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
 
     private (string? UserName, RedisDatabase? Database) _userDatabase;
+    private bool _hasDatabases;
 
     /// <summary>The services and settings of the server.</summary>
     public ServerContext Server => server;
@@ -80,8 +83,16 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>The number of databases that the client can select.</summary>
     public int DatabaseCount => ends.IsCluster ? 1 : RedisDatabase.Numbers;
 
-    /// <summary>Whether the upgrade to databases is finished. Until then, their prefixes have no meaning. Cheap once true.</summary>
-    public bool HasDatabases => field = field || Served.Gateway.Status.HasRedisDatabases;
+    /// <summary>Whether the cluster's format level supports databases. Before that upgrade, their key prefixes have no meaning.</summary>
+    public bool HasDatabases
+    {
+        get
+        {
+            // A finished upgrade is never undone, so the status is read only until the answer is true.
+            _hasDatabases = _hasDatabases || Served.Gateway.Status.HasRedisDatabases;
+            return _hasDatabases;
+        }
+    }
 
     /// <summary>
     /// The user's own database; null if the user has none. It is read once for each user, because a later change must not split a
@@ -127,7 +138,8 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
         }
 
         var keys = entry.KeysIn(command);
-        var slot = Slot.Of((keys.Count == 0 ? RedisBatch.NoKey : command[keys[0]]).Span);
+        var firstKey = keys.Count == 0 ? RedisBatch.NoKey : command[keys[0]];
+        var slot = Slot.Of(firstKey.Span);
         for (var i = 1; i < keys.Count; i++)
         {
             if (Slot.Of(command[keys[i]].Span) != slot)

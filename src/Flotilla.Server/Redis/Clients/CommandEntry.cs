@@ -20,8 +20,7 @@ internal abstract record CommandEntry(string Name, int Arity, string[] Flags) : 
     public int Number { get; set; }
 
     /// <summary>Whether the command reads records, writes records, or does neither.</summary>
-    public CommandClass Class { get; } = Flags.Contains("readonly") ? CommandClass.Read
-        : Flags.Contains("write") || Name == "exec" ? CommandClass.Write : CommandClass.Other;
+    public CommandClass Class { get; } = ClassOf(Name, Flags);
 
     /// <summary>Whether the command sends requests to shards, and so may have to wait for one.</summary>
     public bool QueriesShards =>
@@ -44,4 +43,14 @@ internal abstract record CommandEntry(string Name, int Arity, string[] Flags) : 
 
     /// <summary>Whether the command is executed immediately, even after <c>MULTI</c>.</summary>
     public bool IsControl { get; init; }
+
+    private static CommandClass ClassOf(string name, string[] flags)
+    {
+        if (flags.Contains("readonly"))
+        {
+            return CommandClass.Read;
+        }
+
+        return flags.Contains("write") || name == "exec" ? CommandClass.Write : CommandClass.Other;
+    }
 }

@@ -22,13 +22,18 @@ internal static class LongReplies
     /// <summary>Whether the reply to this command can be as long as a value.</summary>
     public static bool ReturnsValue(DataCommand data, RespCommand command)
     {
-        var returns = (data.Flags & DataFlags.Returns) != DataFlags.None;
-        for (var i = Math.Abs(data.Arity); data.ReturnsWith is not null && i < command.Count; i++)
+        var returnsValue = (data.Flags & DataFlags.Returns) != DataFlags.None;
+        if (data.ReturnsWith is { } option)
         {
-            returns |= RespArguments.Is(command[i], data.ReturnsWith);
+            // Some commands return a value only with an option, as in SET key value GET. Options follow the required arguments.
+            var requiredArguments = Math.Abs(data.Arity);
+            for (var i = requiredArguments; i < command.Count; i++)
+            {
+                returnsValue |= RespArguments.Is(command[i], option);
+            }
         }
 
-        return returns;
+        return returnsValue;
     }
 
     /// <summary>The size of a reply with the given number of values of the maximum size.</summary>

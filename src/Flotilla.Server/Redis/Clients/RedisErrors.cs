@@ -25,25 +25,25 @@ internal static class RedisErrors
     /// <summary>The text after <c>OOM</c> when the listener itself refuses a command for lack of memory.</summary>
     public const string NoMemory = "this node has no memory for so many or such large requests now; nothing was written";
 
-    private const int LongestName = 128;
-    private const int LongestLimit = 512;
+    private const int MaxQuotedBytes = 128; // How much of the client's command an error quotes.
+    private const int MaxDetailBytes = 512; // How much of a shard's explanation for a refusal an error includes.
 
     /// <summary>The error for an unknown command.</summary>
     public static string Unknown(RespCommand command)
     {
         var arguments = new StringBuilder();
-        for (var i = 1; i < command.Count && arguments.Length < LongestName; i++)
+        for (var i = 1; i < command.Count && arguments.Length < MaxQuotedBytes; i++)
         {
-            var shown = Shown(command[i], LongestName - arguments.Length);
+            var shown = Truncated(command[i], MaxQuotedBytes - arguments.Length);
             arguments.Append('\'').Append(shown).Append("' ");
         }
 
-        return $"ERR unknown command '{Shown(command[0])}', with args beginning with: {arguments}";
+        return $"ERR unknown command '{Truncated(command[0])}', with args beginning with: {arguments}";
     }
 
     /// <summary>The error for an unknown subcommand.</summary>
     public static string UnknownSubcommand(string command, ReadOnlyMemory<byte> subcommand) =>
-        $"ERR unknown subcommand '{Shown(subcommand)}'. Try {command.ToUpperInvariant()} HELP.";
+        $"ERR unknown subcommand '{Truncated(subcommand)}'. Try {command.ToUpperInvariant()} HELP.";
 
     /// <summary>The error for keys in several slots. On the standalone port, it also says how to avoid the error.</summary>
     public static string CrossSlotFor(ClientState client) => client.Ends.IsCluster ? CrossSlot : CrossSlot + CrossSlotRemedy;
@@ -59,8 +59,8 @@ internal static class RedisErrors
         ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, a command has at most "
             + $"{RedisBatch.MaxArguments} arguments, a script or transaction {LargeBatch.MaxArguments}, "
             + $"and a transaction {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
-        ResultCode.BadRequest when isTransaction => Discarded + Shown(answer.Result.Value, LongestLimit),
-        ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value, LongestLimit)}; nothing was written",
+        ResultCode.BadRequest when isTransaction => Discarded + Truncated(answer.Result.Value, MaxDetailBytes),
+        ResultCode.BadRequest => $"ERR {Truncated(answer.Result.Value, MaxDetailBytes)}; nothing was written",
         ResultCode.TooLarge => TooLarge(client),
         ResultCode.CrossShard => CrossSlotFor(client),
         ResultCode.UnsupportedInMode =>
@@ -83,7 +83,10 @@ internal static class RedisErrors
         ? $"TRYAGAIN {answer.Detail ?? busy.Text}"
         : Of(answer.Result.Code, answer.Detail);
 
-    /// <summary>The error for a failed scan. Only this node refuses a scan for lack of memory.</summary>
+    /// <summary>
+    /// The error for a failed scan. <c>Overloaded</c> means that a shard is busy, unless the detail is <see cref="NoMemory"/>: only this
+    /// node refuses a scan for lack of memory.
+    /// </summary>
     public static string Of(ScanAnswer page) => page is { Code: ResultCode.Overloaded, Detail: not NoMemory }
         ? $"TRYAGAIN {page.Detail ?? new Reason.Busy(BusyCause.Queue).Text}"
         : Of(page.Code, page.Detail);
@@ -108,6 +111,6 @@ internal static class RedisErrors
     public static bool IsTransient(string word) =>
         RepeatsPipeline(word) || word is "UNAVAILABLE" or "UNCERTAIN" or "OOM" or "LOADING" or "MOVED";
 
-    private static string Shown(ReadOnlyMemory<byte> text, int most = LongestName) =>
-        Encoding.UTF8.GetString(text.Span[..Math.Min(text.Length, most)]);
+    private static string Truncated(ReadOnlyMemory<byte> text, int maxBytes = MaxQuotedBytes) =>
+        Encoding.UTF8.GetString(text.Span[..Math.Min(text.Length, maxBytes)]);
 }

@@ -6,7 +6,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Clients;
 
 /// <summary>
-/// Enforces a user's channel list, and the role that may only back up. These limits also apply to commands that need no permission.
+/// Enforces two restrictions that a user can have: a list of the pub/sub channels that the user may use, and the backup-only role, which
+/// forbids all commands except those that need no authentication. Both also apply to commands that need no permission.
 /// </summary>
 /// <remarks>A pattern is allowed if its text before the first wildcard is allowed, because it can then match no other channel.</remarks>
 internal static class UserLimits
@@ -32,14 +33,13 @@ internal static class UserLimits
         }
 
         // The channels are the first arguments: one for PUBLISH, all for the commands that subscribe, and none for other commands.
-        var subscribes = entry.Name is "subscribe" or "psubscribe" or "ssubscribe";
-        var channels = entry.Publishes ? 1 : 0;
-        if (subscribes)
+        var channelCount = entry switch
         {
-            channels = command.Count - 1;
-        }
-
-        for (var i = 1; i <= channels; i++)
+            { Name: "subscribe" or "psubscribe" or "ssubscribe" } => command.Count - 1,
+            { Publishes: true } => 1,
+            _ => 0,
+        };
+        for (var i = 1; i <= channelCount; i++)
         {
             if (!Covers(user, command[i], isPattern: entry.Name == "psubscribe"))
             {
@@ -52,9 +52,20 @@ internal static class UserLimits
     }
 
     /// <summary>Whether a client may use a channel or pattern now. Writes nothing into the audit log.</summary>
-    public static bool Allow(ClientState client, ReadOnlyMemory<byte> name, bool isPattern = false) =>
-        client.Served.Authorizer is not { Mode: AuthMode.On }
-        || (client.Caller is { } caller && (caller.User is { } user ? Covers(user, name, isPattern) : caller.IsProcess));
+    public static bool Allow(ClientState client, ReadOnlyMemory<byte> name, bool isPattern = false)
+    {
+        if (client.Served.Authorizer is not { Mode: AuthMode.On })
+        {
+            return true;
+        }
+
+        if (client.Caller is not { } caller)
+        {
+            return false;
+        }
+
+        return caller.User is { } user ? Covers(user, name, isPattern) : caller.IsProcess;
+    }
 
     private static bool Covers(AccessUser user, ReadOnlyMemory<byte> name, bool isPattern) =>
         user.MayUseChannels(isPattern ? Glob.PrefixOf(name) : name);

@@ -57,8 +57,8 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
 
     // The blocking command. The leader may send back a copy in which it has replaced the $ of an XREAD with an ID.
     private Command _batch = RedisBatch.Of([arguments], [], client.State.HeadOf(BatchForm.SubBatch));
-    private Task<Answer>? _request; // The most recent long poll; null if the current wait has sent none.
-    private long _place; // The client's position in the leader's queue.
+    private Task<Answer>? _longPoll; // The most recent long poll; null if the current wait has sent none.
+    private long _queuePosition; // The client's position in the leader's queue.
     private bool _hasFoundNothing; // The shard has reported that it has no element, so a timeout may reply with null.
     private bool _isServed; // A pop has returned an element.
 
@@ -75,8 +75,13 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         try
         {
             // Each round handles one answer of the leader. The loop ends once WaitAsync or TryFinishAsync has written the reply.
-            while (await WaitAsync() is { } answer && !await TryFinishAsync(answer))
+            while (await WaitAsync() is { } answer)
             {
+                if (await TryFinishAsync(answer))
+                {
+                    return;
+                }
+
                 client.Blocking.IsBlocked = _hasFoundNothing;
             }
         }
@@ -86,7 +91,10 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
             _ = TryEnd(Unblocking.Error); // After an exception, the call must not count as waiting.
 
             // A client that got no element is still in the leader's queue, so tell the leader in the background.
-            _ = _isServed ? null : LeaveAsync(client.Served.Gateway);
+            if (!_isServed)
+            {
+                _ = LeaveAsync(client.Served.Gateway);
+            }
         }
     }
 
@@ -100,23 +108,26 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     // reply, if there is one, has then been written.
     private async ValueTask<Answer?> WaitAsync()
     {
+        // Until the shard has reported that it has no element, ask to enter the queue. A requestMs of 0 selects the default timeout.
         if (!HasEnded() && !_hasFoundNothing)
         {
             return await RequestAsync(WaitStep.Enter, requestMs: 0);
         }
 
         // Send one long poll, and attend to the connection until the leader answers it or the wait ends.
-        for (_request = null; !HasEnded();)
+        _longPoll = null;
+        while (!HasEnded())
         {
-            if ((_request ??= RequestAsync(WaitStep.Stay, RequestMs).AsTask()).IsCompleted)
+            _longPoll ??= RequestAsync(WaitStep.Stay, RequestMs).AsTask();
+            if (_longPoll.IsCompleted)
             {
-                return await _request;
+                return await _longPoll;
             }
 
             // A distant timeout needs no timer yet, because the poll returns long before it.
             using var timer = LeftMs > 2 * RequestMs ? null
                 : Machine.Current.After(TimeSpan.FromMilliseconds(Math.Max(1, Math.Ceiling(LeftMs))), () => TryEnd(Unblocking.Timeout));
-            await ListenAsync(_request);
+            await ListenAsync(_longPoll);
         }
 
         switch (await _end.Task)
@@ -147,27 +158,46 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     }
 
     // Whether the wait has ended. This call also ends the wait if the client has disconnected, or if the timeout is due (invariant 4).
-    private bool HasEnded() => _end.Task.IsCompleted || (client.HasEnded && TryEnd(Unblocking.HangUp))
-        || (_hasFoundNothing && LeftMs <= 0 && TryEnd(Unblocking.Timeout));
+    private bool HasEnded()
+    {
+        if (_end.Task.IsCompleted)
+        {
+            return true;
+        }
+
+        if (client.HasEnded && TryEnd(Unblocking.HangUp))
+        {
+            return true;
+        }
+
+        var isTimeoutDue = _hasFoundNothing && LeftMs <= 0;
+        return isTimeoutDue && TryEnd(Unblocking.Timeout);
+    }
 
     private ValueTask<Answer> RequestAsync(WaitStep step, int requestMs) => client.Served.Gateway.ExecuteAsync(
-        new WaitMessage(step, _place, _batch.Value).ToRequest(_batch.Key, _ticket),
+        new WaitMessage(step, _queuePosition, _batch.Value).ToRequest(_batch.Key, _ticket),
         client.State.Options with { TimeoutMs = requestMs, FailsFast = !_hasFoundNothing });
 
     // Acts on an answer of the leader. Like TryPopAsync and TryFailAsync, it returns true if it has written the client's reply, and false
     // if the client must go on waiting.
     private async ValueTask<bool> TryFinishAsync(Answer answer)
     {
-        if (answer.Result.Code != ResultCode.Ok)
+        if (answer.Result.Code == ResultCode.UnsupportedInMode)
         {
             // A replica that says that the shard's replication mode has no blocking commands may be out of date. So try the pop, whose
             // refusal is certain.
-            return answer.Result.Code == ResultCode.UnsupportedInMode ? await TryPopAsync()
-                : await TryFailAsync(answer, LacksLeader(in answer) || (_hasFoundNothing && answer.Result.Code == ResultCode.Overloaded));
+            return await TryPopAsync();
+        }
+
+        if (answer.Result.Code != ResultCode.Ok)
+        {
+            var isTransient = LacksLeader(in answer) || (_hasFoundNothing && answer.Result.Code == ResultCode.Overloaded);
+            return await TryFailAsync(answer, isTransient);
         }
 
         // The leader answers Stay while it has no element for this client, and Turn when the client may pop.
-        (var step, _place, var batch) = WaitMessage.Decode(answer.Result.Value);
+        var (step, queuePosition, batch) = WaitMessage.Decode(answer.Result.Value);
+        _queuePosition = queuePosition;
         _batch = batch.IsEmpty ? _batch : _batch with { Value = batch };
         _hasFoundNothing |= step == WaitStep.Stay;
         return step == WaitStep.Turn && await TryPopAsync();
@@ -187,14 +217,22 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         if (RedisBatch.TryTakeReply(ref replies, out var reply, out _) && !BlockingCommand.IsNothing(reply))
         {
             client.Reply.WriteEncoded(reply.Span);
-            return _isServed = true;
+            _isServed = true;
+            return true;
         }
 
-        // No element was returned, so a new wait begins. An empty reply means that the pop has failed; any other that it found nothing.
+        // No element was returned, so a new wait begins.
         client.Memory.Release();
         _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        _hasFoundNothing |= !reply.IsEmpty && !_batch.IsRead; // An XREAD must enter again, so that the leader replaces its $ with an ID.
-        return reply.IsEmpty && await TryFailAsync(answer, LacksLeader(in answer));
+        var hasPopFailed = reply.IsEmpty;
+        if (hasPopFailed)
+        {
+            return await TryFailAsync(answer, LacksLeader(in answer));
+        }
+
+        // The pop has found nothing. An XREAD does not record that: it must enter again, so that the leader replaces its $ with an ID.
+        _hasFoundNothing |= !_batch.IsRead;
+        return false;
     }
 
     private async ValueTask<bool> TryFailAsync(Answer answer, bool isTransient)
@@ -212,9 +250,10 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     // A pop does not run if its reply would exceed the reserved space. It is then sent again with space for the largest possible reply.
     private async ValueTask<Answer> PopAsync()
     {
-        var (options, valueBytes) = (client.State.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
-        var space = RequestMemory.Small + (client.Memory.TryReserve(valueBytes) ? valueBytes : 0);
-        var answer = await client.Served.Gateway.ExecuteAsync(PopWith(space), options);
+        var options = client.State.Options with { TimeoutMs = RequestMs };
+        var valueBytes = client.Server.Options.MaxValueBytes;
+        var replyBytes = RequestMemory.Small + (client.Memory.TryReserve(valueBytes) ? valueBytes : 0);
+        var answer = await client.Served.Gateway.ExecuteAsync(PopWith(replyBytes), options);
         var refusal = PipelineRetryPolicy.RefusalOf(answer.Result);
         if (PipelineRetryPolicy.After(refusal, new RefusedRequest(SentAs.Pop)) != NextStep.SendWithLargestReply)
         {
@@ -227,18 +266,19 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     }
 
     // The pop, with a limit on the bytes of its reply. Delta carries the ticket, which tells the leader whose turn is being used.
-    private Command PopWith(int space) =>
-        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.State.HeadOf(BatchForm.SubBatch, space)) with
-        {
-            Delta = _ticket,
-        };
+    private Command PopWith(int replyBytes)
+    {
+        var popArguments = RedisBatch.Decode(in _batch).Commands[0].Arguments;
+        return RedisBatch.Of([popArguments], [], client.State.HeadOf(BatchForm.SubBatch, replyBytes)) with { Delta = _ticket };
+    }
 
     // Leaves the queue, so that other waiters do not wait for one that is gone. The gateway never throws, so nobody needs to await this.
     private async Task LeaveAsync(IGateway gateway)
     {
-        var (leave, isPollPending) = (new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket), _request is { IsCompleted: false });
+        var leave = new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket);
+        var isPollPending = _longPoll is { IsCompleted: false };
         _ = await gateway.ExecuteAsync(leave, CallOptions.Default);
-        if (isPollPending && StepOf(await _request!) is WaitStep.Stay or WaitStep.Turn)
+        if (isPollPending && StepOf(await _longPoll!) is WaitStep.Stay or WaitStep.Turn)
         {
             _ = await gateway.ExecuteAsync(leave, CallOptions.Default); // The poll may have entered the queue of a new leader.
         }

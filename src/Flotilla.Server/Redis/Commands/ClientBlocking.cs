@@ -1,6 +1,10 @@
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>Tracks the blocking command that a client is running, so that other threads can end its wait.</summary>
+/// <remarks>
+/// <see cref="End"/> and <see cref="RequestClose"/> can run at the same time. Each writes its own field before the other's field is read.
+/// The memory barriers keep that order, so at least one of the two threads sees that it must close the connection.
+/// </remarks>
 internal sealed class ClientBlocking
 {
     private volatile BlockedCall? _call;

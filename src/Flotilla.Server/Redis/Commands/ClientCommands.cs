@@ -15,28 +15,31 @@ internal static class ClientCommands
     /// <summary>Bounds client names, because a name lives as long as its connection and its memory is not accounted for.</summary>
     private const int MaxNameBytes = 1024;
 
-    private static readonly string[] Usual = ["noscript", "loading", "stale"];
-    private static readonly string[] Admin = ["admin", .. Usual];
+    private static readonly string[] UsualFlags = ["noscript", "loading", "stale"];
+    private static readonly string[] AdminFlags = ["admin", .. UsualFlags];
 
     public static RedisCommand Client { get; } = RedisCommand.Of(
         "client", [],
-        new("client|id", 2, Usual, static (client, _) => client.ReplyWith(client.Ends.Id)),
-        new("client|getname", 2, Usual, GetName),
-        new("client|setname", 3, Usual, SetName),
-        new("client|setinfo", 4, Usual, SetInfo),
-        new("client|info", 2, Usual, static (client, _) => client.ReplyVerbatim(LineOf(client))),
-        new("client|list", -2, Admin, List),
-        new("client|kill", -3, Admin, Kill),
-        new("client|unblock", -3, Admin, Unblock),
-        new("client|no-evict", 3, Admin, Switch),
-        new("client|no-touch", 3, Usual, Switch),
-        new("client|reply", 3, Usual, SetReply));
+        new("client|id", 2, UsualFlags, static (client, _) => client.ReplyWith(client.Ends.Id)),
+        new("client|getname", 2, UsualFlags, GetName),
+        new("client|setname", 3, UsualFlags, SetName),
+        new("client|setinfo", 4, UsualFlags, SetInfo),
+        new("client|info", 2, UsualFlags, static (client, _) => client.ReplyVerbatim(LineOf(client))),
+        new("client|list", -2, AdminFlags, List),
+        new("client|kill", -3, AdminFlags, Kill),
+        new("client|unblock", -3, AdminFlags, Unblock),
+        new("client|no-evict", 3, AdminFlags, SetNoEvictOrNoTouch),
+        new("client|no-touch", 3, UsualFlags, SetNoEvictOrNoTouch),
+        new("client|reply", 3, UsualFlags, SetReply));
 
     /// <summary>
     /// Parses a client name, and truncates a long one. Null unless it is visible ASCII without spaces, as Redis requires.
     /// </summary>
-    public static string? NameIn(ReadOnlyMemory<byte> text) => text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~') ? null
-        : Encoding.ASCII.GetString(text.Span[..Math.Min(text.Length, MaxNameBytes)]);
+    public static string? NameIn(ReadOnlyMemory<byte> text)
+    {
+        var isVisibleAscii = !text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~');
+        return isVisibleAscii ? Encoding.ASCII.GetString(text.Span[..Math.Min(text.Length, MaxNameBytes)]) : null;
+    }
 
     private static bool Is(ReadOnlyMemory<byte> text, string word) => RespArguments.Is(text, word);
 
@@ -65,7 +68,7 @@ internal static class ClientCommands
         return client.ReplyOk();
     }
 
-    private static ValueTask Switch(RedisClient client, RespCommand command)
+    private static ValueTask SetNoEvictOrNoTouch(RedisClient client, RespCommand command)
     {
         var isOn = Is(command[2], "on");
         if (!isOn && !Is(command[2], "off"))
@@ -96,19 +99,19 @@ internal static class ClientCommands
 
     private static ValueTask SetReply(RedisClient client, RespCommand command)
     {
-        var how = command[2];
-        if (Is(how, "on"))
+        var mode = command[2];
+        if (Is(mode, "on"))
         {
             client.State.Silence = ReplySilence.None;
             return client.ReplyOk();
         }
 
-        if (!Is(how, "off") && !Is(how, "skip"))
+        if (!Is(mode, "off") && !Is(mode, "skip"))
         {
             return client.Fail(DataErrors.Syntax);
         }
 
-        if (Is(how, "off"))
+        if (Is(mode, "off"))
         {
             client.State.Silence = ReplySilence.All;
         }
@@ -131,6 +134,10 @@ internal static class ClientCommands
         if (command.Count == 4 && Is(command[2], "type"))
         {
             isSelected = OfType(command[3]);
+            if (isSelected is null)
+            {
+                return client.Fail(UnknownType(command[3]));
+            }
         }
         else if (command.Count > 3 && Is(command[2], "id"))
         {
@@ -152,9 +159,8 @@ internal static class ClientCommands
             return client.Fail(DataErrors.Syntax);
         }
 
-        return isSelected is null ? client.Fail(UnknownType(command[3]))
-            : client.ReplyVerbatim(
-                string.Concat(client.Server.Clients.Values.Where(isSelected).OrderBy(static one => one.Ends.Id).Select(LineOf)));
+        var selected = client.Server.Clients.Values.Where(isSelected).OrderBy(static other => other.Ends.Id);
+        return client.ReplyVerbatim(string.Concat(selected.Select(LineOf)));
     }
 
     private static ValueTask Unblock(RedisClient client, RespCommand command)
@@ -199,16 +205,22 @@ internal static class ClientCommands
         }
 
         // As in Redis, the last filter of a kind counts.
-        var (filters, skipsSelf) = (new Dictionary<string, Func<RedisClient, bool>>(StringComparer.Ordinal), true);
+        var filters = new Dictionary<string, Func<RedisClient, bool>>(StringComparer.Ordinal);
+        var skipsSelf = true;
         for (var i = 2; i < command.Count; i += 2)
         {
-            // A filter without a value gets the empty name, for which FilterOf gives a syntax error.
-            var name = i + 1 < command.Count ? Encoding.UTF8.GetString(command[i].Span).ToLowerInvariant() : "";
-            if (name == "skipme" && (Is(command[i + 1], "yes") || Is(command[i + 1], "no")))
+            if (i + 1 == command.Count)
             {
-                skipsSelf = Is(command[i + 1], "yes");
+                return client.Fail(DataErrors.Syntax); // The last filter has no value.
             }
-            else if (FilterOf(client, name, name == "" ? default : command[i + 1], out var error) is { } filter)
+
+            var name = Encoding.UTF8.GetString(command[i].Span).ToLowerInvariant();
+            var value = command[i + 1];
+            if (name == "skipme" && (Is(value, "yes") || Is(value, "no")))
+            {
+                skipsSelf = Is(value, "yes");
+            }
+            else if (FilterOf(client, name, value, out var error) is { } filter)
             {
                 filters[name] = filter;
             }
@@ -249,11 +261,21 @@ internal static class ClientCommands
     /// The filter for a client type; null for an unknown type. No client is a master or a replica, because other nodes never connect to
     /// these ports.
     /// </summary>
-    private static Func<RedisClient, bool>? OfType(ReadOnlyMemory<byte> type) =>
-        Is(type, "normal") ? static other => other.Subscriptions.Count == 0
-        : Is(type, "pubsub") ? static other => other.Subscriptions.Count > 0
-        : Is(type, "master") || Is(type, "replica") || Is(type, "slave") ? static _ => false
-        : null;
+    private static Func<RedisClient, bool>? OfType(ReadOnlyMemory<byte> type)
+    {
+        if (Is(type, "normal"))
+        {
+            return static other => other.Subscriptions.Count == 0;
+        }
+
+        if (Is(type, "pubsub"))
+        {
+            return static other => other.Subscriptions.Count > 0;
+        }
+
+        var isReplicationType = Is(type, "master") || Is(type, "replica") || Is(type, "slave");
+        return isReplicationType ? static _ => false : null;
+    }
 
     private static string UnknownType(ReadOnlyMemory<byte> type) => $"ERR Unknown client type '{Encoding.UTF8.GetString(type.Span)}'";
 

@@ -9,18 +9,21 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary><c>CLUSTER</c>, which describes the <see cref="MasterMap"/> to clients, and the redirects of the cluster port.</summary>
+/// <remarks>
+/// Any node can run any command. But Redis Cluster clients expect one master for each slot, so the map presents one node as that master.
+/// </remarks>
 internal static class ClusterCommands
 {
     private const string Disabled = "ERR This instance has cluster support disabled";
 
-    private static readonly string[] Usual = ["stale"];
-    private static readonly string[] OfConnection = ["loading", "stale", "fast"];
+    private static readonly string[] UsualFlags = ["stale"];
+    private static readonly string[] ConnectionFlags = ["loading", "stale", "fast"];
 
     public static RedisCommand[] All { get; } =
     [
         RedisCommand.Of(
             "cluster", [],
-            new("cluster|keyslot", 3, Usual, static (client, command) => client.ReplyWith(Slot.Of(command[2].Span).Value)),
+            new("cluster|keyslot", 3, UsualFlags, static (client, command) => client.ReplyWith(Slot.Of(command[2].Span).Value)),
             OnClusterPort("slots", 2, Slots),
             OnClusterPort("shards", 2, Shards),
             OnClusterPort("nodes", 2, Nodes),
@@ -29,8 +32,8 @@ internal static class ClusterCommands
             OnClusterPort("countkeysinslot", 3, CountKeysAsync) with { IsListing = true },
             OnClusterPort("getkeysinslot", 4, GetKeysAsync) with { IsListing = true }),
         new("asking", 1, ["fast"], static (client, _) => SetRedirects(client, client.Redirects with { IsAsking = true })),
-        new("readonly", 1, OfConnection, static (client, _) => SetRedirects(client, client.Redirects with { ReadsHere = true })),
-        new("readwrite", 1, OfConnection, static (client, _) => SetRedirects(client, client.Redirects with { ReadsHere = false })),
+        new("readonly", 1, ConnectionFlags, static (client, _) => SetRedirects(client, client.Redirects with { ReadsHere = true })),
+        new("readwrite", 1, ConnectionFlags, static (client, _) => SetRedirects(client, client.Redirects with { ReadsHere = false })),
     ];
 
     /// <summary>
@@ -52,18 +55,25 @@ internal static class ClusterCommands
         }
 
         var isAllowedHere = redirects.IsAsking || (redirects.ReadsHere && entry.Data is { IsWrite: false });
-        if (isAllowedHere || client.Server.Masters.Get(client.Served.Gateway, KnownMasters.UsableMs).Of(slot).IsSelf)
+        if (isAllowedHere)
         {
             return null;
         }
 
         // An older map is good enough to run a command here, but a redirect must come from a fresh map.
-        return client.Masters.Of(slot) is { IsSelf: false, Address: var to } ? $"MOVED {slot.Value} {to.Host}:{to.Port}" : null;
+        var olderMap = client.Server.Masters.Get(client.Served.Gateway, KnownMasters.UsableMs);
+        if (olderMap.Of(slot).IsSelf)
+        {
+            return null;
+        }
+
+        var freshMap = client.Masters;
+        return freshMap.Of(slot) is { IsSelf: false, Address: var to } ? $"MOVED {slot.Value} {to.Host}:{to.Port}" : null;
     }
 
     // A subcommand that only the cluster port serves.
-    private static RedisCommand OnClusterPort(string name, int arity, Func<RedisClient, RespCommand, ValueTask> run) =>
-        new($"cluster|{name}", arity, Usual, (client, command) => client.Ends.IsCluster ? run(client, command) : client.Fail(Disabled));
+    private static RedisCommand OnClusterPort(string name, int arity, Func<RedisClient, RespCommand, ValueTask> run) => new(
+        $"cluster|{name}", arity, UsualFlags, (client, command) => client.Ends.IsCluster ? run(client, command) : client.Fail(Disabled));
 
     private static ValueTask SetRedirects(RedisClient client, Redirects redirects)
     {
@@ -76,8 +86,9 @@ internal static class ClusterCommands
         var reply = client.Reply;
         var ranges = client.Masters.All.SelectMany(static master => master.Ranges.Select(range => (range, master))).ToArray();
         reply.WriteArrayHeader(ranges.Length);
-        foreach (var ((first, last), master) in ranges.OrderBy(static one => one.range))
+        foreach (var ((first, last), master) in ranges.OrderBy(static entry => entry.range))
         {
+            // Each entry is [first slot, last slot, [host, port, node ID, metadata]].
             reply.WriteArrayHeader(3);
             reply.WriteInteger(first);
             reply.WriteInteger(last);
@@ -137,10 +148,11 @@ internal static class ClusterCommands
     {
         var nowMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
 
-        // Clients warn about a dead master without slots, or try to connect to it.
-        var masters = client.Masters.All.Index().Where(static one => one.Item.IsAlive || one.Item.Ranges.Count > 0);
-        return client.ReplyVerbatim(string.Concat(masters.Select(one => Line(one.Item, epoch: one.Index + 1))));
+        // Leave out dead masters without slots, because clients would warn about them, or try to connect to them.
+        var masters = client.Masters.All.Index().Where(static entry => entry.Item.IsAlive || entry.Item.Ranges.Count > 0);
+        return client.ReplyVerbatim(string.Concat(masters.Select(entry => Line(entry.Item, epoch: entry.Index + 1))));
 
+        // The format of Redis: id address@bus-port flags master-id ping-sent pong-received epoch link-state slots.
         string Line(Master master, int epoch) => string.Create(
             CultureInfo.InvariantCulture,
             $"{master.Id} {master.Address.Host}:{master.Address.Port}@0 {(master.IsSelf ? "myself," : "")}master"
@@ -163,16 +175,35 @@ internal static class ClusterCommands
         return client.ReplyVerbatim(string.Concat(fields.Select(static field => $"cluster_{field.Name}:{field.Value}\r\n")));
     }
 
-    private static ValueTask CountKeysAsync(RedisClient client, RespCommand command) =>
-        !RespInteger.TryParse(command[2].Span, out var slot) ? client.Fail(DataErrors.NotInteger)
-        : slot is < 0 or >= Slot.Count ? client.Fail("ERR Invalid slot")
-        : ListingCommands.CountAsync(client, ListingOf(client, slot));
+    private static ValueTask CountKeysAsync(RedisClient client, RespCommand command)
+    {
+        if (!RespInteger.TryParse(command[2].Span, out var slot))
+        {
+            return client.Fail(DataErrors.NotInteger);
+        }
 
-    private static ValueTask GetKeysAsync(RedisClient client, RespCommand command) =>
-        !RespInteger.TryParse(command[2].Span, out var slot) || !RespInteger.TryParse(command[3].Span, out var most)
-            ? client.Fail(DataErrors.NotInteger)
-        : slot is < 0 or >= Slot.Count || most < 0 ? client.Fail("ERR Invalid slot or number of keys")
-        : ListingCommands.KeysAsync(client, ListingOf(client, slot), Encoding.ASCII.GetBytes("*"), most);
+        if (slot is < 0 or >= Slot.Count)
+        {
+            return client.Fail("ERR Invalid slot");
+        }
+
+        return ListingCommands.CountAsync(client, ListingOf(client, slot));
+    }
+
+    private static ValueTask GetKeysAsync(RedisClient client, RespCommand command)
+    {
+        if (!RespInteger.TryParse(command[2].Span, out var slot) || !RespInteger.TryParse(command[3].Span, out var maxKeys))
+        {
+            return client.Fail(DataErrors.NotInteger);
+        }
+
+        if (slot is < 0 or >= Slot.Count || maxKeys < 0)
+        {
+            return client.Fail("ERR Invalid slot or number of keys");
+        }
+
+        return ListingCommands.KeysAsync(client, ListingOf(client, slot), Encoding.ASCII.GetBytes("*"), maxKeys);
+    }
 
     // As in Redis, only the master of a slot has its keys.
     private static Listing ListingOf(RedisClient client, long slot) =>

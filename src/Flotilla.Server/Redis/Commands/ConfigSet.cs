@@ -15,13 +15,13 @@ namespace Flotilla.Server.Redis.Commands;
 /// </summary>
 internal static class ConfigSet
 {
-    private const int RequestIntervalMs = 20;
+    private const int PollIntervalMs = 20;
 
-    private static readonly TimeSpan LongestSpread = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan PropagationTimeout = TimeSpan.FromSeconds(2);
 
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
-        var given = new Dictionary<string, long>(StringComparer.Ordinal);
+        var requested = new Dictionary<string, long>(StringComparer.Ordinal);
         string? error = null;
         if (command.Count % 2 != 0)
         {
@@ -34,12 +34,13 @@ internal static class ConfigSet
 
         for (var i = 2; error is null && i < command.Count; i += 2)
         {
-            error = Read(command[i], command[i + 1].Span, given);
+            error = ReadSetting(command[i], command[i + 1].Span, requested);
         }
 
         // Applications set the keyspace notifications at each start, so only an actual change of them needs the permission.
-        var changesEvents = given.TryGetValue(KeyEventSetting.Name, out var kinds) && kinds != (long)client.Server.Subscribers.Notified();
-        var changesNothing = given.Count == 1 && given.ContainsKey(KeyEventSetting.Name) && !changesEvents;
+        var setsEvents = requested.TryGetValue(KeyEventSetting.Name, out var kinds);
+        var changesEvents = setsEvents && kinds != (long)client.Server.Subscribers.Notified();
+        var changesNothing = requested.Count == 1 && setsEvents && !changesEvents;
         if (error is null && !changesNothing && client.RefuseIfForbidden("config set"))
         {
             return;
@@ -57,13 +58,13 @@ internal static class ConfigSet
         }
 
         var log = client.Served.Traffic.Slow;
-        log.ThresholdMicros = given.GetValueOrDefault(SlowLogCommands.Threshold, log.ThresholdMicros);
-        log.MaxLength = (int)given.GetValueOrDefault(SlowLogCommands.MaxLength, log.MaxLength);
+        log.ThresholdMicros = requested.GetValueOrDefault(SlowLogCommands.Threshold, log.ThresholdMicros);
+        log.MaxLength = (int)requested.GetValueOrDefault(SlowLogCommands.MaxLength, log.MaxLength);
         await client.ReplyOk();
     }
 
     // Parses one setting and adds it to the requested changes, or returns the error.
-    private static string? Read(ReadOnlyMemory<byte> word, ReadOnlySpan<byte> text, Dictionary<string, long> given)
+    private static string? ReadSetting(ReadOnlyMemory<byte> word, ReadOnlySpan<byte> text, Dictionary<string, long> requested)
     {
         var name = Array.Find(
             [SlowLogCommands.Threshold, SlowLogCommands.MaxLength, KeyEventSetting.Name], known => RespArguments.Is(word, known));
@@ -73,35 +74,47 @@ internal static class ConfigSet
         }
 
         long value;
-        var why = name switch
+        var problem = name switch
         {
             SlowLogCommands.Threshold => ReadNumber(text, -1, long.MaxValue, out value),
             SlowLogCommands.MaxLength => ReadNumber(text, 0, SlowLog.Longest, out value),
             _ => ReadEvents(text, out value),
         };
-        if (why is null && !given.TryAdd(name, value))
+        if (problem is null && !requested.TryAdd(name, value))
         {
-            why = "duplicate parameter";
+            problem = "duplicate parameter";
         }
 
-        return why is null ? null : $"ERR CONFIG SET failed (possibly related to argument '{name}') - {why}";
+        return problem is null ? null : $"ERR CONFIG SET failed (possibly related to argument '{name}') - {problem}";
     }
 
-    private static string? ReadNumber(ReadOnlySpan<byte> text, long least, long most, out long value) =>
-        !RespInteger.TryParse(text, out value) ? "argument couldn't be parsed into an integer"
-        : value < least || value > most ? $"argument must be between {least} and {most} inclusive"
-        : null;
+    // Like ReadEvents, returns why the text is invalid, or null if it is valid.
+    private static string? ReadNumber(ReadOnlySpan<byte> text, long min, long max, out long value)
+    {
+        if (!RespInteger.TryParse(text, out value))
+        {
+            return "argument couldn't be parsed into an integer";
+        }
+
+        return value < min || value > max ? $"argument must be between {min} and {max} inclusive" : null;
+    }
 
     private static string? ReadEvents(ReadOnlySpan<byte> text, out long value)
     {
         var kinds = KeyEventSetting.Parse(Encoding.Latin1.GetString(text));
         value = (long)kinds.GetValueOrDefault();
-        return kinds is not null ? null
-            : text.Contains((byte)'m') ? "there are no events for reads of missing keys (m)"
+        if (kinds is not null)
+        {
+            return null;
+        }
+
+        return text.Contains((byte)'m')
+            ? "there are no events for reads of missing keys (m)"
             : "Invalid event class character. Use 'Ag$lshzxeKEtdn'.";
     }
 
-    // Returns once the other nodes know the setting too, since any of them may lead the next write.
+    // Stores the setting for keyspace notifications in the cluster's document of users. Then waits, up to a timeout, until the other nodes
+    // know the setting too, since any of them may lead the next write. Returns the error, or null.
     private static async Task<string?> SetEventsAsync(RedisClient client, KeyEventKinds kinds)
     {
         if (client.Served.Users is not { } document || !client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels))
@@ -117,9 +130,9 @@ internal static class ConfigSet
         }
 
         var began = Machine.Current.GetTimestamp();
-        while (!await PubSubCommand.AllNotifyAsync(client, kinds) && Machine.Current.GetElapsedTime(began) < LongestSpread)
+        while (!await PubSubCommand.AllNotifyAsync(client, kinds) && Machine.Current.GetElapsedTime(began) < PropagationTimeout)
         {
-            await Machine.Current.Delay(RequestIntervalMs);
+            await Machine.Current.Delay(PollIntervalMs);
         }
 
         return null;

@@ -9,18 +9,18 @@ namespace Flotilla.Server.Redis.Commands;
 /// <summary>Commands about the connection itself.</summary>
 internal static class ConnectionCommands
 {
-    private static readonly string[] Usual = ["loading", "stale", "fast"];
-    private static readonly string[] Open = ["noscript", "loading", "stale", "fast", "no_auth"];
+    private static readonly string[] UsualFlags = ["loading", "stale", "fast"];
+    private static readonly string[] NoAuthFlags = ["noscript", "loading", "stale", "fast", "no_auth"];
 
     public static RedisCommand[] All { get; } =
     [
         new("ping", -1, ["fast"], Ping),
-        new("echo", 2, Usual, static (client, command) => client.ReplyWith(command[1])),
-        new("hello", -1, Open, Hello) { IsNoAuth = true },
-        new("auth", -2, Open, Auth) { IsNoAuth = true },
-        new("select", 2, Usual, Select),
-        new("quit", -1, Open, Quit) { IsNoAuth = true, IsControl = true },
-        new("reset", 1, Open, Reset) { IsNoAuth = true, IsControl = true },
+        new("echo", 2, UsualFlags, static (client, command) => client.ReplyWith(command[1])),
+        new("hello", -1, NoAuthFlags, Hello) { IsNoAuth = true },
+        new("auth", -2, NoAuthFlags, Auth) { IsNoAuth = true },
+        new("select", 2, UsualFlags, Select),
+        new("quit", -1, NoAuthFlags, Quit) { IsNoAuth = true, IsControl = true },
+        new("reset", 1, NoAuthFlags, Reset) { IsNoAuth = true, IsControl = true },
     ];
 
     private static ValueTask Ping(RedisClient client, RespCommand command)
@@ -30,6 +30,7 @@ internal static class ConnectionCommands
             return client.Fail(DataErrors.WrongCount("ping"));
         }
 
+        // In RESP2 a subscriber expects only arrays, so Redis answers it in the form of a message.
         if (client.State.Protocol == 2 && client.Subscriptions.Count > 0)
         {
             client.Reply.WriteArrayHeader(2);
@@ -80,25 +81,36 @@ internal static class ConnectionCommands
         return client.ReplyOk();
     }
 
-    private static ValueTask Auth(RedisClient client, RespCommand command) =>
-        command.Count > 3 ? client.Fail(DataErrors.Syntax)
-        : Authenticate(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? client.Fail(refusal)
-        : client.ReplyOk();
+    // AUTH [user] password
+    private static ValueTask Auth(RedisClient client, RespCommand command)
+    {
+        if (command.Count > 3)
+        {
+            return client.Fail(DataErrors.Syntax);
+        }
+
+        var user = command.Count == 3 ? command[1] : default;
+        return Authenticate(client, user, password: command[^1]) is { } refusal ? client.Fail(refusal) : client.ReplyOk();
+    }
 
     /// <summary>
     /// Authenticates a client. The password is a user's token, which also identifies the user. While access control is off, any password is
     /// accepted for Redis's default user, so that programs can start sending one before access control is turned on.
+    /// Returns the error, or null after a success.
     /// </summary>
     private static string? Authenticate(RedisClient client, ReadOnlyMemory<byte> user, ReadOnlyMemory<byte> password)
     {
-        const string wrong = "WRONGPASS invalid username-password pair or user is disabled.";
+        const string wrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
         var name = Encoding.UTF8.GetString(user.Span);
         if (client.Served.Authorizer is not { Mode: not AuthMode.Off } authorizer)
         {
-            return user.IsEmpty
-                ? "ERR AUTH <password> called without any password configured for the default user. "
-                    + "Are you sure your configuration is correct?"
-                : name == "default" ? null : wrong;
+            if (user.IsEmpty)
+            {
+                return "ERR AUTH <password> called without any password configured for the default user. "
+                    + "Are you sure your configuration is correct?";
+            }
+
+            return name == "default" ? null : wrongPassword;
         }
 
         var token = Encoding.UTF8.GetString(password.Span);
@@ -108,9 +120,10 @@ internal static class ConnectionCommands
         }
 
         client.NoteRefusal("auth", reason);
-        return $"{wrong} Use a token from flotilla user as the password.";
+        return $"{wrongPassword} Use a token from flotilla user as the password.";
     }
 
+    // HELLO [protocol [AUTH user password] [SETNAME name]]
     private static ValueTask Hello(RedisClient client, RespCommand command)
     {
         var protocol = client.State.Protocol;
@@ -165,6 +178,12 @@ internal static class ConnectionCommands
 
         client.UseProtocol(protocol);
         client.Name = name ?? client.Name;
+        WriteHelloReply(client, protocol);
+        return default;
+    }
+
+    private static void WriteHelloReply(RedisClient client, int protocol)
+    {
         var reply = client.Reply;
         reply.WriteMapHeader(7);
         reply.WriteBulkString("server"u8);
@@ -181,6 +200,5 @@ internal static class ConnectionCommands
         reply.WriteBulkString(ReplicationRole.NameOf(client));
         reply.WriteBulkString("modules"u8);
         reply.WriteArrayHeader(0);
-        return default;
     }
 }

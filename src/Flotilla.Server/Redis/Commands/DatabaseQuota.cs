@@ -17,20 +17,20 @@ internal static class DatabaseQuota
     /// <summary>The usage of the selected database's quota, and of the quotas for prefixes within that database.</summary>
     public static async Task<IReadOnlyList<QuotaDocument>> GatherAsync(RedisClient client)
     {
-        var whole = Of(client);
-        if (!client.Served.Gateway.Status.Quotas.All.Any(Concerns))
+        var databaseQuota = Of(client);
+        if (!client.Served.Gateway.Status.Quotas.All.Any(IsInSelectedDatabase))
         {
             return [];
         }
 
         await client.FlushAsync(); // Finished replies must not wait for a shard.
-        return (await client.Served.Insight.QuotasAsync(Concerns)).Quotas;
+        return (await client.Served.Insight.QuotasAsync(IsInSelectedDatabase)).Quotas;
 
-        bool Concerns(Quota quota)
+        bool IsInSelectedDatabase(Quota quota)
         {
             var prefix = Encoding.UTF8.GetBytes(quota.Prefix).AsSpan();
             var databasePrefix = prefix[..RedisDatabase.PrefixLength(prefix)];
-            return quota == whole || databasePrefix.SequenceEqual(client.State.Prefix.Span);
+            return quota == databaseQuota || databasePrefix.SequenceEqual(client.State.Prefix.Span);
         }
     }
 }

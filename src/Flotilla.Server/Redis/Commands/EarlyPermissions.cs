@@ -7,18 +7,19 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// Checks the permissions for a command on arrival, where a check at execution would be too late: a transaction would run without the
-/// command, its script would be stored, or some of its keys would be written. The check at execution still happens, because permissions may
-/// be revoked in between.
+/// Checks the permissions for a command on arrival, in three cases in which a refusal at execution would come too late. A transaction would
+/// run without the refused command. The script of a refused <c>EVAL</c> would already be stored. A write that is split by key would already
+/// have written some of its keys. The check at execution still happens, because permissions may be revoked in between.
 /// </summary>
 internal static class EarlyPermissions
 {
     /// <summary>The error for a command whose user lacks a permission; null if the command may go on.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        // A write with a Joining, such as MSET or DEL, may be split into one request for each key.
-        var isEarly = client.Transaction.IsOpen || entry.Data is { IsScript: true } or { IsWrite: true, Joining: not Joining.None };
-        if (!isEarly || client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
+        // A command with a Joining, such as MSET or DEL, may be split into one request for each key, whose replies are then joined.
+        var isSplittableWrite = entry.Data is { IsWrite: true, Joining: not Joining.None };
+        var needsEarlyCheck = client.Transaction.IsOpen || entry.Data is { IsScript: true } || isSplittableWrite;
+        if (!needsEarlyCheck || client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
         {
             return null;
         }

@@ -32,32 +32,33 @@ internal readonly struct ExecBatch(
     public async ValueTask<Answer> ExecuteAsync()
     {
         var head = Head();
+        var commands = CommandsToSend(head);
+        var writes = Array.Exists(data, static queued => queued.Data!.IsWrite);
 
-        // Even without data commands, something must run to find out whether the watched records have changed.
-        var commands = data.Length > 0
-            ? Array.ConvertAll(data, static one => RespArguments.Of(one.Command))
-            : [[Exists, watched[0].Key[head.Prefix.Length..]]];
-        var writes = Array.Exists(data, static one => one.Data!.IsWrite);
-        var values = data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command));
-        var valueBytes = LongReplies.BytesOf(client.Server.Options, values);
+        // The reply to a write can't be refused afterwards, so a transaction that writes reserves the memory for its replies first.
+        var valueCount = data.Count(static queued => LongReplies.ReturnsValue(queued.Data!, queued.Command));
+        var valueBytes = LongReplies.BytesOf(client.Server.Options, valueCount);
         var replyBytes = Math.Min(valueBytes + RequestMemory.Small + (data.Length * ShortReplyBytes), RedisBatch.MaxReplyBytes);
         var firstHead = writes && CanLimitReplies() ? head with { ReplyBytes = replyBytes } : head;
         var batch = RedisBatch.Of(commands, watched, firstHead);
-        var answer = !writes || await client.Memory.TryReserveForWriteAsync(valueBytes)
+        var hasMemory = !writes || await client.Memory.TryReserveForWriteAsync(valueBytes);
+        var answer = hasMemory
             ? await client.Served.Gateway.ExecuteAsync(batch, BatchSender.OptionsFor(client.State, in batch))
             : BatchSender.NoMemory;
 
         if (StepAfter(in answer) == NextStep.SendWithLargestReply)
         {
             AddScriptTexts(commands);
-            answer = !writes || await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
+            hasMemory = !writes || await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes);
+            answer = hasMemory
                 ? await BatchSender.SendWithLargestReplyAsync(client.State, RedisBatch.Of(commands, watched, head))
                 : BatchSender.NoMemory;
         }
 
         if (StepAfter(in answer) == NextStep.WrapInScripts)
         {
-            answer = await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
+            hasMemory = await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes);
+            answer = hasMemory
                 ? await BatchSender.SendWithLargestReplyAsync(client.State, WithListingsInScripts(commands, head))
                 : BatchSender.NoMemory;
         }
@@ -65,31 +66,46 @@ internal readonly struct ExecBatch(
         return answer;
     }
 
+    // The arguments of each command of the batch.
+    private ReadOnlyMemory<byte>[][] CommandsToSend(BatchHead head)
+    {
+        if (data.Length > 0)
+        {
+            return Array.ConvertAll(data, static queued => RespArguments.Of(queued.Command));
+        }
+
+        // Even without data commands, something must run to find out whether the watched records have changed. So send an EXISTS of the
+        // first watched key. A command names its key without the prefix of the database.
+        var watchedKey = watched[0].Key[head.Prefix.Length..];
+        return [[Exists, watchedKey]];
+    }
+
     private NextStep StepAfter(in Answer answer)
     {
         var request = new RefusedRequest(SentAs.Transaction)
         {
-            CanListInScripts = slot is { } only && CapabilitiesOf(only).LogSupports(FormatLevel.ScriptGuards),
+            CanListInScripts = slot is { } onlySlot && CapabilitiesOf(onlySlot).LogSupports(FormatLevel.ScriptGuards),
         };
         return PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(answer.Result), in request);
     }
 
-    private ShardCapabilities CapabilitiesOf(Slot of) => client.Server.Context.CapabilitiesOf(of);
+    private ShardCapabilities CapabilitiesOf(Slot keySlot) => client.Server.Context.CapabilitiesOf(keySlot);
 
     private BatchHead Head()
     {
-        if (Array.Exists(data, static one => one.Script is not null))
+        if (Array.Exists(data, static queued => queued.Script is not null))
         {
             return client.State.HeadOf(BatchForm.Transaction) with { Permissions = ScriptRequests.PermissionsOf(client.State) };
         }
 
         // During a rolling upgrade, a shard may understand only the batch format of earlier releases.
         var needsEarlierForm = client.State.Database is null && data.Length <= RedisBatch.MaxCommands
-            && slot is { } only && !CapabilitiesOf(only).AcceptsSubBatches;
+            && slot is { } onlySlot && !CapabilitiesOf(onlySlot).AcceptsSubBatches;
         return client.State.HeadOf(needsEarlierForm ? BatchForm.Earlier : BatchForm.Transaction);
     }
 
-    // Shards at earlier format levels report a conflict if the replies of a multi-slot transaction exceed the requested size.
+    // Whether the first attempt may limit the size of its replies. A multi-slot transaction may do so only if all its shards support that:
+    // at earlier format levels, a shard would report replies that exceed the limit as a conflict.
     private bool CanLimitReplies()
     {
         if (slot is not null)
@@ -97,7 +113,7 @@ internal readonly struct ExecBatch(
             return true;
         }
 
-        foreach (var key in data.SelectMany(static one => one.Data!.KeysOf(RespArguments.Of(one.Command))))
+        foreach (var key in data.SelectMany(static queued => queued.Data!.KeysOf(RespArguments.Of(queued.Command))))
         {
             if (!CapabilitiesOf(Slot.Of(key.Span)).LogSupports(FormatLevel.EntryLimits))
             {
@@ -111,18 +127,19 @@ internal readonly struct ExecBatch(
     // The leader may not know a script. Its text is needed only in the first command that runs it.
     private void AddScriptTexts(ReadOnlyMemory<byte>[][] commands)
     {
-        foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
+        foreach (var (i, first) in data.Index().DistinctBy(static queued => queued.Item.Script))
         {
             commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
         }
     }
 
-    // Only a script can list a large database. A script that publishes nothing gives the same reply as the command that it wraps.
+    // Only a script can list a large database, so each command that lists keys, such as KEYS, is wrapped in a script. The client sees no
+    // difference, because a script that publishes nothing gives the same reply as the command that it wraps.
     private Command WithListingsInScripts(ReadOnlyMemory<byte>[][] commands, BatchHead head)
     {
-        var wrapped = data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase
-            ? ScriptRequests.Around(one.Data, arguments)
-            : ScriptRequests.WithText(arguments, one.Data, one.Script));
+        var wrapped = data.Zip(commands, static (queued, arguments) => queued.Data!.IsOfDatabase
+            ? ScriptRequests.Around(queued.Data, arguments)
+            : ScriptRequests.WithText(arguments, queued.Data, queued.Script));
         return RedisBatch.Of([.. wrapped], watched, head with { Permissions = ScriptRequests.PermissionsOf(client.State) });
     }
 }

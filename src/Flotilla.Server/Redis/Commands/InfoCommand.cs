@@ -16,10 +16,10 @@ namespace Flotilla.Server.Redis.Commands;
 /// <summary><c>INFO</c>. A field whose value this node does not know is left out, and never made up.</summary>
 internal static class InfoCommand
 {
-    /// <summary>The maximum age of another node's report whose key counts are used, and also how long to wait for a newer report.</summary>
-    private const int ReportMs = 1000;
+    /// <summary>The maximum age of another node's status report whose key counts are used.</summary>
+    private const int MaxReportAgeMs = 1000;
     private const int ReportPollIntervalMs = 10;
-    private const int ReportPolls = 25;
+    private const int MaxReportPolls = 25;
 
     private static readonly string[] Sections =
         ["Server", "Clients", "Memory", "Persistence", "Stats", "Replication", "CPU", "Commandstats", "Errorstats", "Cluster", "Keyspace"];
@@ -28,7 +28,8 @@ internal static class InfoCommand
 
     private static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
-        var (text, wanted) = (new StringBuilder(), RespArguments.Of(command)[1..]);
+        var text = new StringBuilder();
+        var requestedNames = RespArguments.Of(command)[1..];
         var quotas = IsWanted("Memory") || IsWanted("Stats") ? await DatabaseQuota.GatherAsync(client) : [];
         foreach (var section in Sections.Where(IsWanted))
         {
@@ -42,10 +43,18 @@ internal static class InfoCommand
 
         await client.ReplyVerbatim(text.ToString());
 
-        bool IsWanted(string section) =>
-            Has(section) || Has("all") || Has("everything") || (section != "Commandstats" && (wanted.Length == 0 || Has("default")));
+        bool IsWanted(string section)
+        {
+            if (IsNamed(section) || IsNamed("all") || IsNamed("everything"))
+            {
+                return true;
+            }
 
-        bool Has(string name) => Array.Exists(wanted, one => RespArguments.Is(one, name));
+            var wantsDefaultSections = requestedNames.Length == 0 || IsNamed("default");
+            return wantsDefaultSections && section != "Commandstats";
+        }
+
+        bool IsNamed(string name) => Array.Exists(requestedNames, requested => RespArguments.Is(requested, name));
     }
 
     private static IEnumerable<Field> FieldsOf(string section, RedisClient client, IReadOnlyList<QuotaDocument> quotas) => section switch
@@ -63,8 +72,8 @@ internal static class InfoCommand
         "Replication" => ReplicationRole.InfoOf(client),
         "CPU" =>
         [
-            ("used_cpu_sys", Fixed(Machine.Current.CpuTime.System.TotalSeconds, 6)),
-            ("used_cpu_user", Fixed(Machine.Current.CpuTime.User.TotalSeconds, 6)),
+            ("used_cpu_sys", FixedPoint(Machine.Current.CpuTime.System.TotalSeconds, 6)),
+            ("used_cpu_user", FixedPoint(Machine.Current.CpuTime.User.TotalSeconds, 6)),
         ],
         "Commandstats" => RedisCommand.WithSubcommands.Select(entry => CallsOf(entry, client.Server.Metrics.CountsOf(entry))),
         "Errorstats" => client.Server.Metrics.Errors.Select(static one => new Field($"errorstat_{one.Key}", $"count={one.Value}")),
@@ -92,12 +101,12 @@ internal static class InfoCommand
         var nearest = client.Served.Gateway.Status.Memory?.NearestLimit;
         var quota = quotas.FirstOrDefault(one => one.Prefix == DatabaseQuota.Of(client)?.Prefix);
 
-        // While the node loads, nothing else takes much of the heap.
+        // A node that is still loading has no memory status. The size of the heap stands in, since the data then takes most of it.
         return
         [
-            .. Bytes("used_memory", quota?.Bytes ?? nearest?.Used ?? GC.GetTotalMemory(forceFullCollection: false)),
-            .. Bytes("used_memory_rss", Machine.Current.ResidentBytes),
-            .. (quota?.MaxBytes ?? nearest?.Limit) is { } most ? Bytes("maxmemory", most) : [],
+            .. ByteFields("used_memory", quota?.Bytes ?? nearest?.Used ?? GC.GetTotalMemory(forceFullCollection: false)),
+            .. ByteFields("used_memory_rss", Machine.Current.ResidentBytes),
+            .. (quota?.MaxBytes ?? nearest?.Limit) is { } most ? ByteFields("maxmemory", most) : [],
             ("maxmemory_policy", DatabaseQuota.PolicyOf(client)),
         ];
     }
@@ -117,8 +126,10 @@ internal static class InfoCommand
     private static Field CallsOf(RedisCommand entry, CommandCounts counts)
     {
         var micros = Machine.Current.GetElapsedTime(0, counts.Ticks).TotalMicroseconds;
-        return ($"cmdstat_{entry.Name}", counts.Calls + counts.Rejected == 0 ? null
-            : $"calls={counts.Calls},usec={(long)micros},usec_per_call={Fixed(micros / Math.Max(1, counts.Calls), 2)},"
+        var isUnused = counts.Calls + counts.Rejected == 0;
+        return ($"cmdstat_{entry.Name}", isUnused
+            ? null
+            : $"calls={counts.Calls},usec={(long)micros},usec_per_call={FixedPoint(micros / Math.Max(1, counts.Calls), 2)},"
                 + $"rejected_calls={counts.Rejected},failed_calls={counts.Failed}");
     }
 
@@ -128,8 +139,8 @@ internal static class InfoCommand
         var (served, status) = (client.Served, client.Served.Gateway.Status);
 
         // The shards that own slots. The cluster port counts only those for which this node is the master.
-        var shards = status.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
-            && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)first)).IsSelf)).ToArray();
+        var shards = status.Shards.Where(shard => shard.Ranges is [var (firstSlot, _), ..]
+            && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)firstSlot)).IsSelf)).ToArray();
 
         // Take the counts from the replicas of this node. Null stands for a shard whose count is still missing.
         var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard) is { } here
@@ -141,7 +152,7 @@ internal static class InfoCommand
         var isAnyShardSilent = Array.Exists(shards, shard => !shard.Voters.Except(status.Silent).Any());
         for (var polls = 0; Array.IndexOf(counts, null) >= 0; polls++)
         {
-            if (served.Reports is not { } reports || polls > ReportPolls || isAnyShardSilent)
+            if (served.Reports is not { } reports || polls > MaxReportPolls || isAnyShardSilent)
             {
                 return [];
             }
@@ -157,32 +168,40 @@ internal static class InfoCommand
             counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, reported))];
         }
 
-        var sharded = new RecordCount(counts.Sum(static one => one!.Keys), counts.Sum(static one => one!.Expiring), Bytes: 0);
+        var sharded = new RecordCount(counts.Sum(static shard => shard!.Keys), counts.Sum(static shard => shard!.Expiring), Bytes: 0);
+        var databases = counts.SelectMany(static shard => shard!.Databases);
         return [.. Enumerable.Range(0, client.State.DatabaseCount).Select(LineOf)];
 
         Field LineOf(int number)
         {
-            var (keys, expiring, _) = client.State.DatabaseOf(number) is not { } database ? sharded
-                : counts.SelectMany(static one => one!.Databases).FirstOrDefault(one => one.Name == database.Name).Count;
+            var (keys, expiring, _) = client.State.DatabaseOf(number) is { } database
+                ? databases.FirstOrDefault(size => size.Name == database.Name).Count
+                : sharded;
             return ($"db{number}", keys == 0 ? null : $"keys={keys},expires={expiring},avg_ttl=0");
         }
     }
 
     // The counts of the shard's most advanced replica among the recent reports; null if no recent report has the shard.
-    private static ShardKeys? CountOf(ShardId shard, IReadOnlyList<ProcessReport> reports) =>
-        reports.Where(static process => process.AgeMs < ReportMs).SelectMany(static process => process.Report.Replicas)
-            .Where(replica => replica.Shard == shard && !replica.IsRemoved).MaxBy(static replica => replica.Applied) is { } newest
-            ? new(newest.Keys - newest.DatabaseKeys, newest.ExpiringKeys, newest.Databases) : null;
+    private static ShardKeys? CountOf(ShardId shard, IReadOnlyList<ProcessReport> reports)
+    {
+        var replicas = reports
+            .Where(static process => process.AgeMs < MaxReportAgeMs)
+            .SelectMany(static process => process.Report.Replicas)
+            .Where(replica => replica.Shard == shard && !replica.IsRemoved);
+        return replicas.MaxBy(static replica => replica.Applied) is { } newest
+            ? new(newest.Keys - newest.DatabaseKeys, newest.ExpiringKeys, newest.Databases)
+            : null;
+    }
 
-    private static Field[] Bytes(string name, long bytes)
+    private static Field[] ByteFields(string name, long bytes)
     {
         // The unit is 1024 to this power: bytes, KiB, MiB, GiB or TiB.
         var power = bytes < 1024 ? 0 : (int)Math.Min(Math.Log2(bytes) / 10, 4);
-        var amount = Fixed(bytes / Math.Pow(1024, power), decimals: power == 0 ? 0 : 2);
+        var amount = FixedPoint(bytes / Math.Pow(1024, power), decimals: power == 0 ? 0 : 2);
         return [(name, bytes), ($"{name}_human", $"{amount}{"BKMGT"[power]}")];
     }
 
-    private static string Fixed(double number, int decimals) => number.ToString($"F{decimals}", CultureInfo.InvariantCulture);
+    private static string FixedPoint(double number, int decimals) => number.ToString($"F{decimals}", CultureInfo.InvariantCulture);
 
     /// <summary>The key counts of one shard: for its part of the sharded database, and for each other database that it stores.</summary>
     private sealed record ShardKeys(long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases);

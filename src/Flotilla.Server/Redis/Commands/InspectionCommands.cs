@@ -9,12 +9,21 @@ internal static class InspectionCommands
 {
     public static RedisCommand[] All { get; } =
     [
-        RedisCommand.Of("object", [], [.. ((string[])["encoding", "freq", "idletime", "refcount"]).Select(word => Of("object", word, 3))]),
-        RedisCommand.Of("memory", [], Of("memory", "usage", -3), new("memory|stats", 2, [], Statistics)),
+        RedisCommand.Of(
+            "object", [],
+            OnReplica("object", "encoding", 3),
+            OnReplica("object", "freq", 3),
+            OnReplica("object", "idletime", 3),
+            OnReplica("object", "refcount", 3)),
+        RedisCommand.Of("memory", [], OnReplica("memory", "usage", -3), new("memory|stats", 2, [], Statistics)),
     ];
 
-    private static RedisCommand Of(string name, string word, int arity) =>
-        RedisCommand.Of(DataCommand.Find(Encoding.ASCII.GetBytes(name))!) with { Name = $"{name}|{word}", Arity = arity };
+    // The table entry for a subcommand that runs on a replica. All such subcommands of a command share that command's implementation.
+    private static RedisCommand OnReplica(string name, string subcommand, int arity)
+    {
+        var implementation = DataCommand.Find(Encoding.ASCII.GetBytes(name))!;
+        return RedisCommand.Of(implementation) with { Name = $"{name}|{subcommand}", Arity = arity };
+    }
 
     private static ValueTask Statistics(RedisClient client, RespCommand command)
     {

@@ -8,15 +8,15 @@ namespace Flotilla.Server.Redis.Commands;
 /// <summary><c>COMMAND</c>, which describes the supported commands to clients.</summary>
 internal static class Introspection
 {
-    private static readonly string[] Usual = ["loading", "stale"];
+    private static readonly string[] UsualFlags = ["loading", "stale"];
 
     public static RedisCommand Command { get; } = RedisCommand.Of(
-        "command", Usual,
-        new("command|count", 2, Usual, Count),
-        new("command|docs", -2, Usual, NoDocs),
-        new("command|list", -2, Usual, List),
-        new("command|info", -2, Usual, Describe),
-        new("command|getkeys", -4, Usual, KeysOf)) with
+        "command", UsualFlags,
+        new("command|count", 2, UsualFlags, Count),
+        new("command|docs", -2, UsualFlags, NoDocs),
+        new("command|list", -2, UsualFlags, List),
+        new("command|info", -2, UsualFlags, Describe),
+        new("command|getkeys", -4, UsualFlags, KeysOf)) with
     {
         Arity = -1,
         Run = DescribeAll,
@@ -25,10 +25,17 @@ internal static class Introspection
     private static bool Is(ReadOnlyMemory<byte> text, string word) => RespArguments.Is(text, word);
 
     /// <summary>Finds a command by its name, or a subcommand by its full name, such as <c>client|list</c>.</summary>
-    private static RedisCommand? Find(ReadOnlyMemory<byte> name) =>
-        name.Span.IndexOf((byte)'|') is > 0 and var end
-            ? RedisCommand.Find(name.Span[..end])?.Subcommands.FirstOrDefault(sub => Is(name, sub.Name))
-            : RedisCommand.Find(name.Span);
+    private static RedisCommand? Find(ReadOnlyMemory<byte> name)
+    {
+        var separator = name.Span.IndexOf((byte)'|');
+        if (separator <= 0)
+        {
+            return RedisCommand.Find(name.Span);
+        }
+
+        var parent = RedisCommand.Find(name.Span[..separator]);
+        return parent?.Subcommands.FirstOrDefault(sub => Is(name, sub.Name));
+    }
 
     private static ValueTask Count(RedisClient client, RespCommand command)
     {
@@ -46,9 +53,14 @@ internal static class Introspection
     private static ValueTask List(RedisClient client, RespCommand command)
     {
         var isSelected = FilterOf(command);
-        if (isSelected is null || command[^1].Length > ServerCommands.MaxPatternBytes)
+        if (isSelected is null)
         {
-            return client.Fail(isSelected is null ? DataErrors.Syntax : ServerCommands.LongPattern);
+            return client.Fail(DataErrors.Syntax);
+        }
+
+        if (command[^1].Length > ServerCommands.MaxPatternBytes)
+        {
+            return client.Fail(ServerCommands.LongPattern);
         }
 
         var found = RedisCommand.WithSubcommands.Where(isSelected).ToList();
@@ -130,7 +142,8 @@ internal static class Introspection
             return client.Fail("ERR Invalid number of arguments specified for command");
         }
 
-        var indexes = Enumerable.Range(1, count - 1).Where(entry.KeysAmong(RespArguments.Of(command)[2..]).Contains).ToArray();
+        var keyPositions = entry.KeysAmong(RespArguments.Of(command)[2..]);
+        var indexes = Enumerable.Range(1, count - 1).Where(keyPositions.Contains).ToArray();
         client.Reply.WriteArrayHeader(indexes.Length);
         foreach (var index in indexes)
         {
@@ -143,9 +156,10 @@ internal static class Introspection
     /// <summary>The categories that Redis gives the command for access control.</summary>
     private static IEnumerable<string> CategoriesOf(RedisCommand entry)
     {
+        // The group is the category that says what the command is about, such as "hash" or "connection"; null if it has none.
         var group = entry.Name.Split('|')[0] switch
         {
-            "client" when entry.Subcommands.Count > 0 => null,
+            "client" when entry.Subcommands.Count > 0 => null, // Only the subcommands of CLIENT have a group.
             "client" or "command" or "ping" or "echo" or "hello" or "auth" or "select" or "quit" or "reset" or "wait" or "asking"
                 or "readonly" or "readwrite" => "connection",
             "multi" or "exec" or "discard" or "watch" or "unwatch" => "transaction",
@@ -153,15 +167,24 @@ internal static class Introspection
             var name => entry.Data?.Group ?? (entry.IsListing && name != "cluster" ? "keyspace" : null),
         };
         var (isAdmin, isFast) = (entry.Flags.Contains("admin"), entry.Flags.Contains("fast"));
+
+        // The order is that of the reply.
         (string Name, bool Applies)[] all =
         [
-            ("keyspace", group == "keyspace"), ("read", entry.Flags.Contains("readonly")), ("write", entry.Flags.Contains("write")),
-            (group!, entry.Data is not null && group != "keyspace"), ("pubsub", entry.Flags.Contains("pubsub")), ("admin", isAdmin),
-            ("fast", isFast), ("slow", !isFast), ("dangerous", isAdmin || entry.Name is "keys" or "flushdb" or "flushall" or "info"),
-            ("connection", group == "connection"), ("transaction", group == "transaction"),
+            ("keyspace", group == "keyspace"),
+            ("read", entry.Flags.Contains("readonly")),
+            ("write", entry.Flags.Contains("write")),
+            (group!, entry.Data is not null && group != "keyspace"), // The group of any other data command, such as "hash".
+            ("pubsub", entry.Flags.Contains("pubsub")),
+            ("admin", isAdmin),
+            ("fast", isFast),
+            ("slow", !isFast),
+            ("dangerous", isAdmin || entry.Name is "keys" or "flushdb" or "flushall" or "info"),
+            ("connection", group == "connection"),
+            ("transaction", group == "transaction"),
             ("scripting", group == "scripting" && entry.Data is null),
         ];
-        return all.Where(static one => one.Applies).Select(static one => one.Name);
+        return all.Where(static category => category.Applies).Select(static category => category.Name);
     }
 
     private static void WriteInfo(RespWriter reply, RedisCommand? entry)

@@ -6,11 +6,12 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary>This node's cache of the <see cref="StoredScripts"/>. Thread-safe.</summary>
+/// <summary>This node's cache of the Lua scripts that the cluster has stored (<see cref="StoredScripts"/>). Thread-safe.</summary>
 /// <remarks>
 /// The stored scripts have a generation, which changes when they are flushed. The cache is trusted for a short lease, and then its
 /// generation is compared with the stored one. <c>SCRIPT FLUSH</c> waits for one lease, so that no node still trusts its cache afterwards.
-/// While the stored scripts are unreachable, cached scripts and <c>EVAL</c> keep working: their requests are optional.
+/// While the stored scripts are unreachable, cached scripts and <c>EVAL</c> keep working. Their requests to the
+/// stored scripts are called optional: such a request has a short timeout, and the client does not see its failure.
 /// </remarks>
 internal sealed class KnownScripts(ScriptEngine engine)
 {
@@ -18,11 +19,11 @@ internal sealed class KnownScripts(ScriptEngine engine)
 
     private const int LeaseMs = 250;
     private const int OptionalTimeoutMs = 500;
-    private const int AfterFailureMs = 5000;
+    private const int PauseAfterFailureMs = 5000;
     private const int MaxKnown = 10_000;
 
     private readonly Lock _lock = new();
-    private readonly HashSet<string> _known = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _known = new(StringComparer.Ordinal); // The SHA-1s. The engine keeps the compiled scripts.
     private readonly long _began = Machine.Current.GetTimestamp();
     private string _generation = "";
     private double _leaseEndMs;
@@ -134,11 +135,12 @@ internal sealed class KnownScripts(ScriptEngine engine)
         var answer = await client.Served.Gateway.ExecuteAsync(request, options);
         if (answer.Result.Code != ResultCode.Ok)
         {
-            _retryAtMs = NowMs + AfterFailureMs;
+            _retryAtMs = NowMs + PauseAfterFailureMs;
             return ([], RedisErrors.Of(in answer));
         }
 
-        // A flush that found nothing has no stored reply for its retry.
+        // The first field of a reply is the generation. The reply is empty if a flush that found no scripts was retried, because the shard
+        // keeps no reply for such a flush.
         var fields = answer.Result.Value.IsEmpty ? [] : StoredScripts.FieldsOf(in request, answer.Result);
         var generation = Encoding.ASCII.GetString(fields.FirstOrDefault().Span);
         lock (_lock)

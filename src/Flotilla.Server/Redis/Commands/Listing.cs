@@ -33,9 +33,9 @@ internal sealed class Listing
         "Redis databases need format level 8: finish the upgrade first, with flotilla upgrade finish");
 
     private readonly RedisClient _client;
-    private readonly ReadOnlyMemory<byte> _database; // The database's key prefix; empty for the sharded database.
+    private readonly ReadOnlyMemory<byte> _databasePrefix; // The database's key prefix; empty for the sharded database.
     private readonly bool _isInDatabase; // Also true if a pattern in the sharded database spells out another database's prefix.
-    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // The permitted key ranges. Sorted; none is a prefix of another.
+    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _permittedPrefixes; // Sorted; none is a prefix of another.
 
     /// <summary>Lists what the client may read in its database.</summary>
     public Listing(RedisClient client, ReadOnlyMemory<byte> prefix = default)
@@ -46,12 +46,13 @@ internal sealed class Listing
     /// <summary>Lists what the client may read in a database, or with <paramref name="isWrite"/> what it may write.</summary>
     public Listing(RedisClient client, RedisDatabase? database, ReadOnlyMemory<byte> prefix, bool isWrite)
     {
-        (_client, _database) = (client, database?.Prefix ?? default);
+        _client = client;
+        _databasePrefix = database?.Prefix ?? default;
         prefix = RecordKeyOf(prefix);
         _isInDatabase = RedisDatabase.PrefixLength(prefix.Span) > 0;
-        _prefixes = client.Served.Authorizer?.PrefixesFor(client.State.Caller!, isWrite, prefix) ?? [prefix];
+        _permittedPrefixes = client.Served.Authorizer?.PrefixesFor(client.State.Caller!, isWrite, prefix) ?? [prefix];
         IsForbidden = client.Served.Authorizer is { Mode: AuthMode.On }
-            && client.State.Caller!.User?.May(isWrite, _prefixes[0].Span) == false;
+            && client.State.Caller!.User?.May(isWrite, _permittedPrefixes[0].Span) == false;
         Slots = client.Ends.IsCluster ? client.Masters.Own : null;
     }
 
@@ -65,19 +66,20 @@ internal sealed class Listing
     public SlotSet? Slots { get; init; }
 
     /// <summary>A scan that returns no records, and reaches only the shards of the listed database.</summary>
-    private ScanRequest Nothing =>
-        _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = RedisDatabase.Behind(_database.Span) } : ScanRequest.Nothing;
+    private ScanRequest EmptyScan => _isInDatabase
+        ? ScanRequest.Nothing with { Prefix = _databasePrefix, From = RedisDatabase.Behind(_databasePrefix.Span) }
+        : ScanRequest.Nothing;
 
     /// <summary>A record's key as the client knows it, without the database's prefix.</summary>
-    public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_database.Length..];
+    public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_databasePrefix.Length..];
 
     /// <summary>Converts a client's key to the key of its record, by adding the database's prefix.</summary>
-    public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_database, key);
+    public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_databasePrefix, key);
 
     /// <summary>Reads a page. Values may be omitted, except for their type. A page may be empty although more pages follow.</summary>
     public async ValueTask<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, int count)
     {
-        var at = IndexOfPrefixFor(from.Span);
+        var prefixIndex = IndexOfPrefixFor(from.Span);
 
         await Task.Yield(); // Merging a page and matching its keys take too long for an event loop.
         using var turn = await _client.Server.Options.Memory.BeginPageAsync();
@@ -89,28 +91,33 @@ internal sealed class Listing
         // A page that begins after a database starts at a key that ends with '~' (RedisDatabase.Behind).
         var beginsAfterDatabase = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~';
         count = beginsAfterDatabase ? Math.Min(count, RecordsBehindDatabase) : count;
-        var page = await _client.Served.Gateway.ScanAsync(
-            new ScanRequest(from, _prefixes[at], count, PageBytes) { OmitsValues = true }, _client.State.Options with { Slots = Slots });
+        var request = new ScanRequest(from, _permittedPrefixes[prefixIndex], count, PageBytes) { OmitsValues = true };
+        var page = await _client.Served.Gateway.ScanAsync(request, _client.State.Options with { Slots = Slots });
         if (page.Code == ResultCode.Ok)
         {
             page = RestrictToDatabase(page);
         }
 
         // At the end of one permitted prefix, the listing continues with the next one.
-        return page is { Code: ResultCode.Ok, Next: null } && at + 1 < _prefixes.Count ? page with { Next = _prefixes[at + 1] } : page;
+        var isAtEndOfPrefix = page is { Code: ResultCode.Ok, Next: null };
+        var hasNextPrefix = prefixIndex + 1 < _permittedPrefixes.Count;
+        return isAtEndOfPrefix && hasNextPrefix ? page with { Next = _permittedPrefixes[prefixIndex + 1] } : page;
     }
 
     /// <summary>Asks the shards for their counts; null if only a listing can tell, as when the client sees only some keys.</summary>
     public async ValueTask<ScanAnswer?> CountAsync()
     {
         var hasDatabases = _client.State.HasDatabases;
-        if (_prefixes is not [var only] || only.Length > _database.Length || (_isInDatabase && !hasDatabases))
+        var seesWholeDatabase = _permittedPrefixes is [var onlyPrefix] && onlyPrefix.Length <= _databasePrefix.Length;
+        if (!seesWholeDatabase || (_isInDatabase && !hasDatabases))
         {
             return null;
         }
 
         var answer = await _client.Served.Gateway.ScanAsync(
-            Nothing with { Counts = true, CountsNoDatabases = hasDatabases }, _client.State.Options with { Slots = Slots });
+            EmptyScan with { Counts = true, CountsNoDatabases = hasDatabases }, _client.State.Options with { Slots = Slots });
+
+        // If the upgrade to databases has finished meanwhile, the count may include the records of other databases.
         return hasDatabases == _client.State.HasDatabases ? answer : null;
     }
 
@@ -118,25 +125,25 @@ internal sealed class Listing
     /// Asks each shard how far its history has got (<c>ShardMoment</c>), with a scan that begins after the listed keys. Shards in the modes
     /// quorum and async, or of an earlier release, do not report it.
     /// </summary>
-    public ValueTask<ScanAnswer> ReadMomentsAsync() =>
-        _client.Served.Gateway.ScanAsync(
-            new ScanRequest(Prefixes.Behind(_prefixes[0].Span) ?? HiddenRange.Behind.ToArray(), _prefixes[0], Limit: 1, MaxBytes: 1)
-            {
-                OmitsValues = true,
-                TellsMoment = true,
-            },
-            _client.State.Options with { Slots = Slots });
+    public ValueTask<ScanAnswer> ReadMomentsAsync()
+    {
+        var prefix = _permittedPrefixes[0];
+        var afterListedKeys = Prefixes.Behind(prefix.Span) ?? HiddenRange.Behind.ToArray();
+        var request = new ScanRequest(afterListedKeys, prefix, Limit: 1, MaxBytes: 1) { OmitsValues = true, TellsMoment = true };
+        return _client.Served.Gateway.ScanAsync(request, _client.State.Options with { Slots = Slots });
+    }
 
     /// <summary>
     /// Passes each page to a function, until the listing ends or <paramref name="isEnough"/> returns true. Returns the first error.
     /// </summary>
     public async ValueTask<string?> ForEachPageAsync(
-        Func<IReadOnlyList<Record>, ValueTask<string?>> take,
+        Func<IReadOnlyList<Record>, ValueTask<string?>> handlePage,
         Func<bool>? isEnough = null,
         ReadOnlyMemory<byte> first = default,
         int pageRecords = PageRecords)
     {
-        for (ReadOnlyMemory<byte>? next = first; next is { } from && isEnough?.Invoke() != true;)
+        ReadOnlyMemory<byte>? next = first;
+        while (next is { } from && isEnough?.Invoke() != true)
         {
             var page = await ReadAsync(from, pageRecords);
             if (page.Code != ResultCode.Ok)
@@ -144,7 +151,7 @@ internal sealed class Listing
                 return RedisErrors.Of(page);
             }
 
-            if (page.Records.Count > 0 && await take(page.Records) is { } problem)
+            if (page.Records.Count > 0 && await handlePage(page.Records) is { } problem)
             {
                 return problem;
             }
@@ -158,16 +165,16 @@ internal sealed class Listing
     /// <summary>The first permitted prefix that contains the key or sorts after it; the last prefix if there is none.</summary>
     private int IndexOfPrefixFor(ReadOnlySpan<byte> key)
     {
-        for (var i = 0; i < _prefixes.Count - 1; i++)
+        for (var i = 0; i < _permittedPrefixes.Count - 1; i++)
         {
-            var prefix = _prefixes[i].Span;
+            var prefix = _permittedPrefixes[i].Span;
             if (key.SequenceCompareTo(prefix) <= 0 || key.StartsWith(prefix))
             {
                 return i;
             }
         }
 
-        return Math.Max(0, _prefixes.Count - 1);
+        return Math.Max(0, _permittedPrefixes.Count - 1);
     }
 
     /// <summary>
@@ -178,7 +185,7 @@ internal sealed class Listing
     {
         if (!_client.State.HasDatabases)
         {
-            return _database.IsEmpty ? page : NeedsUpgrade;
+            return _databasePrefix.IsEmpty ? page : NeedsUpgrade;
         }
 
         return _isInDatabase ? page : WithoutDatabases(page);

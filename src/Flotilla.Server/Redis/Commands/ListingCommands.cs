@@ -16,14 +16,14 @@ namespace Flotilla.Server.Redis.Commands;
 /// </summary>
 internal static class ListingCommands
 {
-    private const int UsualCount = 10;
-    private const int KeyOverhead = 32;
+    private const int DefaultScanCount = 10;
+    private const int KeyOverheadBytes = 32;
 
     /// <summary>
     /// How often the shards are asked for their counts before the records are listed instead. A shard has no count while a slot is moving
     /// or a record is due to expire.
     /// </summary>
-    private const int TriesOfCount = 3;
+    private const int MaxCountAttempts = 3;
 
     public static RedisCommand[] All { get; } =
     [
@@ -44,14 +44,16 @@ internal static class ListingCommands
             return;
         }
 
-        if ((cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor)) is not { } from)
+        // Cursor 0 starts at the empty key, which sorts before all others.
+        var from = cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor);
+        if (from is null)
         {
             reply.WriteError("ERR invalid cursor: it is too old, or this node was unreachable when it was created. Start again with 0");
             return;
         }
 
         var listing = new Listing(client, Glob.PrefixOf(pattern));
-        var page = await listing.ReadAsync(from, (int)Math.Min(count ?? UsualCount, Listing.PageRecords));
+        var page = await listing.ReadAsync(from, (int)Math.Min(count ?? DefaultScanCount, Listing.PageRecords));
         if (page.Code != ResultCode.Ok)
         {
             reply.WriteError(RedisErrors.Of(page));
@@ -59,7 +61,7 @@ internal static class ListingCommands
         }
 
         var found = page.Records
-            .Where(record => Glob.Matches(pattern.Span, listing.KeyOf(record).Span) && (type is null || NameOf(record) == type))
+            .Where(record => Glob.Matches(pattern.Span, listing.KeyOf(record).Span) && (type is null || TypeNameOf(record) == type))
             .ToArray();
         reply.WriteArrayHeader(2);
         reply.WriteBulkString(page.Next is { } next ? $"{client.Server.Cursors.Add(next, cursor, client.Served.Broadcast)}" : "0");
@@ -74,10 +76,10 @@ internal static class ListingCommands
         KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
 
     /// <summary>Replies with the first keys that match a pattern.</summary>
-    public static async ValueTask KeysAsync(RedisClient client, Listing listing, ReadOnlyMemory<byte> pattern, long most = int.MaxValue)
+    public static async ValueTask KeysAsync(RedisClient client, Listing listing, ReadOnlyMemory<byte> pattern, long maxKeys = int.MaxValue)
     {
         var keys = new List<byte[]>();
-        var problem = await listing.ForEachPageAsync(Take, () => keys.Count >= most);
+        var problem = await listing.ForEachPageAsync(Take, () => keys.Count >= maxKeys);
         if (problem is not null)
         {
             client.Reply.WriteError(problem);
@@ -94,11 +96,15 @@ internal static class ListingCommands
         ValueTask<string?> Take(IReadOnlyList<Record> records)
         {
             // Copy the keys, because a slice would keep its whole record in memory.
-            var found = records.Select(listing.KeyOf).Where(key => Glob.Matches(pattern.Span, key.Span))
-                .Take((int)Math.Min(most - keys.Count, records.Count)).Select(static key => key.ToArray()).ToList();
+            var found = records
+                .Select(listing.KeyOf)
+                .Where(key => Glob.Matches(pattern.Span, key.Span))
+                .Take((int)Math.Min(maxKeys - keys.Count, records.Count))
+                .Select(static key => key.ToArray())
+                .ToList();
             keys.AddRange(found);
-            return new(client.Memory.TryHold(found.Sum(static key => (long)key.Length + KeyOverhead)) ? null
-                : "OOM there are too many keys for one reply: use SCAN");
+            var hasMemory = client.Memory.TryHold(found.Sum(static key => (long)key.Length + KeyOverheadBytes));
+            return new(hasMemory ? null : "OOM there are too many keys for one reply: use SCAN");
         }
     }
 
@@ -106,11 +112,17 @@ internal static class ListingCommands
     public static async ValueTask CountAsync(RedisClient client, Listing listing)
     {
         // First ask the shards for their counters. If they can't tell, list the records and count them.
-        for (var tries = 0; tries < TriesOfCount && await listing.CountAsync() is { } counted; tries++)
+        for (var tries = 0; tries < MaxCountAttempts && await listing.CountAsync() is { } counted; tries++)
         {
-            if (counted is { Count: not null } or { Code: not ResultCode.Ok })
+            if (counted.Count is { } total)
             {
-                await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted)));
+                await client.ReplyWith(total);
+                return;
+            }
+
+            if (counted.Code != ResultCode.Ok)
+            {
+                await client.Fail(RedisErrors.Of(counted));
                 return;
             }
         }
@@ -126,9 +138,9 @@ internal static class ListingCommands
 
     private static async ValueTask DeleteAllAsync(RedisClient client, RespCommand command)
     {
-        var isKnown = command.Count == 1
+        var hasValidOptions = command.Count == 1
             || (command.Count == 2 && (RespArguments.Is(command[1], "async") || RespArguments.Is(command[1], "sync")));
-        if (!isKnown)
+        if (!hasValidOptions)
         {
             client.Reply.WriteError(DataErrors.Syntax);
             return;
@@ -156,8 +168,12 @@ internal static class ListingCommands
             problem ??= await listing.ForEachPageAsync(page => DeleteAsync([.. page.SelectMany(record => DeleteOf(record, moments))]));
         }
 
-        await (problem is null ? client.ReplyOk()
-            : client.Fail(hasDeleted ? $"UNCERTAIN only some of the keys were deleted: {problem}" : problem));
+        if (problem is not null && hasDeleted)
+        {
+            problem = $"UNCERTAIN only some of the keys were deleted: {problem}";
+        }
+
+        await (problem is null ? client.ReplyOk() : client.Fail(problem));
 
         async ValueTask<string?> DeleteAsync(Command[] deletes)
         {
@@ -171,14 +187,17 @@ internal static class ListingCommands
         }
     }
 
-    // A record is deleted only in the version that was listed, and not at all if it is newer than the flush. Shards that report no moment
-    // can't compare versions.
-    private static Command[] DeleteOf(Record record, List<ShardMoment> moments) => moments.Find(one => one.Has(record.Key.Span)) switch
+    // The delete for one listed record, or none if the record was written after the flush began.
+    private static Command[] DeleteOf(Record record, List<ShardMoment> moments)
     {
-        null => [Command.Delete(record.Key)],
-        var start when start.Precedes(in record) => [],
-        _ => [Command.CompareAndDelete(record.Key, record.Version)],
-    };
+        if (moments.Find(moment => moment.Has(record.Key.Span)) is not { } flushStart)
+        {
+            return [Command.Delete(record.Key)]; // A shard that reports no moment can't compare versions.
+        }
+
+        // Delete only the version that was listed, so that a later write survives.
+        return flushStart.Precedes(in record) ? [] : [Command.CompareAndDelete(record.Key, record.Version)];
+    }
 
     /// <summary>
     /// Runs <c>FLUSHDB</c> as one atomic command, and replies. Returns false, without any effect, if the database is sharded or large, or
@@ -215,5 +234,5 @@ internal static class ListingCommands
         return others.Where(other => !other.IsForbidden && client.State.HasDatabases).Prepend(own);
     }
 
-    private static string NameOf(Record record) => RecordTypes.NameOf(RecordTypes.Of(record.Value.Span));
+    private static string TypeNameOf(Record record) => RecordTypes.NameOf(RecordTypes.Of(record.Value.Span));
 }

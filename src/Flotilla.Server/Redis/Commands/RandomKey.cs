@@ -23,13 +23,18 @@ internal sealed class RandomKey(RedisClient client)
     {
         var search = new RandomKey(client);
         var key = await search.FindAsync();
-        if (search._error is null && key is null)
+        if (search._error is { } error)
+        {
+            await client.Fail(error);
+        }
+        else if (key is null)
         {
             client.Reply.WriteNull();
-            return;
         }
-
-        await (search._error is { } problem ? client.Fail(problem) : client.ReplyWith(key));
+        else
+        {
+            await client.ReplyWith(key);
+        }
     }
 
     private static T AnyOf<T>(List<T> items) => items[Machine.Current.Random.Next(items.Count)];
@@ -50,7 +55,7 @@ internal sealed class RandomKey(RedisClient client)
             chosen = AnyOf(await FirstKeysOfBranchesAsync(fork, keys[0]));
             if (chosen.Length == fork.Length)
             {
-                return chosen;
+                return chosen; // The key ends at the fork, so it is the only key of its branch.
             }
 
             prefix = chosen[..(fork.Length + 1)];
@@ -80,17 +85,21 @@ internal sealed class RandomKey(RedisClient client)
     }
 
     // Returns the first key of several neighbouring branches, starting at a random branch.
-    // A key that ends at the fork is a branch of its own.
+    // A key that ends at the fork is a branch of its own. `first` is the smallest key that begins with the fork.
     private async Task<List<byte[]>> FirstKeysOfBranchesAsync(byte[] fork, byte[] first)
     {
-        List<byte[]> branches = [await FirstAsync(fork, from: [.. fork, (byte)Machine.Current.Random.Next(256)]) ?? first];
+        var branchPrefixLength = fork.Length + 1;
+        var randomByte = (byte)Machine.Current.Random.Next(256);
+        List<byte[]> branches = [await FirstAsync(fork, from: [.. fork, randomByte]) ?? first];
         while (branches.Count < MaxBranches)
         {
-            var next = branches[^1].Length == fork.Length
+            var previous = branches[^1];
+            var endsAtFork = previous.Length == fork.Length;
+            var next = endsAtFork
                 ? await FirstAsync(fork, from: [.. fork, 0])
-                : await NextBranchAsync(fork, branches[^1][..(fork.Length + 1)]);
+                : await NextBranchAsync(fork, previous[..branchPrefixLength]);
             next ??= first; // After the last branch, wrap around to the first one.
-            var isBackAtStart = next.Take(fork.Length + 1).SequenceEqual(branches[0].Take(fork.Length + 1));
+            var isBackAtStart = next.Take(branchPrefixLength).SequenceEqual(branches[0].Take(branchPrefixLength));
             if (isBackAtStart)
             {
                 break;

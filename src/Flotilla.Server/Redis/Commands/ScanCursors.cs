@@ -16,9 +16,9 @@ internal sealed class ScanCursors
     private const int HeadBytes = 2 * sizeof(long);
 
     // The largest integer that JavaScript represents exactly.
-    private const long Highest = (1L << 53) - 1;
+    private const long MaxCursor = (1L << 53) - 1;
 
-    private readonly Lock _gate = new();
+    private readonly Lock _lock = new();
 
     // A fast listing leaves many used cursors behind. They must not displace the cursor at which a slow listing waits.
     private readonly CursorCache _waiting = new(); // Cursors from which no scan has continued yet.
@@ -31,7 +31,7 @@ internal sealed class ScanCursors
     /// <param name="others">Tells the other nodes; null if there are none.</param>
     public long Add(ReadOnlyMemory<byte> key, long before, IPubSubBroadcast? others)
     {
-        var cursor = Math.Max(1, (long)Machine.Current.UniqueNumber() & Highest);
+        var cursor = Math.Max(1, (long)Machine.Current.UniqueNumber() & MaxCursor); // Cursor 0 means the start or the end of a scan.
         var note = new byte[HeadBytes + key.Length];
         BinaryPrimitives.WriteInt64LittleEndian(note, cursor);
         BinaryPrimitives.WriteInt64LittleEndian(note.AsSpan(sizeof(long)), before);
@@ -51,7 +51,7 @@ internal sealed class ScanCursors
 
         var cursor = BinaryPrimitives.ReadInt64LittleEndian(note.Span);
         var before = BinaryPrimitives.ReadInt64LittleEndian(note.Span[sizeof(long)..]);
-        lock (_gate)
+        lock (_lock)
         {
             if (_waiting.Remove(before) is { } used)
             {
@@ -71,14 +71,15 @@ internal sealed class ScanCursors
         while (true)
         {
             Task added;
-            lock (_gate)
+            lock (_lock)
             {
                 if ((_waiting.Find(cursor) ?? _used.Find(cursor)) is { } key)
                 {
                     return key;
                 }
 
-                added = (_nextAdded ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+                _nextAdded ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+                added = _nextAdded.Task;
             }
 
             deadline ??= Machine.Current.Delay(Timeout);
@@ -94,7 +95,7 @@ internal sealed class ScanCursors
     private sealed class CursorCache
     {
         private const int MaxBytes = 4 << 20;
-        private const int Overhead = 120;
+        private const int OverheadBytesPerCursor = 120;
 
         private readonly LinkedList<(long Cursor, byte[] Key)> _byAge = [];
         private readonly Dictionary<long, LinkedListNode<(long Cursor, byte[] Key)>> _byCursor = [];
@@ -106,7 +107,7 @@ internal sealed class ScanCursors
         {
             _ = Remove(cursor);
             _byCursor[cursor] = _byAge.AddLast((cursor, key));
-            _bytes += key.Length + Overhead;
+            _bytes += key.Length + OverheadBytesPerCursor;
             while (_bytes > MaxBytes)
             {
                 _ = Remove(_byAge.First!.Value.Cursor);
@@ -121,7 +122,7 @@ internal sealed class ScanCursors
             }
 
             _byAge.Remove(node);
-            _bytes -= node.Value.Key.Length + Overhead;
+            _bytes -= node.Value.Key.Length + OverheadBytesPerCursor;
             return node.Value.Key;
         }
     }

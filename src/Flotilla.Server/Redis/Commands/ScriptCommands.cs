@@ -11,33 +11,33 @@ namespace Flotilla.Server.Redis.Commands;
 /// <summary><c>SCRIPT</c>, and the steps on the client's node before and after the leader runs a script.</summary>
 internal static class ScriptCommands
 {
-    private static readonly string[] Usual = ["noscript"];
+    private static readonly string[] UsualFlags = ["noscript"];
 
     public static RedisCommand Command { get; } = RedisCommand.Of(
         "script", [],
-        new("script|load", 3, Usual, LoadAsync),
-        new("script|exists", -3, Usual, ExistsAsync),
-        // Marked as a listing, because nothing would bound its replies in a transaction.
-        new("script|show", 3, Usual, ShowAsync) { IsListing = true },
-        new("script|flush", -2, Usual, FlushAsync),
-        new("script|kill", 2, Usual, static (client, _) => client.Fail("NOTBUSY No scripts in execution right now.")),
-        new("script|debug", 3, Usual, static (client, command) =>
+        new("script|load", 3, UsualFlags, LoadAsync),
+        new("script|exists", -3, UsualFlags, ExistsAsync),
+        // IsListing keeps SCRIPT SHOW out of transactions, where nothing would bound the size of its replies.
+        new("script|show", 3, UsualFlags, ShowAsync) { IsListing = true },
+        new("script|flush", -2, UsualFlags, FlushAsync),
+        new("script|kill", 2, UsualFlags, static (client, _) => client.Fail("NOTBUSY No scripts in execution right now.")),
+        new("script|debug", 3, UsualFlags, static (client, command) =>
             RespArguments.Is(command[2], "no") ? client.ReplyOk() : client.Fail("ERR Flotilla has no debugger for scripts")));
 
     /// <summary>Finds or compiles the script of <c>EVAL</c> or one of its variants. Returns an error if the script can't run.</summary>
-    public static async ValueTask<(Script? Script, string? Error)> AdmitAsync(RedisClient client, DataCommand form, RespCommand command)
+    public static async ValueTask<(Script? Script, string? Error)> AdmitAsync(RedisClient client, DataCommand variant, RespCommand command)
     {
         if (RefusalOfKeyCount(command) is { } refusal)
         {
             return (null, refusal);
         }
 
-        var (script, error) = form.Name is "eval" or "eval_ro"
+        var (script, error) = variant.Name is "eval" or "eval_ro"
             ? await client.Server.Scripts.AddAsync(client, command[1], isLoaded: false)
             : await client.Server.Scripts.FindAsync(client, command[1]);
         return script switch
         {
-            { Writes: true } when !form.IsWrite => (null, "ERR Can not execute a script with write flag using *_ro command."),
+            { Writes: true } when !variant.IsWrite => (null, "ERR Can not execute a script with write flag using *_ro command."),
             { RefusesCluster: true } when client.Ends.IsCluster => (null, "ERR Can not run script on cluster, 'no-cluster' flag is set."),
             _ => (script, error),
         };
@@ -49,7 +49,8 @@ internal static class ScriptCommands
         Publishing? messages = null;
         while (ScriptReply.TryTakeMessage(ref reply, out var channel, out var message))
         {
-            (messages ??= new Publishing(client)).Add(channel, message);
+            messages ??= new Publishing(client);
+            messages.Add(channel, message);
             if (!messages.HasCapacity)
             {
                 _ = await messages.SendAsync();
@@ -65,7 +66,9 @@ internal static class ScriptCommands
         client.Reply.WriteEncoded(reply.Span);
     }
 
-    /// <summary>Why a client may not ask which scripts exist; null if it may, because it may run or manage them.</summary>
+    /// <summary>
+    /// Checks the permission for <c>SCRIPT EXISTS</c>, which is open to users who may manage scripts or run them. Null if it is granted.
+    /// </summary>
     public static AuthRefusal? CheckExists(RedisClient client) =>
         client.State.Caller is { User: { } user } caller && user.Has(PermissionKind.Operate)
             ? client.Served.Authorizer?.Check(caller, PermissionKind.Operate, "script exists")

@@ -11,21 +11,21 @@ internal static class SentinelCommands
 {
     private const string NoSuchMaster = "ERR No such master with that name";
 
-    private static readonly string[] Usual = ["loading", "stale"];
+    private static readonly string[] UsualFlags = ["loading", "stale"];
 
-    private static readonly string[] Shared =
+    private static readonly string[] SharedWithOtherPorts =
         ["auth", "client", "hello", "ping", "psubscribe", "punsubscribe", "quit", "reset", "subscribe", "unsubscribe"];
 
     public static CommandTable<RedisCommand> Table { get; } = new(
     [
-        .. RedisCommand.All.Where(static command => Shared.Contains(command.Name)),
-        new("info", -1, Usual, Info),
-        new("role", 1, Usual, Role),
+        .. RedisCommand.All.Where(static command => SharedWithOtherPorts.Contains(command.Name)),
+        new("info", -1, UsualFlags, Info),
+        new("role", 1, UsualFlags, Role),
         RedisCommand.Of(
-            "sentinel", Usual,
-            new("sentinel|get-master-addr-by-name", 3, Usual, Address),
-            new("sentinel|masters", 2, Usual, Masters),
-            new("sentinel|myid", 2, Usual, static (client, _) => client.ReplyWith(StateOf(client).Id)),
+            "sentinel", UsualFlags,
+            new("sentinel|get-master-addr-by-name", 3, UsualFlags, Address),
+            new("sentinel|masters", 2, UsualFlags, Masters),
+            new("sentinel|myid", 2, UsualFlags, static (client, _) => client.ReplyWith(StateOf(client).Id)),
             AboutMaster("sentinel|master", Master),
             AboutMaster("sentinel|replicas", Replicas),
             AboutMaster("sentinel|slaves", Replicas),
@@ -33,15 +33,16 @@ internal static class SentinelCommands
             AboutMaster("sentinel|ckquorum", CheckQuorum)),
     ]);
 
-    private static string NameOf(RedisClient client) => client.Server.Sentinel!.MasterName;
+    private static string MasterNameOf(RedisClient client) => client.Server.Sentinel!.MasterName;
 
     private static SentinelState StateOf(RedisClient client) => client.Server.Sentinel!.State;
 
-    private static bool IsOurs(RedisClient client, RespCommand command) => Ascii.Equals(command[2].Span, NameOf(client));
+    private static bool NamesOurMaster(RedisClient client, RespCommand command) => Ascii.Equals(command[2].Span, MasterNameOf(client));
 
     /// <summary>A subcommand whose argument is the master's name.</summary>
-    private static RedisCommand AboutMaster(string name, Func<RedisClient, SentinelState, ValueTask> run) =>
-        new(name, 3, Usual, (client, command) => IsOurs(client, command) ? run(client, StateOf(client)) : client.Fail(NoSuchMaster));
+    private static RedisCommand AboutMaster(string name, Func<RedisClient, SentinelState, ValueTask> run) => new(
+        name, 3, UsualFlags,
+        (client, command) => NamesOurMaster(client, command) ? run(client, StateOf(client)) : client.Fail(NoSuchMaster));
 
     private static ValueTask Info(RedisClient client, RespCommand command)
     {
@@ -50,7 +51,7 @@ internal static class SentinelCommands
         return client.ReplyVerbatim(
             $"# Server\r\nredis_version:{ServerCommands.RedisVersion}\r\nredis_mode:sentinel\r\nrun_id:{state.Id}\r\n"
             + $"tcp_port:{client.Ends.To.Port}\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n"
-            + $"master0:name={NameOf(client)},status={(state.KnowsMaster ? "ok" : "sdown")},address={address},"
+            + $"master0:name={MasterNameOf(client)},status={(state.KnowsMaster ? "ok" : "sdown")},address={address},"
             + $"slaves={state.Replicas.Count},sentinels={state.Sentinels.Count + 1}\r\n");
     }
 
@@ -59,12 +60,12 @@ internal static class SentinelCommands
         client.Reply.WriteArrayHeader(2);
         client.Reply.WriteBulkString("sentinel");
         client.Reply.WriteArrayHeader(1);
-        return client.ReplyWith(NameOf(client));
+        return client.ReplyWith(MasterNameOf(client));
     }
 
     private static ValueTask Address(RedisClient client, RespCommand command)
     {
-        if (!IsOurs(client, command) || StateOf(client).Master is not { } master)
+        if (!NamesOurMaster(client, command) || StateOf(client).Master is not { } master)
         {
             client.Reply.WriteNullArray();
             return default;
@@ -75,10 +76,13 @@ internal static class SentinelCommands
         return client.ReplyWith($"{master.Address.Port}");
     }
 
-    // redis-py asks the next Sentinel if the master is flagged as down here. An error would reach its caller.
-    private static ValueTask Masters(RedisClient client, RespCommand command) => ReplyWithAll(client, [FieldsOf(client, StateOf(client))]);
+    // If this node does not know the master, SENTINEL MASTERS flags the master as down and does not fail. On that flag redis-py asks the
+    // next Sentinel, whereas it would pass an error on to the application.
+    private static ValueTask Masters(RedisClient client, RespCommand command) =>
+        ReplyWithAll(client, [MasterFields(client, StateOf(client))]);
 
-    // node-redis asks the next Sentinel only after an error. If the master were flagged as down, it would wait at this one.
+    // If this node does not know the master, SENTINEL MASTER fails. node-redis asks the next Sentinel only after an error: if the master
+    // were merely flagged as down, node-redis would keep waiting at this Sentinel.
     private static ValueTask Master(RedisClient client, SentinelState state)
     {
         if (!state.KnowsMaster)
@@ -86,7 +90,7 @@ internal static class SentinelCommands
             return client.Fail("IDONTKNOW this node can't tell which node is the master; ask another Sentinel");
         }
 
-        Write(client, FieldsOf(client, state));
+        Write(client, MasterFields(client, state));
         return default;
     }
 
@@ -122,9 +126,9 @@ internal static class SentinelCommands
         return default;
     }
 
-    private static Field[] FieldsOf(RedisClient client, SentinelState state) =>
+    private static Field[] MasterFields(RedisClient client, SentinelState state) =>
     [
-        .. CommonFields(NameOf(client), "master", state.Master),
+        .. CommonFields(MasterNameOf(client), "master", state.Master),
         ("num-slaves", $"{state.Replicas.Count}"),
         ("num-other-sentinels", $"{state.Sentinels.Count}"),
         ("quorum", "1"),

@@ -20,8 +20,10 @@ internal static class ServerCommands
     /// <summary>The error for patterns that exceed <c>MaxPatternBytes</c>.</summary>
     public const string LongPattern = "ERR the patterns of this command may have at most 4096 bytes";
 
-    /// <summary>How long <c>WAIT</c> gives the replicas at a time, and how long it pauses before it asks again.</summary>
+    /// <summary>How long one attempt of <c>WAIT</c> waits for the replicas.</summary>
     private const int WaitRoundMs = 1000;
+
+    /// <summary>The pause between two attempts of <c>WAIT</c>.</summary>
     private const int WaitPauseMs = 100;
 
     private static readonly string[] Admin = ["admin", "noscript", "loading", "stale"];
@@ -63,21 +65,30 @@ internal static class ServerCommands
     /// </summary>
     private static async ValueTask WaitAsync(RedisClient client, RespCommand command)
     {
-        var timeoutMs = 0L;
-        var error = !RespInteger.TryParse(command[1].Span, out var wanted) ? DataErrors.NotInteger
-            : !RespInteger.TryParse(command[2].Span, out timeoutMs) ? "ERR timeout is not an integer or out of range"
-            : timeoutMs < 0 ? "ERR timeout is negative"
-            : null;
-        if (error is not null)
+        if (!RespInteger.TryParse(command[1].Span, out var wanted))
         {
-            client.Reply.WriteError(error);
+            client.Reply.WriteError(DataErrors.NotInteger);
             return;
         }
 
-        // The modes quorum and async never confirm more than they promise, so waiting for more would be in vain.
+        if (!RespInteger.TryParse(command[2].Span, out var timeoutMs))
+        {
+            client.Reply.WriteError("ERR timeout is not an integer or out of range");
+            return;
+        }
+
+        if (timeoutMs < 0)
+        {
+            client.Reply.WriteError("ERR timeout is negative");
+            return;
+        }
+
+        // Inside EXEC, WAIT must not block. And a shard in the mode quorum or async (IsOpen) never confirms more replicas than its mode
+        // guarantees, so waiting for more would be in vain.
         var mayWait = !client.Transaction.IsRunning
-            && !client.Served.Gateway.Status.Shards.Any(shard => shard.IsOpen && wanted > PromisedBy(shard));
-        var (began, replicas) = (Machine.Current.GetTimestamp(), 0);
+            && !client.Served.Gateway.Status.Shards.Any(shard => shard.IsOpen && wanted > GuaranteedReplicas(shard));
+        var began = Machine.Current.GetTimestamp();
+        var replicas = 0;
         client.Blocking.IsBlocked = true;
         while (client.Served.Probes is { } probes)
         {
@@ -97,7 +108,7 @@ internal static class ServerCommands
         client.Blocking.IsBlocked = false;
         client.Reply.WriteInteger(replicas);
 
-        static int PromisedBy(ShardStatus shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
+        static int GuaranteedReplicas(ShardStatus shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
 
         int LeftMs()
         {
@@ -146,7 +157,8 @@ internal static class ServerCommands
             (SlowLogCommands.Threshold, slow.ThresholdMicros), (SlowLogCommands.MaxLength, slow.MaxLength),
         ];
         var patterns = RespArguments.Of(command)[2..];
-        var found = Array.FindAll(settings, one => one.Value is not null && Array.Exists(patterns, pattern => Matches(pattern, one.Name)));
+        var found = Array.FindAll(
+            settings, setting => setting.Value is not null && Array.Exists(patterns, pattern => Matches(pattern, setting.Name)));
         client.Reply.WriteMapHeader(found.Length);
         foreach (var (name, value) in found)
         {

@@ -11,7 +11,7 @@ internal static class SlowLogCommands
     public const string Threshold = "slowlog-log-slower-than";
     public const string MaxLength = "slowlog-max-len";
 
-    private const int UsualCount = 10;
+    private const int DefaultCount = 10;
 
     private static readonly string[] Admin = ["admin", "loading", "stale"];
 
@@ -23,7 +23,7 @@ internal static class SlowLogCommands
 
     private static ValueTask Get(RedisClient client, RespCommand command)
     {
-        long count = UsualCount;
+        long count = DefaultCount;
         if (command.Count > 3)
         {
             return client.Fail("ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.");
@@ -35,9 +35,9 @@ internal static class SlowLogCommands
         }
 
         // A count of -1 asks for all entries. In a transaction the count is limited, because nothing else bounds the reply to EXEC.
-        if (client.Transaction.IsRunning && count is < 0 or > UsualCount)
+        if (client.Transaction.IsRunning && count is < 0 or > DefaultCount)
         {
-            return client.Fail($"ERR in a transaction the count is at most {UsualCount}");
+            return client.Fail($"ERR in a transaction the count is at most {DefaultCount}");
         }
 
         if (client.RefuseIfForbidden("slowlog get", permission: null))
@@ -54,9 +54,11 @@ internal static class SlowLogCommands
     private static void Write(RespWriter reply, SlowLog.Entry entry)
     {
         var request = entry.Request;
+
+        // Redis shows the command's arguments here. The log keeps only the name, the script, the key, and the limit that was exceeded.
         string[] words = [.. request.Command.Split('|'), request.Script ?? ""];
-        var arguments = words.Select(Encoding.UTF8.GetBytes).Append(entry.Key)
-            .Append(request.Limit is null ? [] : Encoding.UTF8.GetBytes($"(refused: {request.Limit})"))
+        byte[] refusal = request.Limit is null ? [] : Encoding.UTF8.GetBytes($"(refused: {request.Limit})");
+        var arguments = words.Select(Encoding.UTF8.GetBytes).Append(entry.Key).Append(refusal)
             .Where(static word => word.Length > 0).ToList();
         reply.WriteArrayHeader(6);
         reply.WriteInteger(request.Id);

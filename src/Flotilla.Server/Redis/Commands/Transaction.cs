@@ -81,27 +81,33 @@ internal sealed class Transaction
     public int Bytes => (_commands.Count == 0 ? 0 : _bytes + (_commands.Count * CommandOverheadBytes)) + _watchedBytes;
 
     /// <summary>The number of queued commands that can return a record's value.</summary>
-    public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
+    public int Values => _commands.Count(static queued => queued.Data is { } data && LongReplies.ReturnsValue(data, queued.Command));
 
     /// <summary>Whether any queued command may write.</summary>
-    public bool Writes => _commands.Exists(static one => one.Data is { IsWrite: true });
+    public bool Writes => _commands.Exists(static queued => queued.Data is { IsWrite: true });
 
     /// <summary>Queues a command. Returns the error if that is not possible.</summary>
     public string? Add(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        // Null for a local command. A command that lists keys, such as KEYS, can be a data command only if the client uses a database that
-        // lies in one slot. Otherwise it is refused, as is a SELECT of another database.
+        // `data` is null for a local command. A command that lists keys, such as KEYS, can be a data command only if the client uses a
+        // database that lies in one slot.
         var data = entry.Data ?? (client.State.Database is null ? null : DataCommand.Find(command[0].Span));
-        var isRefused = (entry.IsListing && data is null)
-            || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.State.DatabaseNumber);
-        _bytes = Math.Min(_bytes + command.Bytes, LargeBatch.MaxBytes + 1);
+        var listsAllShards = entry.IsListing && data is null;
+        var selectsOtherDatabase = entry.Name == "select"
+            && RespInteger.TryParse(command[1].Span, out var number) && number != client.State.DatabaseNumber;
+        _bytes = Math.Min(_bytes + command.Bytes, LargeBatch.MaxBytes + 1); // Capped, so that the sum can't overflow.
         _localCommands += data is null ? 1 : 0;
-        if (isRefused || _commands.Count == LargeBatch.MaxCommands || _localCommands > MaxLocalCommands
-            || _bytes > LargeBatch.MaxBytes)
+        if (listsAllShards || selectsOtherDatabase)
         {
             _commands.Clear();
-            _limitError = isRefused ? _limitError : TooLarge;
-            return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction" : TooLarge);
+            return Refuse(command, "ERR Command not allowed inside a transaction");
+        }
+
+        if (_commands.Count == LargeBatch.MaxCommands || _localCommands > MaxLocalCommands || _bytes > LargeBatch.MaxBytes)
+        {
+            _commands.Clear();
+            _limitError = TooLarge;
+            return Refuse(command, TooLarge);
         }
 
         if (entry.Publishes && Publishing.SizeRefusal(client, command) is { } tooLong)
@@ -141,10 +147,15 @@ internal sealed class Transaction
     public void NoteError(CommandEntry? entry, string word, string error)
     {
         var isTransient = RedisErrors.IsTransient(word);
-        var breaksWatch = (!IsOpen && entry?.Name is "watch") || (_watched.Count > 0 && (isTransient || word is "NOPERM" or "NOAUTH"));
-        if (breaksWatch && !IsOpen && word is "MOVED" && entry?.Data is not { IsScript: true }) // A script can make up any error.
+        var isFailedWatch = !IsOpen && entry?.Name is "watch";
+        var mayBeFailedRead = _watched.Count > 0 && (isTransient || word is "NOPERM" or "NOAUTH");
+        var breaksWatch = isFailedWatch || mayBeFailedRead;
+        var isRedirect = word is "MOVED" && entry?.Data is not { IsScript: true }; // A script can make up any error.
+        if (breaksWatch && !IsOpen && isRedirect)
         {
-            (_movedSlots ??= new BitArray(Slot.Count))[int.Parse(error.Split(' ')[1], CultureInfo.InvariantCulture)] = true;
+            _movedSlots ??= new BitArray(Slot.Count);
+            var movedSlot = int.Parse(error.Split(' ')[1], CultureInfo.InvariantCulture);
+            _movedSlots[movedSlot] = true;
         }
         else if (breaksWatch)
         {
@@ -230,7 +241,7 @@ internal sealed class Transaction
         }
 
         client.Transaction._isWatchBroken |= client.IsLoading; // The records that are being loaded count as changed.
-        var missing = Version.None;
+        var versionIfMissing = Version.None;
         if (client.State.Database is not null && !client.IsLoading)
         {
             // A missing key has no version to watch. Instead, this read returns a version that marks the present point in time, and EXEC
@@ -243,7 +254,7 @@ internal sealed class Transaction
                 return;
             }
 
-            missing = moment.Result.Version;
+            versionIfMissing = moment.Result.Version;
         }
 
         for (var i = 1; i < command.Count && !client.IsLoading; i++)
@@ -257,7 +268,7 @@ internal sealed class Transaction
             }
 
             client.Transaction._watchedBytes += key.Length;
-            client.Transaction._watched.Add((key, answer.Result.Code == ResultCode.Ok ? answer.Result.Version : missing));
+            client.Transaction._watched.Add((key, answer.Result.Code == ResultCode.Ok ? answer.Result.Version : versionIfMissing));
         }
 
         client.Reply.WriteSimpleString("OK"u8);
@@ -272,8 +283,12 @@ internal sealed class Transaction
             return;
         }
 
-        var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
-        var (isAborted, isWatchBroken, moved) = (transaction._isAborted, transaction._isWatchBroken, transaction._movedSlots);
+        // EXEC ends the transaction whatever its outcome, so copy the state first.
+        var commands = transaction._commands.ToArray();
+        var watched = transaction._watched.ToArray();
+        var isAborted = transaction._isAborted;
+        var isWatchBroken = transaction._isWatchBroken;
+        var movedSlots = transaction._movedSlots;
         client.Trace.Limit = transaction._limitError;
         transaction.End();
         if (isAborted)
@@ -291,24 +306,26 @@ internal sealed class Transaction
             return;
         }
 
-        var data = Array.FindAll(commands, static one => one.Data is not null);
+        var data = Array.FindAll(commands, static queued => queued.Data is not null);
         if (data.Length > 0)
         {
             // The slow log shows the transaction as its first script, or else as its first data command.
-            var main = data[Math.Max(0, Array.FindIndex(data, static one => one.Script is not null))];
+            var main = data[Math.Max(0, Array.FindIndex(data, static queued => queued.Script is not null))];
             client.Trace.Transaction = (new QueuedCommand(main.Entry, main.Command) { Script = main.Script }, commands.Length);
         }
 
         var slots = SlotsOf(client.State, data, watched);
-        if (isWatchBroken || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))
+        var usesMovedSlot = movedSlots is not null && Array.Exists(slots, slot => slot is { } known && movedSlots[known.Value]);
+        if (isWatchBroken || usesMovedSlot)
         {
             client.Reply.WriteNullArray();
             return;
         }
 
         // The transaction spans slots unless it has no slot at all, or exactly one that is not null (see SlotsOf).
-        var spans = slots is not ([] or [not null]);
-        if ((spans && !client.State.SpansSlots) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.State.Prefix.Span)))
+        var spansSlots = slots is not ([] or [not null]);
+        var watchesOtherDatabase = Array.Exists(watched, watch => !watch.Key.Span.StartsWith(client.State.Prefix.Span));
+        if ((spansSlots && !client.State.SpansSlots) || watchesOtherDatabase)
         {
             client.Reply.WriteError(client.State.Database is null
                 ? RedisErrors.CrossSlotFor(client.State)
@@ -316,7 +333,7 @@ internal sealed class Transaction
             return;
         }
 
-        if (spans && IsLarge(data))
+        if (spansSlots && IsTooLargeForSeveralSlots(data))
         {
             client.Trace.Limit = TooLargeForSlots;
             client.Reply.WriteError(Aborted(TooLargeForSlots));
@@ -326,7 +343,7 @@ internal sealed class Transaction
         IReadOnlyList<ReadOnlyMemory<byte>> replies = [];
         if (slots.Length > 0)
         {
-            var answer = await new ExecBatch(client, spans ? null : slots[0], data, watched).ExecuteAsync();
+            var answer = await new ExecBatch(client, spansSlots ? null : slots[0], data, watched).ExecuteAsync();
             if (answer.Result.Code != ResultCode.Ok)
             {
                 ReplyWithRefusal(client, in answer, hasWatched: watched.Length > 0);
@@ -338,17 +355,21 @@ internal sealed class Transaction
 
         // Reply in the order of the queue. Each data command takes the next reply of the replicas, and local commands run only now.
         client.Reply.WriteArrayHeader(commands.Length);
-        var next = 0;
+        var nextReply = 0;
         transaction.IsRunning = true;
         foreach (var (entry, onReplica, queued, script, error) in commands)
         {
-            if (script is not null || error is not null)
+            if (error is not null)
             {
-                await (error is null ? ScriptCommands.ReplyAsync(client, replies[next++]) : client.Fail(error));
+                await client.Fail(error);
+            }
+            else if (script is not null)
+            {
+                await ScriptCommands.ReplyAsync(client, replies[nextReply++]);
             }
             else if (onReplica is not null)
             {
-                client.Reply.WriteEncoded(replies[next++].Span);
+                client.Reply.WriteEncoded(replies[nextReply++].Span);
             }
             else
             {
@@ -390,17 +411,18 @@ internal sealed class Transaction
         return null;
     }
 
-    // The distinct slots of a transaction. A null stands for a command whose own keys are in several slots.
+    // The distinct slots of a transaction. A null stands for a command whose own keys are in several slots. Commands without keys count
+    // only if no command has a key.
     private static Slot?[] SlotsOf(ClientState client, TransactionCommand[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
-        var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
-        var ofCommands = (keyed.Length > 0 ? keyed : data).Select(one => client.SlotOf(one.Data!, one.Command));
-        return [.. ofCommands.Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span)))];
+        var keyed = Array.FindAll(data, static queued => queued.Data!.KeysIn(queued.Command).Count > 0);
+        var ofCommands = (keyed.Length > 0 ? keyed : data).Select(queued => client.SlotOf(queued.Data!, queued.Command));
+        return [.. ofCommands.Union(watched.Select(static watch => (Slot?)Slot.Of(watch.Key.Span)))];
     }
 
-    private static bool IsLarge(TransactionCommand[] data) =>
-        data.Length > RedisBatch.MaxTransactionCommands || data.Sum(static one => one.Command.Count) > RedisBatch.MaxArguments
-        || data.Sum(static one => one.Command.Bytes) > RedisBatch.MaxBytes;
+    private static bool IsTooLargeForSeveralSlots(TransactionCommand[] data) =>
+        data.Length > RedisBatch.MaxTransactionCommands || data.Sum(static queued => queued.Command.Count) > RedisBatch.MaxArguments
+        || data.Sum(static queued => queued.Command.Bytes) > RedisBatch.MaxBytes;
 
     // Turns an error into an EXECABORT error, by replacing its first word, which is the error code.
     private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];

@@ -3,8 +3,9 @@ using Flotilla.Node.Replicas.Memory;
 namespace Flotilla.Server.Redis.Connection;
 
 /// <summary>
-/// Limits how many connections may accumulate long pipelines at once. A few such connections are enough to fill the log entries, and more
-/// would only delay short requests. A connection without a place commits after each read from its socket. Thread-safe.
+/// Limits how many connections may accumulate long pipelines at once. A place is the permit to do so: a connection that has one may read
+/// from its socket several times before it commits the commands. A connection without a place commits after each read. A few places are
+/// enough to fill the log entries, and more would only delay short requests. Thread-safe.
 /// </summary>
 internal sealed class BulkPlaces(RequestMemory memory)
 {

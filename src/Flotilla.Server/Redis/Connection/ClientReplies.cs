@@ -17,7 +17,7 @@ internal sealed class ClientReplies : IDisposable
     private readonly RespWriter _discarded; // Takes the replies that CLIENT REPLY has turned off.
     private CommandEntry? _entry; // The command that is being answered; null if it is unknown.
     private bool _isExecuted; // The command that is being answered was neither refused nor queued in a transaction.
-    private bool _answersWrite; // An unsent reply may have the only copy of what its command has removed.
+    private bool _answersWrite; // An unsent reply belongs to a write. It may hold the only copy of a value that the write has removed.
 
     public ClientReplies(RedisClient client)
     {
@@ -101,12 +101,13 @@ internal sealed class ClientReplies : IDisposable
 
     private async ValueTask SendAsync(ReadOnlyMemory<byte> unsent)
     {
-        var isPromised = _answersWrite && _client.Memory.Covers(unsent.Length);
+        // The reply to a write had its memory reserved before the write ran, so a lack of memory must not abort the connection now.
+        var isReserved = _answersWrite && _client.Memory.Covers(unsent.Length);
         _answersWrite = false;
-        var sending = _client.Stream.SendAsync(unsent, isPromised);
-        var waits = !sending.IsCompleted;
+        var sending = _client.Stream.SendAsync(unsent, isReserved);
+        var waitsForClient = !sending.IsCompleted;
         await sending;
-        if (waits)
+        if (waitsForClient)
         {
             _client.Trace.Begin(Machine.Current.GetTimestamp()); // The wait for a slow reader does not make the next command slow.
         }

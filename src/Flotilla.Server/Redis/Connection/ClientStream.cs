@@ -80,7 +80,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private long BufferedBytes => (2L * Commands.Waiting) + KeptBytes;
 
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
-    public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _backgroundRead ??= ReadInBackgroundAsync();
+    public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : EnsureBackgroundRead();
 
     /// <summary>
     /// An optimization to await before <see cref="ReceiveAsync"/>: waits until the socket has data, so that the receive completes
@@ -101,7 +101,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         if (!_hasUnread && !_hasEnded)
         {
-            using var stalled = _heldBytes == 0 ? null : socket.AbortAfter(StalledMs);
+            using var stallTimer = _heldBytes == 0 ? null : socket.AbortAfter(StalledMs);
             if (_backgroundRead is not null)
             {
                 TakeBackgroundRead(await _backgroundRead);
@@ -145,7 +145,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
         if (_backgroundRead is null)
         {
-            socket.ExtendTurn(2 * ReadBytes);
+            socket.ExtendTurn(2 * ReadBytes); // The event loop limits what a socket reads in one turn. Allow this read in the current turn.
             _backgroundRead = ReadInBackgroundAsync();
         }
 
@@ -159,7 +159,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         while (!work.IsCompleted && !_hasEnded && Commands.Waiting < BulkPlaces.Bytes / 2 && TryHoldAnotherRead())
         {
-            await Waits.Any(work, _backgroundRead ??= ReadInBackgroundAsync());
+            await Waits.Any(work, EnsureBackgroundRead());
             if (!TryTakeBackgroundRead())
             {
                 return;
@@ -173,7 +173,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         Release(); // The commands before the blocking one have been answered, so their memory is no longer needed.
         var hasCapacity = Commands.Waiting < UnreservedBytes / 2 || TryHoldReadAhead(replyBytes: 0);
-        await Waits.Any(hasCapacity ? [_backgroundRead ??= ReadInBackgroundAsync(), .. others] : others);
+        await Waits.Any(hasCapacity ? [EnsureBackgroundRead(), .. others] : others);
         if (_backgroundRead is { IsCompleted: true })
         {
             TakeBackgroundRead(await _backgroundRead);
@@ -184,13 +184,13 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// Sends replies from a pooled buffer. Aborts the connection if many replies must wait for the client and there is no memory for them.
     /// </summary>
     /// <param name="replies">The replies.</param>
-    /// <param name="isPromised">The memory was reserved before the commands ran, so a lack of memory never aborts the connection.</param>
+    /// <param name="isReserved">The memory was reserved before the commands ran, so a lack of memory never aborts the connection.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
-    public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isPromised = false)
+    public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isReserved = false)
     {
         // The size of a pooled buffer is a power of two.
         var replyBytes = replies.Length > UnreservedBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0;
-        return WriteAsync(replies, replyBytes, isPromised);
+        return WriteAsync(replies, replyBytes, isReserved);
     }
 
     /// <summary>Sends a bulk string without a copy. The value is in a record, or its memory is reserved already.</summary>
@@ -232,7 +232,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         socket.EndWriting();
         while (dropsRest && !_hasEnded)
         {
-            _hasEnded = (await (_backgroundRead ?? ReadInBackgroundAsync())).Length == 0;
+            var dropped = await (_backgroundRead ?? ReadInBackgroundAsync());
+            _hasEnded = dropped.Length == 0;
             _backgroundRead = null;
         }
     }
@@ -249,21 +250,21 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     }
 
     // replyBytes is the memory to reserve if the send has to wait for the client; 0 if the bytes need no reservation.
-    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long replyBytes, bool isPromised = false)
+    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, long replyBytes, bool isReserved = false)
     {
         metrics.CountSent(bytes.Length);
         var sent = stream.WriteAsync(bytes);
-        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), replyBytes, isPromised);
+        return sent.IsCompleted ? sent : WaitForClientAsync(sent.AsTask(), replyBytes, isReserved);
     }
 
     /// <summary>
     /// Waits for a send to finish, and keeps receiving meanwhile. Many libraries read no reply until they have sent a whole pipeline, so
     /// the two sides would otherwise deadlock.
     /// </summary>
-    private async ValueTask WaitForClientAsync(Task sending, long replyBytes, bool isPromised)
+    private async ValueTask WaitForClientAsync(Task sending, long replyBytes, bool isReserved)
     {
         ReturnPlace();
-        if (isPromised)
+        if (isReserved)
         {
             replyBytes = Math.Max(0, replyBytes - ReservedBytes());
             memory.Take(replyBytes);
@@ -278,18 +279,19 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         try
         {
             // Register as a slow reader, which may be disconnected if other clients need its memory.
-            using var unread = isPromised
+            using var slowReader = isReserved
                 ? null
                 : memory.AwaitClient(() => replyBytes + _heldBytes + ReservedBytes(), Abort, IsSpared);
             while (TryHoldReadAhead(replyBytes))
             {
-                await Waits.Any(sending, _backgroundRead ??= ReadInBackgroundAsync());
-                if (sending.IsCompleted || !_backgroundRead.IsCompletedSuccessfully)
+                var read = EnsureBackgroundRead();
+                await Waits.Any(sending, read);
+                if (sending.IsCompleted || !read.IsCompletedSuccessfully)
                 {
                     break;
                 }
 
-                TakeBackgroundRead(await _backgroundRead);
+                TakeBackgroundRead(await read);
             }
 
             await sending;
@@ -302,9 +304,16 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     // Reserves memory for one more read while the connection can't execute commands. False if it has buffered too much, or the client has
     // stopped sending.
-    private bool TryHoldReadAhead(long replyBytes) =>
-        !_hasEnded && Commands.Waiting + replyBytes < Math.Min(MaxAheadBytes, memory.MaxBytes / 4)
-        && TryHold(WaitingBytes + ReadBytes);
+    private bool TryHoldReadAhead(long replyBytes)
+    {
+        if (_hasEnded)
+        {
+            return false;
+        }
+
+        var maxBufferedBytes = Math.Min(MaxAheadBytes, memory.MaxBytes / 4);
+        return Commands.Waiting + replyBytes < maxBufferedBytes && TryHold(WaitingBytes + ReadBytes);
+    }
 
     // Takes a place and reserves memory to extend a pipeline by one more read. Each command counts twice: once as it was received, and once
     // in the request to its shard. Longer pipelines are only an optimization, so they must leave half of the memory free.
@@ -351,6 +360,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
             _heldBytes = bytes;
         }
     }
+
+    // Returns the background read, and starts one if there is none.
+    private Task<byte[]> EnsureBackgroundRead() => _backgroundRead ??= ReadInBackgroundAsync();
 
     // Reads into a separate buffer, because commands are taken from the reader while this read is pending.
     private async Task<byte[]> ReadInBackgroundAsync()

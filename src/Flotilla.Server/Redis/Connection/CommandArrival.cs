@@ -5,14 +5,15 @@ namespace Flotilla.Server.Redis.Connection;
 
 /// <summary>
 /// Tracks the commands that have arrived together on a connection, so that no error makes a client library repeat a write that was
-/// executed. Not thread-safe.
+/// executed. An arrival lasts from the receipt of new bytes until all complete commands in them are answered. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A library may resend a pipeline if its first reply has certain codes (<see cref="RedisErrors.RepeatsPipeline"/>). Such a library
 /// sends a pipeline only after it has all earlier replies, so that reply is the first one after new bytes arrive. If a write may follow
 /// the failed command, the code is changed to <c>UNAVAILABLE</c>, which no library knows.</item>
-/// <item>The node leaves the loading state only between two pipelines, as far as it can tell them apart.</item>
+/// <item>The node leaves the loading state only between two pipelines, as far as it can tell them apart. Otherwise a library
+/// would see <c>LOADING</c> as the first reply, and resend a pipeline whose later commands were executed.</item>
 /// <item>Libraries also resend a pipeline if its connection closes. So a command that is too long, or gets no memory, is dropped, and the
 /// connection stays open.</item>
 /// </list>
@@ -51,7 +52,9 @@ internal sealed class CommandArrival(RespReader reader)
     /// <summary>Counts a command that has been read. <c>entry</c> is null for an unknown command.</summary>
     public void NoteCommand(CommandEntry? entry)
     {
-        _writeMayFollow |= CommandCount > 0 && entry?.Class != CommandClass.Read;
+        var followsFirstCommand = CommandCount > 0;
+        var mayWrite = entry?.Class != CommandClass.Read;
+        _writeMayFollow |= followsFirstCommand && mayWrite;
         CommandCount++;
     }
 

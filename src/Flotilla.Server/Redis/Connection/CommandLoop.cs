@@ -39,6 +39,7 @@ internal sealed class CommandLoop(RedisClient client)
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task ServeAsync(OpenConnection connection)
     {
+        // A connection beyond the limit is accepted only to tell its client the reason.
         if (connection.IsExtra)
         {
             _server.Connections.NoteRefusal();
@@ -48,9 +49,9 @@ internal sealed class CommandLoop(RedisClient client)
         }
 
         // At the connection limit, an idle connection may be closed for a new one. A connection counts as busy from TryBegin until End, and
-        // TryBegin fails if it was closed already. As in Redis, a trusted client may stay idle indefinitely: it is kept, which means that
-        // it stays marked as busy. An untrusted client is busy only while its commands run.
-        var isKept = !IsUntrusted && connection.TryBegin();
+        // TryBegin fails if it was closed already. As in Redis, a trusted client may stay idle indefinitely: it stays marked as busy, so
+        // that it is never closed. An untrusted client is busy only while its commands run.
+        var staysBusy = !IsUntrusted && connection.TryBegin();
         while (!client.IsLeaving)
         {
             if (client.Subscriptions.Count > 0)
@@ -59,7 +60,12 @@ internal sealed class CommandLoop(RedisClient client)
             }
 
             _ = await _stream.WaitAsync();
-            if (!await _stream.ReceiveAsync() || (!isKept && !connection.TryBegin()))
+            if (!await _stream.ReceiveAsync())
+            {
+                return;
+            }
+
+            if (!staysBusy && !connection.TryBegin())
             {
                 return;
             }
@@ -80,8 +86,8 @@ internal sealed class CommandLoop(RedisClient client)
             }
 
             client.IsLeaving |= _server.IsStopping;
-            isKept = isKept || !IsUntrusted;
-            if (!isKept)
+            staysBusy = staysBusy || !IsUntrusted;
+            if (!staysBusy)
             {
                 connection.End();
             }
@@ -95,7 +101,8 @@ internal sealed class CommandLoop(RedisClient client)
     /// <summary>As in Redis, the messages that were published before a command arrived are sent before its reply.</summary>
     private async Task SendMessagesUntilCommandAsync()
     {
-        for (var hasCommand = false; !hasCommand;)
+        var hasCommand = false;
+        while (!hasCommand)
         {
             await Waits.Any(_stream.Arrival, client.Subscriptions.Arrival);
             hasCommand = _stream.Arrival.IsCompleted;
@@ -117,8 +124,9 @@ internal sealed class CommandLoop(RedisClient client)
 
             if (_stream.Commands is { IsTooLong: true, Limits: var limits })
             {
-                var (value, all) = (_server.Options.MaxValueBytes, limits.MaxCommandBytes);
-                await DropCommandAsync($"ERR a value may have at most {value} bytes and a command at most {all}; nothing was written");
+                await DropCommandAsync(
+                    $"ERR a value may have at most {_server.Options.MaxValueBytes} bytes and a command at most {limits.MaxCommandBytes}; "
+                    + "nothing was written");
                 continue;
             }
 
@@ -189,16 +197,16 @@ internal sealed class CommandLoop(RedisClient client)
         var entry = RedisCommand.Find(command, out var refusal, isOfSentinel: _server.Sentinel is not null);
         client.LastCommand = entry?.Name ?? "unknown";
         _arrival.NoteCommand(entry);
-        if (entry is not null && NeedsNode(entry, command) && !await AwaitNodeAsync())
+        if (entry is not null && MustWaitForNode(entry, command) && !await AwaitNodeAsync())
         {
             return;
         }
 
         Script? script = null;
         refusal ??= CommandRefusals.Of(client, entry!, command);
-        if (refusal is null && !_transaction.IsOpen && entry!.Data is { IsScript: true } form)
+        if (refusal is null && !_transaction.IsOpen && entry!.Data is { IsScript: true } variant)
         {
-            (script, refusal) = await ScriptCommands.AdmitAsync(client, form, command);
+            (script, refusal) = await ScriptCommands.AdmitAsync(client, variant, command);
         }
 
         if (refusal is null)
@@ -206,6 +214,7 @@ internal sealed class CommandLoop(RedisClient client)
             client.Trace.Count(entry!, command);
         }
 
+        // A refused command, and any command after MULTI, is answered outside the pipeline.
         var isAlone = _transaction.IsOpen || refusal is not null;
         if (!isAlone && _pipeline.WouldBeHeldUpBy(entry!, command))
         {
@@ -248,6 +257,8 @@ internal sealed class CommandLoop(RedisClient client)
         if (refusal is not null)
         {
             client.Reply.WriteError(_transaction.Refuse(command, refusal));
+
+            // These words come from an HTTP request. As in Redis, close the connection, so that the request's body can't run as commands.
             if (RespArguments.Is(command[0], "post") || RespArguments.Is(command[0], "host:"))
             {
                 client.NoteRefusal("HTTP", "A web page can make a browser send this. The connection was closed.");
@@ -266,7 +277,7 @@ internal sealed class CommandLoop(RedisClient client)
                 _replies.NoteWritingTransaction();
             }
 
-            await (TryReserveReply(entry) ? entry.Run(client, command) : RunInTurnAsync(entry, command));
+            await (TryReserveReply(entry) ? entry.Run(client, command) : RunAsLargeReadAsync(entry, command));
             client.Trace.End(entry, command);
         }
         else if (_transaction.Add(client, entry!, command) is { } error)
@@ -294,7 +305,7 @@ internal sealed class CommandLoop(RedisClient client)
     }
 
     /// <summary>Executes a command whose reply has no reserved memory, once it gets one of the few turns for large reads.</summary>
-    private async ValueTask RunInTurnAsync(RedisCommand entry, RespCommand command)
+    private async ValueTask RunAsLargeReadAsync(RedisCommand entry, RespCommand command)
     {
         using var turn = await _server.Options.Memory.BeginPageAsync();
         await (turn is null ? client.Fail(_transaction.Refuse(command, $"OOM {RedisErrors.NoMemory}")) : entry.Run(client, command));
@@ -335,7 +346,7 @@ internal sealed class CommandLoop(RedisClient client)
     private async ValueTask BlockAsync(RedisCommand entry, BlockedCall call)
     {
         _replies.Begin(entry);
-        _server.Intake.Pause();
+        _server.Intake.Pause(); // A blocked client does not count as a request in flight.
         try
         {
             client.Blocking.Begin(call);
@@ -350,7 +361,7 @@ internal sealed class CommandLoop(RedisClient client)
         client.Trace.Begin(client.Meter.Arrived);
         _replies.End();
         client.Meter.End();
-        await _replies.FlushAsync(client.Subscriptions.Count > 0 ? 1 : ClientReplies.FlushBytes);
+        await _replies.FlushAsync(atLeastBytes: client.Subscriptions.Count > 0 ? 1 : ClientReplies.FlushBytes);
         client.Blocking.End();
         client.IsLeaving |= client.Blocking.IsClosing;
     }
@@ -387,17 +398,19 @@ internal sealed class CommandLoop(RedisClient client)
     }
 
     /// <summary>
-    /// Whether a command that Redis serves while it loads must wait here: a message would not reach the other nodes, and the node does not
-    /// know its users yet. An error would be worse, because libraries give up after it.
+    /// Whether a command must wait until the node has loaded its data and its users. Redis serves these commands while it loads, but here a
+    /// published message would not reach the other nodes yet, and no user could be checked. The command waits and does not fail, because
+    /// libraries give up after an error.
     /// </summary>
-    private bool NeedsNode(RedisCommand entry, RespCommand command)
+    private bool MustWaitForNode(RedisCommand entry, RespCommand command)
     {
         if (_server.IsLoading)
         {
             return entry.Publishes || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit");
         }
 
-        var mayAuthenticate = entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2));
+        var isHelloWithOptions = entry.Name == "hello" && command.Count > 2;
+        var mayAuthenticate = entry.IsNoAuth && (entry.Name == "auth" || isHelloWithOptions);
         return mayAuthenticate && !_server.Options.KnowsUsers();
     }
 

@@ -27,8 +27,8 @@ internal static class CommandRefusals
             return null;
         }
 
-        // The check is made only for its entry in the audit log. With --auth log the command proceeds, and a command that needs a
-        // permission is logged when that permission is checked.
+        // The client has not authenticated. Authorizer.Check is called only to record that in the audit log. With --auth log nothing is
+        // refused, so a command that needs a permission is recorded later, when that permission is checked.
         var caller = client.LastCaller!;
         var isCheckedLater = authorizer.Mode != AuthMode.On
             && (entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin"));
@@ -37,8 +37,12 @@ internal static class CommandRefusals
             _ = authorizer.Check(caller, permission: null, entry.Name);
         }
 
-        return authorizer.Mode != AuthMode.On ? null
-            : "NOAUTH Authentication required." + (caller.Problem is { } problem ? $" {problem}" : "");
+        if (authorizer.Mode != AuthMode.On)
+        {
+            return null;
+        }
+
+        return "NOAUTH Authentication required." + (caller.Problem is { } problem ? $" {problem}" : "");
     }
 
     // MULTI is never refused because of load, since the commands after it would then be executed one by one.

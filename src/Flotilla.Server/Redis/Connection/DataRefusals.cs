@@ -13,18 +13,29 @@ internal static class DataRefusals
         OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
 
     // SPUBLISH needs a finished upgrade. A node of an earlier release would show its message to the subscribers of patterns.
-    private static string? OfShardedMessage(RedisClient client, RedisCommand entry) =>
-        entry.Name == "spublish" && !client.IsLoading && !client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels)
-            ? RedisErrors.NeedsLevel(entry.Name, FormatLevel.ReservedChannels)
-            : null;
+    private static string? OfShardedMessage(RedisClient client, RedisCommand entry)
+    {
+        if (entry.Name != "spublish" || client.IsLoading)
+        {
+            return null;
+        }
 
-    // A leader of an earlier release would refuse all commands that travel with one that it does not know.
-    private static string? OfNewCommand(RedisClient client, RedisCommand entry, RespCommand command) =>
-        entry.Data is { Level: > FormatLevel.Collections and var level }
-        && client.State.SlotOf(entry, command) is { } slot
-        && client.Server.Context.CapabilitiesOf(slot) is { AcceptsSubBatches: true } shard && shard.Level < level
-            ? RedisErrors.NeedsLevel(entry.Name, level)
-            : null;
+        var isUpgraded = client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels);
+        return isUpgraded ? null : RedisErrors.NeedsLevel(entry.Name, FormatLevel.ReservedChannels);
+    }
+
+    // Refuses a command that is newer than its shard's format level. A leader of an earlier release does not know the command, and would
+    // refuse the whole batch, including the other commands in it.
+    private static string? OfNewCommand(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        if (entry.Data is not { Level: > FormatLevel.Collections } data || client.State.SlotOf(entry, command) is not { } slot)
+        {
+            return null;
+        }
+
+        var shard = client.Server.Context.CapabilitiesOf(slot);
+        return shard.AcceptsSubBatches && shard.Level < data.Level ? RedisErrors.NeedsLevel(entry.Name, data.Level) : null;
+    }
 
     private static string? OfCopy(RedisClient client, RedisCommand entry, RespCommand command)
     {
@@ -37,7 +48,7 @@ internal static class DataRefusals
         for (var i = 4; i < command.Count; i++)
         {
             if (RespArguments.Is(command[i - 1], "db")
-                && RespInteger.TryParse(command[i].Span, out var to) && to != client.State.DatabaseNumber)
+                && RespInteger.TryParse(command[i].Span, out var targetDatabase) && targetDatabase != client.State.DatabaseNumber)
             {
                 return "ERR COPY stays within its database";
             }

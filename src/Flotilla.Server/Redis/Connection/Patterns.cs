@@ -7,26 +7,38 @@ namespace Flotilla.Server.Redis.Connection;
 
 /// <summary>
 /// Bounds the time for matching <see cref="Glob"/> patterns. A match can take time proportional to the product of both lengths, and other
-/// clients wait meanwhile. Replicas count their own steps, but replicas of earlier releases do not, so no pattern may reach their logs.
+/// clients wait meanwhile. So long patterns are refused. Replicas also limit the steps of a match themselves, but replicas of earlier
+/// releases do not, so no pattern may reach the log of a shard that can still have such replicas.
 /// </summary>
 internal static class Patterns
 {
     /// <summary>The maximum length of a pattern, counted from its first special character.</summary>
     private const int MaxBytes = 512;
 
+    // The distances between the arguments that may be patterns.
+    private const int NoPatterns = 0;
+    private const int EveryArgument = 1;
+    private const int OptionPairs = 2; // Options are pairs of a name and a value. Only the value after MATCH is a pattern.
+
     /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var (first, step) = PatternPositions(entry, command);
-        for (var i = first; step > 0 && i < command.Count; i += step)
+        if (step == NoPatterns)
         {
-            if (step == 2 && !RespArguments.Is(command[i - 1], "match"))
+            return null;
+        }
+
+        for (var i = first; i < command.Count; i += step)
+        {
+            if (step == OptionPairs && !RespArguments.Is(command[i - 1], "match"))
             {
                 continue;
             }
 
             // A transaction goes through the log. Below this format level, a replica may match the pattern without counting its steps.
-            if (entry.Data is not null && client is { Transaction.IsOpen: true, State.Database: null }
+            var isInShardedTransaction = entry.Data is not null && client is { Transaction.IsOpen: true, State.Database: null };
+            if (isInShardedTransaction
                 && !client.Server.Context.CapabilitiesOf(client.State.SlotOf(entry, command)!.Value).LogSupports(FormatLevel.Collections))
             {
                 return "ERR HSCAN with MATCH is not allowed inside a transaction during an upgrade, or in mode quorum or async";
@@ -41,21 +53,20 @@ internal static class Patterns
         return null;
     }
 
-    // The patterns are at the arguments First, First + Step and so on. A step of 2 means options, which come in pairs of a name and a
-    // value: only the value after MATCH is a pattern. A step of 0 means that the command has no pattern.
+    // The patterns are at the arguments First, First + Step and so on.
     private static (int First, int Step) PatternPositions(RedisCommand entry, RespCommand command)
     {
         if (entry.Data is { } data)
         {
-            return (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0);
+            return (data.MatchFrom + 1, data.MatchFrom > 0 ? OptionPairs : NoPatterns);
         }
 
         return entry.Name switch
         {
-            "keys" or "psubscribe" => (1, 1),
-            "pubsub" when RespArguments.Is(command[1], "channels") || RespArguments.Is(command[1], "shardchannels") => (2, 1),
-            "scan" => (3, 2),
-            _ => default,
+            "keys" or "psubscribe" => (1, EveryArgument),
+            "pubsub" when RespArguments.Is(command[1], "channels") || RespArguments.Is(command[1], "shardchannels") => (2, EveryArgument),
+            "scan" => (3, OptionPairs),
+            _ => (0, NoPatterns),
         };
     }
 }

@@ -14,14 +14,14 @@ namespace Flotilla.Server.Redis.Connection;
 internal sealed class PipelineDriver
 {
     /// <summary>After this many commands, a client is not read from again until its next turn on the event loop.</summary>
-    private const int MaxInTurn = 4 * RedisBatch.MaxCommands;
+    private const int MaxCommandsPerTurn = 4 * RedisBatch.MaxCommands;
 
     private readonly RedisClient _client;
     private readonly ClientStream _stream;
     private readonly CommandPipeline _pipeline;
     private readonly PipelineReplies _replies;
     private readonly Publishing _messages; // Queued PUBLISH commands, which arrived before all commands in the pipeline.
-    private bool _mayWait; // A queued command is for a shard that does not respond.
+    private bool _hasUnresponsiveShard; // A queued command is for a shard that does not respond.
 
     public PipelineDriver(RedisClient client)
     {
@@ -34,26 +34,28 @@ internal sealed class PipelineDriver
 
     // Whether to gather more commands, so that they share one commit or broadcast. Not for a subscriber, which must first get the messages
     // that were published before its next commands arrived.
-    private bool WantsMore => (_pipeline.HasWrites || _messages.Any) && _client.Subscriptions.Count == 0 && !_client.Server.IsStopping;
+    private bool WantsMoreCommands =>
+        (_pipeline.HasWrites || _messages.Any) && _client.Subscriptions.Count == 0 && !_client.Server.IsStopping;
 
     /// <summary>
-    /// Whether the queued commands should be finished first, because this command is the first for a shard that does not respond. Later
-    /// commands wait together with this one.
+    /// Whether this command is the first in the pipeline for a shard that does not respond. The caller should then finish the queued
+    /// commands first, so that they are not held up. This call remembers the shard's state, so later commands return false, and wait
+    /// together with this command.
     /// </summary>
     public bool WouldBeHeldUpBy(RedisCommand entry, RespCommand command)
     {
-        if (_mayWait || entry.Data is null || _client.State.Database is not null || _client.Served.Probes is not { } probes)
+        if (_hasUnresponsiveShard || entry.Data is null || _client.State.Database is not null || _client.Served.Probes is not { } probes)
         {
             return false;
         }
 
         var keys = entry.KeysIn(command);
-        for (var i = 0; !_mayWait && i < keys.Count; i++)
+        for (var i = 0; !_hasUnresponsiveShard && i < keys.Count; i++)
         {
-            _mayWait = probes.MayWait(command[keys[i]].Span);
+            _hasUnresponsiveShard = probes.MayWait(command[keys[i]].Span);
         }
 
-        return _mayWait;
+        return _hasUnresponsiveShard;
     }
 
     /// <summary>Queues a command. False if it is neither a data command nor a <c>PUBLISH</c> that can be queued.</summary>
@@ -81,7 +83,7 @@ internal sealed class PipelineDriver
 
     /// <summary>Receives more commands, if they have arrived and can share the commit of the queued commands.</summary>
     /// <param name="commandsSoFar">How many commands the client has read in this turn.</param>
-    public bool TryReceiveMore(int commandsSoFar) => WantsMore && commandsSoFar < MaxInTurn && _stream.TryReceiveMore();
+    public bool TryReceiveMore(int commandsSoFar) => WantsMoreCommands && commandsSoFar < MaxCommandsPerTurn && _stream.TryReceiveMore();
 
     /// <summary>
     /// If all commands are reads, runs them on the replicas of this node. <see cref="FinishAsync"/> does that too, but if the caller awaits
@@ -94,7 +96,7 @@ internal sealed class PipelineDriver
     /// <param name="readsOn">True if no further command has been received, so that more may be received while the writes commit.</param>
     public async ValueTask FinishAsync(bool nextMayWait = false, bool readsOn = false)
     {
-        _mayWait = nextMayWait;
+        _hasUnresponsiveShard = nextMayWait;
         if (_messages.Any)
         {
             await _messages.FinishAsync();
@@ -113,7 +115,7 @@ internal sealed class PipelineDriver
         {
             await _client.FlushAsync();
             var round = _pipeline.RunNextAsync(timeoutMs);
-            var receivesMeanwhile = readsOn && _stream.SendsInBulk && WantsMore;
+            var receivesMeanwhile = readsOn && _stream.SendsInBulk && WantsMoreCommands;
             await (receivesMeanwhile ? ReceiveDuringAsync(round.AsTask()) : round);
             await _replies.WriteAnsweredAsync();
             timeoutMs = 0; // Later rounds have the default timeout.

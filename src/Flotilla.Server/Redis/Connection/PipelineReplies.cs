@@ -16,31 +16,32 @@ namespace Flotilla.Server.Redis.Connection;
 internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeline)
 {
     private const int FlushBytes = 32 << 10;
-    private const string Partly = "UNCERTAIN keys are changed one by one, and possibly only some of them were changed. The first error: ";
+    private const string PartlyAppliedPrefix =
+        "UNCERTAIN keys are changed one by one, and possibly only some of them were changed. The first error: ";
 
-    private int _written; // The number of commands whose replies have been written.
+    private int _writtenCount; // The number of commands whose replies have been written.
 
     /// <summary>True if the replies to all commands of the pipeline have been written.</summary>
-    public bool AreAllWritten => _written == pipeline.Count;
+    public bool AreAllWritten => _writtenCount == pipeline.Count;
 
     /// <summary>Writes replies, up to the first command that has no answer yet.</summary>
     public async ValueTask WriteAnsweredAsync()
     {
         client.Trace.End(pipeline.TakeAnswered());
-        while (_written < pipeline.AnsweredCount)
+        while (_writtenCount < pipeline.AnsweredCount)
         {
-            var end = _written + PartsOf(in pipeline.Commands[_written]);
+            var end = _writtenCount + PartsOf(in pipeline.Commands[_writtenCount]);
             if (end > pipeline.AnsweredCount)
             {
                 return;
             }
 
-            client.Replies.Begin(pipeline.Commands[_written].Entry);
-            var sendsEach = BeginReply(pipeline.Commands[_written..end]);
-            for (; _written < end; _written++)
+            client.Replies.Begin(pipeline.Commands[_writtenCount].Entry);
+            var sendsEachPart = BeginReply(pipeline.Commands[_writtenCount..end]);
+            for (; _writtenCount < end; _writtenCount++)
             {
-                var sent = sendsEach ? SendAsync(in pipeline.Commands[_written]) : default;
-                pipeline.Release(_written);
+                var sent = sendsEachPart ? SendAsync(in pipeline.Commands[_writtenCount]) : default;
+                pipeline.Release(_writtenCount);
                 await sent;
                 await client.FlushAsync(FlushBytes);
             }
@@ -50,7 +51,7 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
     }
 
     /// <summary>Starts again at the first command, after the pipeline has been cleared.</summary>
-    public void Reset() => _written = 0;
+    public void Reset() => _writtenCount = 0;
 
     // The number of parts of a command: 1 if it was not split (SplitAt is 0), and otherwise one for each key.
     private static int PartsOf(in QueuedCommand first) => first.SplitAt == 0 ? 1 : (first.Command.Count - 1) / first.Entry.KeyStep;
@@ -64,12 +65,12 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
     {
         if (parts is [{ SplitAt: 0, Error: null }])
         {
-            return true;
+            return true; // The command was not split and has succeeded, so its own reply is sent unchanged.
         }
 
         var sum = 0L;
         var hasChanged = false;
-        string? error = null; // The first error of a part whose request has failed.
+        string? requestError = null; // The first error of a part whose request has failed.
         string? commandError = null; // The first error of a part whose request has succeeded. It is used only if no request has failed.
         foreach (ref readonly var part in parts)
         {
@@ -82,14 +83,15 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
             }
             else
             {
-                error ??= part.Error;
+                requestError ??= part.Error;
             }
         }
 
-        if ((error ?? commandError) is { } text)
+        if ((requestError ?? commandError) is { } error)
         {
-            // An error that says "nothing was written" would make clients repeat what was done.
-            client.Reply.WriteError(error is not null && hasChanged && parts.Length > 1 ? Partly + text : text);
+            // An error that says "nothing was written" would make clients repeat the parts that were executed.
+            var isPartlyApplied = requestError is not null && hasChanged && parts.Length > 1;
+            client.Reply.WriteError(isPartlyApplied ? PartlyAppliedPrefix + error : error);
             return false;
         }
 
@@ -120,7 +122,8 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
             return default;
         }
 
-        // Check the permission again, because a client can take any time to read large values.
+        // Check the permission again if the value is large, or is one of several in a split command. A client that reads slowly can delay
+        // such a reply for any length of time, and may have lost its permission meanwhile.
         var state = client.State;
         var mayBeLate = command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small;
         var hasLostPermission = mayBeLate

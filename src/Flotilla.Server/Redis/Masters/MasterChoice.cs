@@ -11,8 +11,8 @@ namespace Flotilla.Server.Redis.Masters;
 /// <list type="number">
 /// <item>The master is the first available node of a fixed order, so nodes agree without a vote. If they don't, no harm is done: any
 /// node can carry out any command.</item>
-/// <item>The order begins with the second node by name. Libraries rely on the first Sentinel of their list, and a frozen one would not
-/// tell them that it has a successor.</item>
+/// <item>The order begins with the second node by name, and ends with the first. Libraries rely on the first Sentinel of their list. If
+/// that node were also the master and froze, nobody would tell them about the new master.</item>
 /// <item>A node without replicas is chosen only if no other one is available, since a removed node is about to be stopped.</item>
 /// <item>A partitioned node still names a master, as Redis Sentinel does, because Predis and Lettuce take a null reply as final. It names
 /// a node that it can't reach: if any node serves, it is one of those.</item>
@@ -40,10 +40,10 @@ internal sealed class MasterChoice(Slot? database)
         }
 
         var candidates = isPartitioned ? [] : PreferVoters(status, available);
-        var master = candidates.Count > 0 ? candidates[0] : MostLikely(order);
+        var master = candidates.Count > 0 ? candidates[0] : GuessMaster(order);
         _master = master?.Node ?? default;
 
-        // Until an upgrade is finished, the list stays empty, as it is at the nodes of release 1.9.0. Those announce no Sentinel port.
+        // Nodes of release 1.9.0 announce no Sentinel port, and list no other Sentinels. So all nodes list none until the upgrade is done.
         var listsSentinels = status.Shards.Any(static shard => shard.Level >= FormatLevel.SentinelLists);
         var sentinels = status.Nodes.Where(node => listsSentinels && node.RespSentinel is not null && node.Node != status.Node);
         var replicas = status.Nodes.Where(node => node.RespReplica is not null && node.Node != _master);
@@ -69,9 +69,10 @@ internal sealed class MasterChoice(Slot? database)
     {
         var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
         var slot = database?.Value;
-        var needed = status.Shards.Where(shard => shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last)));
-        var reachedFraction = needed.Average(shard => (double?)(IsReached(shard) ? 1 : 0)); // Null if no shard is known yet.
-        return reachedFraction >= 0.5;
+        var neededShards = status.Shards
+            .Where(shard => shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last)))
+            .ToList();
+        return neededShards.Count > 0 && 2 * neededShards.Count(IsReached) >= neededShards.Count;
 
         // Mode async serves with any one voter. The other modes need a majority.
         bool IsReached(ShardStatus shard) => shard.Voters.Count(alive.Contains) > (shard.Mode == "async" ? 0 : shard.Voters.Count / 2);
@@ -88,7 +89,7 @@ internal sealed class MasterChoice(Slot? database)
 
     // Guesses the master when there is no candidate (rule 4). It keeps the previous master if possible, and otherwise takes the node that
     // was available most recently: a node that was lost earlier has probably failed, whereas the last ones were lost to the partition.
-    private NodeStatus? MostLikely(List<NodeStatus> order)
+    private NodeStatus? GuessMaster(List<NodeStatus> order)
     {
         var unreachable = order.FindAll(static node => !node.Alive && !node.IsShuttingDown);
         var likely = unreachable.Count > 0 ? unreachable : order;

@@ -29,7 +29,7 @@ internal sealed record Master(string Id, HostPort Address, bool IsSelf, bool IsA
 /// </remarks>
 internal sealed class MasterMap
 {
-    private const ushort None = ushort.MaxValue;
+    private const ushort NoMaster = ushort.MaxValue;
 
     // Indexes into All. An array of references would be a large object, which only a full garbage collection frees.
     private readonly ushort[] _bySlot = new ushort[Slot.Count];
@@ -41,8 +41,9 @@ internal sealed class MasterMap
             static node => node.Node,
             node => new Master(IdOf(status, node.Node), HostPort.Parse(node.RespCluster!), node.Node == status.Node, node.Alive));
         Master[] all = [.. masters.OrderBy(static pair => pair.Key).Select(static pair => pair.Value)];
-        (All, Self) = (all, masters[status.Node]);
-        Array.Fill(_bySlot, None);
+        All = all;
+        Self = masters[status.Node];
+        Array.Fill(_bySlot, NoMaster);
         var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
         foreach (var shard in status.Shards)
         {
@@ -53,31 +54,16 @@ internal sealed class MasterMap
 
             // If the shard seems to be down, this node may be the partitioned one. It then names the first of the ranking even if that node
             // does not respond. Otherwise it would claim all slots, and the clients that ask it would stay with it.
-            var serves = !shard.Leader.IsNone || voters.Count(alive.Contains) > voters.Length / 2;
-            var master = (ushort)Array.IndexOf(all, ranking.First(one => one.IsAlive || !serves));
+            var isShardUp = !shard.Leader.IsNone || voters.Count(alive.Contains) > voters.Length / 2;
+            var master = (ushort)Array.IndexOf(all, ranking.First(candidate => candidate.IsAlive || !isShardUp));
             foreach (var (first, last) in shard.Ranges)
             {
                 _bySlot.AsSpan(first..(last + 1)).Fill(master);
-                SlotsDown += serves ? 0 : last - first + 1;
+                SlotsDown += isShardUp ? 0 : last - first + 1;
             }
         }
 
-        // Collect the ranges of each master. Clients refuse a map with gaps, but a slot may have no known owner while it moves. Such a slot
-        // joins the range before it, or goes to this node if there is none.
-        for (var first = 0; first < Slot.Count;)
-        {
-            var next = first + 1;
-            var master = _bySlot[first] == None ? (ushort)Array.IndexOf(all, Self) : _bySlot[first];
-            while (next < Slot.Count && (_bySlot[next] == master || _bySlot[next] == None))
-            {
-                next++;
-            }
-
-            _bySlot.AsSpan(first..next).Fill(master);
-            all[master].Ranges.Add((first, next - 1));
-            first = next;
-        }
-
+        CollectRanges(all);
         Own = SlotSet.Where(slot => Of(slot).IsSelf);
     }
 
@@ -99,6 +85,26 @@ internal sealed class MasterMap
     /// <summary>A node's id in the format of Redis: 40 hexadecimal digits.</summary>
     public static string IdOf(ClusterStatus status, NodeId node) =>
         Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{status.ClusterId:x16} {node}")))[..40];
+
+    // Fills the ranges of each master. Clients refuse a map with gaps, but a slot may have no known owner while it moves. Such a slot joins
+    // the range before it, or goes to this node if there is none.
+    private void CollectRanges(Master[] all)
+    {
+        var first = 0;
+        while (first < Slot.Count)
+        {
+            var master = _bySlot[first] == NoMaster ? (ushort)Array.IndexOf(all, Self) : _bySlot[first];
+            var end = first + 1;
+            while (end < Slot.Count && (_bySlot[end] == master || _bySlot[end] == NoMaster))
+            {
+                end++;
+            }
+
+            _bySlot.AsSpan(first..end).Fill(master);
+            all[master].Ranges.Add((first, end - 1));
+            first = end;
+        }
+    }
 }
 
 /// <summary>
@@ -119,7 +125,8 @@ internal sealed class KnownMasters
     {
         if (_last is not { } last || Machine.Current.NowMs - last.AtMs > maxAgeMs)
         {
-            _last = last = new CachedMap(new MasterMap(gateway.Status), Machine.Current.NowMs);
+            last = new CachedMap(new MasterMap(gateway.Status), Machine.Current.NowMs);
+            _last = last;
         }
 
         return last.Map;

@@ -8,17 +8,17 @@ namespace Flotilla.Server.Redis.Masters;
 /// changes. Some libraries ask for the master again only when their connection ends. So a node that should have no clients closes their
 /// connections, as Redis Sentinel does at a master that it has replaced. Thread-safe.
 /// </summary>
-/// <param name="port">The listener for Sentinel's commands.</param>
-/// <param name="data">The listener of this node for all other commands.</param>
-internal sealed class Sentinel(RedisServer port, RedisServer data)
+/// <param name="sentinelServer">The listener for Sentinel's commands.</param>
+/// <param name="dataServer">The listener of this node for all other commands.</param>
+internal sealed class Sentinel(RedisServer sentinelServer, RedisServer dataServer)
 {
     private const int PollMs = 100;
 
     /// <summary>How long a node is partitioned before it closes connections. A failover takes less.</summary>
     private const int CloseAfterMs = 3000;
 
-    private readonly Lock _gate = new();
-    private readonly MasterChoice _choice = new(data.Options.Database?.Slot);
+    private readonly Lock _lock = new();
+    private readonly MasterChoice _choice = new(dataServer.Options.Database?.Slot);
     private volatile SentinelState _state = SentinelState.Unknown;
     private volatile NodeCondition _condition;
 
@@ -36,17 +36,17 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
     }
 
     /// <summary>The name under which clients ask for the master.</summary>
-    public string MasterName => data.Options.SentinelName;
+    public string MasterName => dataServer.Options.SentinelName;
 
     /// <summary>
-    /// The state that is reported to clients now. A client asks as soon as it loses its master, and node-redis 5.8 never asks again if it
-    /// gets the same master. So the loss of the master can't wait for the next poll.
+    /// The state that is reported to clients now. It is refreshed at once if the master no longer takes clients, without waiting for the
+    /// next poll: a client asks as soon as it loses its master, and node-redis 5.8 never asks again if it is given the same master.
     /// </summary>
     public SentinelState State
     {
         get
         {
-            if (_state is { KnowsMaster: true, Master: { } master } && data.Served.Probes?.TakesClients(master.Node) == false)
+            if (_state is { KnowsMaster: true, Master: { } master } && dataServer.Served.Probes?.TakesClients(master.Node) == false)
             {
                 Refresh();
             }
@@ -67,7 +67,7 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
         var hasServed = false;
         var before = _condition;
         var outageMs = 0L;
-        while (!data.IsStopping)
+        while (!dataServer.IsStopping)
         {
             Refresh();
             var condition = _condition;
@@ -75,19 +75,19 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
             outageMs = condition == NodeCondition.Partitioned ? outageMs + PollMs : 0;
 
             // Clients are sent away in three cases: once when a partition has lasted for CloseAfterMs, again at that interval while this
-            // node is in a minority, and when the node has just been removed.
+            // node is in a minority, and when the node has just been removed. The first case is skipped if the node has never served.
             if (outageMs == CloseAfterMs && hasServed)
             {
                 AbortConnections();
             }
             else if (outageMs > 0 && outageMs % CloseAfterMs == 0 && !ReachesMostNodes())
             {
-                // Libraries may have connected to the same address again. They get their errors first, which tell the cause.
-                data.EndConnections();
+                // Libraries may have reconnected to this node. Close gracefully, so that they first get the errors that tell the cause.
+                dataServer.EndConnections();
             }
             else if (condition == NodeCondition.Removed && before != NodeCondition.Removed)
             {
-                data.EndConnections();
+                dataServer.EndConnections();
             }
 
             before = condition;
@@ -97,10 +97,10 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
 
     private void Refresh()
     {
-        lock (_gate)
+        lock (_lock)
         {
-            var status = data.Served.Gateway.Status;
-            var isPartitioned = data.Served.Probes is { CanServe: false } || !_choice.ReachesShards(status);
+            var status = dataServer.Served.Gateway.Status;
+            var isPartitioned = dataServer.Served.Probes is { CanServe: false } || !_choice.ReachesShards(status);
             var before = _state;
             var state = _choice.Next(status, isPartitioned);
             _state = state;
@@ -108,7 +108,7 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
             foreach (var (channel, text) in state.EventsSince(before, MasterName))
             {
                 var message = new ChannelMessage(Encoding.UTF8.GetBytes(channel), Encoding.UTF8.GetBytes(text));
-                _ = port.Subscribers.Take(message, ISubscribers.Released);
+                _ = sentinelServer.Subscribers.Take(message, ISubscribers.Released);
             }
         }
     }
@@ -124,16 +124,16 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
         return isReplaced && status.IsDrained ? NodeCondition.Removed : NodeCondition.Serves;
     }
 
-    // If this node reaches most nodes, the missing shard is probably down for all. Disconnecting clients of other shards would not help.
+    // If this node reaches most nodes, the unreachable shard is probably down for every node. Sending clients elsewhere would not help.
     private bool ReachesMostNodes()
     {
-        var nodes = data.Served.Gateway.Status.Nodes;
+        var nodes = dataServer.Served.Gateway.Status.Nodes;
         return 2 * nodes.Count(static node => node.Alive) > nodes.Count;
     }
 
     private void AbortConnections()
     {
-        foreach (var client in data.Clients.Values.Where(static client => !client.Ends.IsCluster))
+        foreach (var client in dataServer.Clients.Values.Where(static client => !client.Ends.IsCluster))
         {
             client.AbortAfterPop();
         }

@@ -24,8 +24,8 @@ internal sealed record SentinelState(
 
     /// <summary>The events that Redis Sentinel would publish for the change from an earlier state to this one, in their order.</summary>
     /// <param name="before">The earlier state.</param>
-    /// <param name="name">The master's name.</param>
-    public List<(string Channel, string Text)> EventsSince(SentinelState before, string name)
+    /// <param name="masterName">The master's name.</param>
+    public List<(string Channel, string Text)> EventsSince(SentinelState before, string masterName)
     {
         var events = new List<(string Channel, string Text)>();
         if (Master is null || before.Master is null)
@@ -33,27 +33,28 @@ internal sealed record SentinelState(
             return events;
         }
 
-        // node-redis does not listen to +switch-master. It asks again after +sdown and -sdown.
+        // In Redis Sentinel, +sdown means that this Sentinel sees the master as down, +odown that a quorum agrees, and -sdown that it is up
+        // again. These events are needed besides +switch-master, because node-redis asks for the master again only after +sdown and -sdown.
         if (before.KnowsMaster && !Candidates.Contains(before.Master.Node))
         {
-            events.Add(("+sdown", $"master {name} {before.Master.HostAndPort}"));
+            events.Add(("+sdown", $"master {masterName} {before.Master.HostAndPort}"));
             if (KnowsMaster)
             {
-                events.Add(("+odown", $"master {name} {before.Master.HostAndPort} #quorum 1/1"));
+                events.Add(("+odown", $"master {masterName} {before.Master.HostAndPort} #quorum 1/1"));
             }
         }
 
         if (Master.Address != before.Master.Address)
         {
-            events.Add(("+switch-master", $"{name} {before.Master.HostAndPort} {Master.HostAndPort}"));
+            events.Add(("+switch-master", $"{masterName} {before.Master.HostAndPort} {Master.HostAndPort}"));
         }
 
         if (KnowsMaster && !before.KnowsMaster)
         {
-            events.Add(("-sdown", $"master {name} {Master.HostAndPort}"));
+            events.Add(("-sdown", $"master {masterName} {Master.HostAndPort}"));
         }
 
-        var suffix = $"@ {name} {Master.HostAndPort}";
+        var suffix = $"@ {masterName} {Master.HostAndPort}";
         events.AddRange(ChangesOf("slave", before.Replicas, Replicas, suffix));
         events.AddRange(ChangesOf("sentinel", before.Sentinels, Sentinels, suffix));
         return events;
@@ -64,7 +65,7 @@ internal sealed record SentinelState(
     {
         foreach (var instance in now)
         {
-            var earlier = before.FirstOrDefault(one => one.Address == instance.Address);
+            var earlier = before.FirstOrDefault(known => known.Address == instance.Address);
             var text = $"{role} {instance.Name} {instance.HostAndPort} {suffix}";
             if (earlier is null)
             {

@@ -22,13 +22,15 @@ internal static class BatchSender
         var server = client.Server;
         var hasScripts = batch.Kind == CommandKind.RedisBatch && RedisBatch.HasScripts(in batch);
         var timeoutMs = Math.Max(server.RequestTimeout.TotalMilliseconds, hasScripts ? 2 * server.ScriptTimeLimitMs : 0);
-        return client.Options with { TimeoutMs = (int)timeoutMs * (batch.Value.Length > RedisBatch.MaxBytes ? 2 : 1) };
+        var isLarge = batch.Value.Length > RedisBatch.MaxBytes;
+        return client.Options with { TimeoutMs = (int)timeoutMs * (isLarge ? 2 : 1) };
     }
 
     /// <summary>
-    /// Sends a batch that allows the largest possible replies, and retries for up to 5 s while the shard does not run it. That happens
-    /// while this node's session stores too many large replies; each new request frees those that were already answered. A script is also
-    /// retried if the data that it read has changed before its commit.
+    /// Sends a batch that allows the largest possible replies, and retries for up to 5 s while the shard does not run it. A shard stores
+    /// the replies to this node's writes in a session, to answer retries. It runs no further batch while that session holds too many large
+    /// replies, and each new request frees the replies that this node has already received. A script is also retried if the data that it
+    /// read has changed before its commit.
     /// </summary>
     public static async ValueTask<Answer> SendWithLargestReplyAsync(ClientState client, Command batch)
     {
@@ -38,7 +40,8 @@ internal static class BatchSender
         {
             var answer = await client.Served.Gateway.ExecuteAsync(batch, OptionsFor(client, in batch));
 
-            // Only a batch in the log can be left out. The empty result of a plain put would look the same, although the put has run.
+            // Only a Redis batch that goes through the log can come back as not run. Check the kind, because the empty result of a plain
+            // put would also be classified as not run, although the put has been executed.
             if (batch.Kind != CommandKind.RedisBatch
                 || PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(answer.Result), in request) != NextStep.SendAgain)
             {

@@ -9,11 +9,18 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// </summary>
 internal static class CommandChecks
 {
-    /// <summary>Whether all keys of a command are valid, and each other argument could be stored as the value of a string.</summary>
+    /// <summary>
+    /// Whether all keys of a command are valid, and each other argument could be stored as the value of a string: it is not too long, and
+    /// its first bytes do not mark it as a record of another type.
+    /// </summary>
     public static bool HasUsualSizes(this ClientState client, in QueuedCommand command)
     {
-        var (options, prefixBytes, count) = (client.Server.Limits, client.Prefix.Length, command.Count);
-        var longestKey = command.Data.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
+        var limits = client.Server.Limits;
+        var prefixBytes = client.Prefix.Length;
+        var count = command.Count;
+
+        // The configured limit applies only to commands that may create a key. Existing keys may be longer, and must stay accessible.
+        var longestKey = command.Data.MayAdd ? limits.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
         var keys = command.Positions;
         for (var i = 1; i < count; i++)
         {
@@ -21,12 +28,13 @@ internal static class CommandChecks
             if (keys.Contains(i))
             {
                 var keyBytes = prefixBytes + argument.Length;
-                if (keyBytes == 0 || keyBytes > longestKey || (prefixBytes == 0 && Data.HiddenRange.Contains(argument.Span)))
+                var isInternalKey = prefixBytes == 0 && Data.HiddenRange.Contains(argument.Span);
+                if (keyBytes == 0 || keyBytes > longestKey || isInternalKey)
                 {
                     return false;
                 }
             }
-            else if (argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
+            else if (argument.Length > limits.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
             {
                 return false;
             }

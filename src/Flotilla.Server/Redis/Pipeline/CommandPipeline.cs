@@ -15,6 +15,8 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// Executes the data commands that a client has sent together. Commands for the same slot take effect in order (docs/internals/redis.md).
 /// In each round, the <see cref="RoundPlanner"/> chooses the requests, the gateway sends them, and <see cref="RoundAnswers"/> gives the
 /// commands their replies. The connection adds the commands, and writes the replies. Not thread-safe.
+/// <para>A round is a set of requests that are in flight together. A command whose keys are in several slots is said to span them. Such a
+/// command, for example <c>MSET</c>, may be split into one command for each key.</para>
 /// </summary>
 /// <remarks><see cref="PipelineRetryPolicy"/> says what happens when a shard's leader changes, or a shard refuses a request.</remarks>
 internal sealed class CommandPipeline
@@ -26,7 +28,7 @@ internal sealed class CommandPipeline
     private const int MaxKeys = 200_000;
 
     /// <summary>The approximate memory for each key of a command that is split.</summary>
-    private const long KeyBytes = 512;
+    private const long BytesPerSplitKey = 512;
 
     /// <summary>Longer answers are searched and copied in the thread pool, so that they do not block the event loop.</summary>
     private const int MaxBytesOnLoop = 256 << 10;
@@ -69,13 +71,13 @@ internal sealed class CommandPipeline
     {
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
-        var isLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
+        var isTooLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
         queued = queued with { Dispatch = _planner.FirstDispatchOf(in queued) };
-        if (isLong || (queued.Spans && !SpanningPlan.Allows(_client, in queued)))
+        if (isTooLong || (queued.Spans && !SpanningPlan.Allows(_client, in queued)))
         {
-            var isTooLarge = isLong || !_client.HasUsualSizes(in queued);
+            var isTooLarge = isTooLong || !_client.HasUsualSizes(in queued);
             queued.Fail(ResultCode.BadRequest, isTooLarge ? RedisErrors.TooLarge(_client) : RedisErrors.CrossSlotFor(_client));
-            queued.IsBeyondLimit = isLong && script is not null;
+            queued.IsBeyondLimit = isTooLong && script is not null;
         }
         else if (queued.Spans && (command.Count - 1) % entry.KeyStep != 0)
         {
@@ -105,9 +107,7 @@ internal sealed class CommandPipeline
 
         foreach (ref readonly var command in Commands)
         {
-            if (command.Data.IsLogged || command.Dispatch != DispatchKind.SubBatch || command.IsAnswered
-                || command.Count > RedisBatch.MaxArguments
-                || (_client.Served.Authorizer is not null && !_client.HasPermissions(in command)))
+            if (!MayBeReadLocally(in command))
             {
                 return default;
             }
@@ -127,7 +127,8 @@ internal sealed class CommandPipeline
 
         foreach (ref var command in Commands)
         {
-            command.CopyTo(_reads.For(command.Slot, out var number).Add(command.Data, command.Slot, command.Count));
+            var arguments = _reads.For(command.Slot, out var number).Add(command.Data, command.Slot, command.Count);
+            command.CopyTo(arguments);
             command.LocalRead = number;
         }
 
@@ -197,6 +198,18 @@ internal sealed class CommandPipeline
         HasWrites = false;
     }
 
+    private bool MayBeReadLocally(in QueuedCommand command)
+    {
+        var isOrdinaryRead = !command.Data.IsLogged && command.Dispatch == DispatchKind.SubBatch && !command.IsAnswered;
+        if (!isOrdinaryRead || command.Count > RedisBatch.MaxArguments)
+        {
+            return false;
+        }
+
+        // A local read bypasses the gateway, which would check the permissions.
+        return _client.Served.Authorizer is null || _client.HasPermissions(in command);
+    }
+
     private async ValueTask RunRoundAsync(CallOptions options)
     {
         var plan = _planner.Plan(Remaining);
@@ -252,10 +265,10 @@ internal sealed class CommandPipeline
         }
         else
         {
-            var ran = await PlainRequests.RunAsync(_client, _lookups, command);
-            Remaining[0] = ran;
+            var finished = await PlainRequests.RunAsync(_client, _lookups, command);
+            Remaining[0] = finished;
             var request = new RefusedRequest(SentAs.Plain) { IsWrite = isWrite };
-            if (PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(ran.Code), in request) == NextStep.SplitByKey)
+            if (PipelineRetryPolicy.After(PipelineRetryPolicy.RefusalOf(finished.Code), in request) == NextStep.SplitByKey)
             {
                 Split(AnsweredCount);
             }
@@ -267,8 +280,8 @@ internal sealed class CommandPipeline
     {
         var whole = _commands[index];
         var (entry, command) = (whole.Entry, whole.Command);
-        if (whole.Data.Joining == Joining.None || whole.Keys is < 2 or > MaxKeys || _client.Database is not null
-            || !_client.HasUsualSizes(in whole))
+        var hasSplittableKeys = whole.Data.Joining != Joining.None && whole.Keys is >= 2 and <= MaxKeys;
+        if (!hasSplittableKeys || _client.Database is not null || !_client.HasUsualSizes(in whole))
         {
             return;
         }
@@ -277,7 +290,7 @@ internal sealed class CommandPipeline
         {
             Commands[index].Fail(ResultCode.BadRequest, DataErrors.WrongCount(entry.Name));
         }
-        else if (whole.Keys * KeyBytes > RequestMemory.Small && !_clientMemory.TryHold(whole.Keys * KeyBytes))
+        else if (whole.Keys * BytesPerSplitKey > RequestMemory.Small && !_clientMemory.TryHold(whole.Keys * BytesPerSplitKey))
         {
             Commands[index].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
         }
@@ -286,7 +299,8 @@ internal sealed class CommandPipeline
             // One entry becomes whole.Keys entries, so move the later commands back to open a gap for the parts.
             var added = whole.Keys - 1;
             CollectionsMarshal.SetCount(_commands, _commands.Count + added);
-            Commands[(index + 1)..^added].CopyTo(Commands[(index + 1 + added)..]);
+            var laterCommands = Commands[(index + 1)..^added];
+            laterCommands.CopyTo(Commands[(index + whole.Keys)..]);
             for (var at = 1; at < command.Count; at += entry.KeyStep)
             {
                 var part = new QueuedCommand(entry, command) { SplitAt = at, Slot = Slot.Of(command[at].Span) };

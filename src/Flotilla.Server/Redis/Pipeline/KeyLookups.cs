@@ -12,7 +12,7 @@ internal sealed class KeyLookups
     /// <summary>Counts the keys of a command that has found the given number of records. As in Redis, only reads count.</summary>
     public void Count(in QueuedCommand command, int found)
     {
-        // A command may look up a record twice, or look up the records that a pattern names.
+        // `found` can exceed the number of keys, because a command may look up a record twice, or look up the records that a pattern names.
         var keys = command.Data.IsWrite ? 0 : command.Positions.Count;
         Hits += Math.Min(found, keys);
         Misses += Math.Max(0, keys - found);

@@ -17,7 +17,7 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
     private const int MaxSpareBytes = 64 << 10;
 
     private readonly int _maxValueBytes = maxValueBytes;
-    private long _reserved = RequestMemory.Small; // The bytes that the pipeline may use. The first few need no reservation.
+    private long _reservedBytes = RequestMemory.Small; // The bytes that the pipeline may use. A small amount needs no reservation.
     private long _unwrittenBytes; // The bytes of replies that have not been written yet.
     private int? _longestReply; // The size of the largest reply in this round.
 
@@ -30,14 +30,18 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
     /// <inheritdoc/>
     public bool TryFit(long bytes)
     {
-        // Reserve some extra, so that the pipeline seldom has to ask the process's RequestMemory.
-        var more = _unwrittenBytes + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
-        if (_unwrittenBytes + bytes > _reserved && client.TryReserve(more))
+        var neededBytes = _unwrittenBytes + bytes;
+        if (neededBytes > _reservedBytes)
         {
-            _reserved += more;
+            // Reserve some spare bytes, so that the pipeline seldom has to ask the process's RequestMemory.
+            var additionalBytes = neededBytes - _reservedBytes + Math.Min(bytes, MaxSpareBytes);
+            if (client.TryReserve(additionalBytes))
+            {
+                _reservedBytes += additionalBytes;
+            }
         }
 
-        return _unwrittenBytes + bytes <= _reserved;
+        return neededBytes <= _reservedBytes;
     }
 
     /// <summary>Waits until memory is reserved for the largest possible reply to a write. False if that takes too long.</summary>
@@ -49,22 +53,22 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
             return false;
         }
 
-        _reserved = Math.Max(_reserved, longest);
+        _reservedBytes = Math.Max(_reservedBytes, longest);
         return true;
     }
 
     /// <summary>Counts a reply until it is written. False if there is no memory for it.</summary>
     public bool TryHold(ref QueuedCommand command)
     {
-        var missing = _unwrittenBytes + command.Reply.Length - _reserved;
-        if (missing > 0 && !client.TryHold(missing))
+        var missingBytes = _unwrittenBytes + command.Reply.Length - _reservedBytes;
+        if (missingBytes > 0 && !client.TryHold(missingBytes))
         {
             return false;
         }
 
         command.HeldBytes = command.Reply.Length;
         _unwrittenBytes += command.Reply.Length;
-        _reserved += Math.Max(0, missing);
+        _reservedBytes += Math.Max(0, missingBytes);
         return true;
     }
 
@@ -91,7 +95,11 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
     }
 
     /// <summary>Resets the counters once all replies are written. The client releases the reserved memory itself.</summary>
-    public void End() => (_reserved, _unwrittenBytes) = (RequestMemory.Small, 0);
+    public void End()
+    {
+        _reservedBytes = RequestMemory.Small;
+        _unwrittenBytes = 0;
+    }
 
     private static bool ReturnsValue(in QueuedCommand command) => LongReplies.ReturnsValue(command.Data, command.Command);
 }

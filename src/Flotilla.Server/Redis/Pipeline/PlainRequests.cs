@@ -10,9 +10,11 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
-/// Translates Redis commands into the plain requests that the other protocols use. Shards in a register mode, or below
-/// <see cref="FormatLevel.RedisDatabases"/>, accept no sub-batches, so reads fetch their records and run on this node. For other shards,
-/// only a single GET, SET or DEL is sent as a plain request, which has exactly the same meaning and copies no large value.
+/// Translates Redis commands into plain requests: the gets, puts and deletes that the other protocols use. Usually Redis commands travel to
+/// a shard unchanged, in a sub-batch. Plain requests are used in two cases.
+/// <para>A shard in the mode quorum or async, or below <see cref="FormatLevel.RedisDatabases"/>, accepts no sub-batches. A read then
+/// fetches its records, and runs on this node. For any other shard, only a single GET, SET or DEL is sent as a plain request, which has
+/// exactly the same meaning and copies no large value.</para>
 /// </summary>
 internal static class PlainRequests
 {
@@ -107,7 +109,8 @@ internal static class PlainRequests
         if (page.Code == ResultCode.Ok)
         {
             lookups.Count(in command, page.Records.Count);
-            Read(ref command, new FetchedRecords(page.Records, gateway.Clock.GetUtcNow().ToUnixTimeMilliseconds(), client.Prefix));
+            var nowMs = gateway.Clock.GetUtcNow().ToUnixTimeMilliseconds();
+            RunOnFetchedRecords(ref command, new FetchedRecords(page.Records, nowMs, client.Prefix));
         }
         else
         {
@@ -132,11 +135,12 @@ internal static class PlainRequests
         }
         else
         {
-            Read(ref command, new FetchedRecords(code == ResultCode.Ok ? [new(command[1], value, version, ExpiresAtMs: 0)] : [], nowMs: 0));
+            Data.Record[] records = code == ResultCode.Ok ? [new(command[1], value, version, ExpiresAtMs: 0)] : [];
+            RunOnFetchedRecords(ref command, new FetchedRecords(records, nowMs: 0));
         }
     }
 
-    private static void Read(ref QueuedCommand command, FetchedRecords records)
+    private static void RunOnFetchedRecords(ref QueuedCommand command, FetchedRecords records)
     {
         command.Answer(records.Read(command.Arguments()));
         if (command.Reply.IsEmpty)
@@ -156,38 +160,41 @@ internal static class PlainRequests
         "psetex" when TtlOf(command[2], 1) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
         "del" or "unlink" when command.Count == 2 => Command.Delete(key),
         "incr" or "decr" when mayIncrement => Command.Increment(key, command.Data.Name == "incr" ? 1 : -1),
-        "incrby" when mayIncrement && RespInteger.TryParse(command[2].Span, out var more) => Command.Increment(key, more),
-        "decrby" when mayIncrement && RespInteger.TryParse(command[2].Span, out var n) && n != long.MinValue => Command.Increment(key, -n),
+        "incrby" when mayIncrement && RespInteger.TryParse(command[2].Span, out var delta) => Command.Increment(key, delta),
+        "decrby" when mayIncrement && RespInteger.TryParse(command[2].Span, out var delta) && delta != long.MinValue =>
+            Command.Increment(key, -delta),
         _ => null,
     };
 
     // The plain form of SET key value [NX] [EX seconds | PX milliseconds]; null if the options are different or invalid.
     private static Command? PutOf(in QueuedCommand command, ReadOnlyMemory<byte> key)
     {
-        var (ttlMs, isNew) = (0L, false);
+        var ttlMs = 0L;
+        var onlyIfAbsent = false;
         for (var i = 3; i < command.Count; i++)
         {
-            var unitMs = RespArguments.Is(command[i], "ex") ? MsPerSecond : RespArguments.Is(command[i], "px") ? 1 : 0;
             if (RespArguments.Is(command[i], "nx"))
             {
-                isNew = true;
+                onlyIfAbsent = true;
+                continue;
             }
-            else if (ttlMs > 0 || unitMs == 0 || i + 1 == command.Count)
+
+            var isInSeconds = RespArguments.Is(command[i], "ex");
+            var isTtlOption = isInSeconds || RespArguments.Is(command[i], "px");
+            if (!isTtlOption || ttlMs > 0 || i + 1 == command.Count)
             {
-                return null; // A second TTL, another option, or EX or PX without a number.
+                return null; // Another option, a second TTL, or EX or PX without a number.
             }
-            else
+
+            i++;
+            ttlMs = TtlOf(command[i], unitMs: isInSeconds ? MsPerSecond : 1);
+            if (ttlMs == 0)
             {
-                i++;
-                ttlMs = TtlOf(command[i], unitMs);
-                if (ttlMs == 0)
-                {
-                    return null;
-                }
+                return null;
             }
         }
 
-        return isNew ? Command.PutIfAbsent(key, command[2], ttlMs) : Command.Put(key, command[2], ttlMs);
+        return onlyIfAbsent ? Command.PutIfAbsent(key, command[2], ttlMs) : Command.Put(key, command[2], ttlMs);
     }
 
     // Returns the TTL in milliseconds, or 0 if the text is not a valid TTL.

@@ -107,10 +107,12 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     public readonly int Keys => entry.LastKey < 0 ? (Count - 1) / entry.KeyStep : entry.LastKey;
 
     /// <summary>An upper bound on the size of the command's arguments in a batch.</summary>
-    public readonly int Bytes => sizeof(int)
-        + (SplitAt == 0 ? command.Bytes : this[0].Length + this[1].Length + this[Count - 1].Length + (Count * sizeof(int)));
+    public readonly int Bytes => sizeof(int) + (SplitAt == 0 ? command.Bytes : BytesOfPart);
 
-    /// <summary>An argument. The name is argument 0.</summary>
+    // A part consists of the name, the key and perhaps a value, each with a length. Without a value, the key is counted twice.
+    private readonly int BytesOfPart => this[0].Length + this[1].Length + this[Count - 1].Length + (Count * sizeof(int));
+
+    /// <summary>An argument. The name is argument 0. In a part of a split command, argument 1 is the part's own key.</summary>
     public readonly ReadOnlyMemory<byte> this[int at] => command[at == 0 || SplitAt == 0 ? at : SplitAt + at - 1];
 
     /// <summary>The arguments to send. For <see cref="DispatchKind.LargestReply"/>, they include the text of the script.</summary>
@@ -141,8 +143,19 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     };
 
     /// <summary>Gives the command its reply, which is either encoded as RESP3 or the value of a string.</summary>
-    public void Answer(ReadOnlyMemory<byte> reply, bool isValue = false) => (IsAnswered, Reply, IsValue) = (true, reply, isValue);
+    public void Answer(ReadOnlyMemory<byte> reply, bool isValue = false)
+    {
+        IsAnswered = true;
+        Reply = reply;
+        IsValue = isValue;
+    }
 
     /// <summary>Gives the command an error as its reply.</summary>
-    public void Fail(ResultCode code, string error) => (IsAnswered, Reply, Code, Error) = (true, default, code, error);
+    public void Fail(ResultCode code, string error)
+    {
+        IsAnswered = true;
+        Reply = default;
+        Code = code;
+        Error = error;
+    }
 }

@@ -8,13 +8,14 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
-/// Distributes the answers to the requests of a round. Each command gets its reply or its error, or stays unanswered for a later round.
-/// The <see cref="PipelineRetryPolicy"/> decides between the last two, for example after a leader change.
+/// Distributes the answers to the requests of a round, which are the requests that a pipeline has sent together. Each command gets its
+/// reply. If it has none, for example after a leader change, the <see cref="PipelineRetryPolicy"/> decides whether the command fails, or
+/// stays unanswered and is sent again in a later round.
 /// </summary>
 internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, PipelineMemory memory, KeyLookups lookups)
 {
     /// <summary>The flags that say what a command demands of its shard.</summary>
-    private const DataFlags Demands = DataFlags.Write | DataFlags.Grows;
+    private const DataFlags DemandFlags = DataFlags.Write | DataFlags.Grows;
 
     /// <summary>Ends a round, and clears its plan.</summary>
     /// <param name="plan">The plan of the round.</param>
@@ -64,7 +65,7 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         }
 
         // Count the memory of the reply, unless it is a large value that is sent straight from its record. If there is no memory, only a
-        // plain get fails: its reply had no limit, and it has certainly written nothing, as the error says.
+        // plain get fails. No limit had been set on the size of its reply, and it is safe to refuse, because it has written nothing.
         var isCopy = !command.IsValue || answer.HoldsValue || command.Reply.Length < Data.Record.LongBytes;
         var lacksMemory = isCopy && !memory.TryHold(ref command);
         if (lacksMemory && kind == CommandKind.Get)
@@ -83,12 +84,13 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
             IsWrite = command.Data.IsWrite,
             IsFirstInRound = isFirst,
             HasPlainForm = PlainRequests.CanExpress(client, command.Data),
-            NeedsLessThanSubBatch = (command.Data.Flags & Demands) != (subBatch.Flags & Demands),
+            NeedsLessThanSubBatch = (command.Data.Flags & DemandFlags) != (subBatch.Flags & DemandFlags),
             MayFitWithoutGrowing = refusal == RefusalKind.NoSpace && subBatch.Count > 1 && MayFitWithoutGrowing(in command),
         };
         switch (PipelineRetryPolicy.After(refusal, in request))
         {
             case NextStep.Report:
+                // A read must not report an uncertain write, even if the writes of its sub-batch have an unknown outcome.
                 var error = !command.Data.IsWrite && code.MayHaveWritten()
                     ? RedisErrors.Of(ResultCode.NoQuorum, "this command was batched with writes that got no response")
                     : RedisErrors.OfRedisBatch(client, in answer);
@@ -104,6 +106,7 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         }
     }
 
+    // Whether a command that can grow the data needs no more space if all its keys exist already.
     private static bool MayFitWithoutGrowing(in QueuedCommand command) =>
         command.Data.Flags.HasFlag(DataFlags.Grows) && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true);
 }

@@ -11,6 +11,8 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// <summary>
 /// Decides which commands of a pipeline are sent in the next round, and builds their requests: one sub-batch for each slot. The planner
 /// sends nothing, and does not change the commands. Not thread-safe.
+/// <para>A round is a set of requests that are in flight together. A sub-batch is one request with consecutive commands of one slot. A
+/// spanning command has keys in several slots.</para>
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -182,18 +184,27 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         _plan.Assignments.Add(new Assignment(index, request));
     }
 
+    // Adds a command with keys in several slots to this round, or leaves it for a later round.
     private void PlaceSpanning(in QueuedCommand command, int index)
     {
         var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
         var isRead = !command.Data.IsWrite;
         var bytes = BytesOfSpanning(in command);
 
-        // The command joins this round if its slots are available, there is memory for it, and the round has not too many keys. A write
-        // that comes first goes even without memory, so that the round makes progress. TryAdd adds it to the plan.
-        var isPlaced = command.Dispatch != DispatchKind.Plain
-            && AreAvailable(slots, isRead)
-            && (bytes == 0 || memory.TryFit(_plannedBytes + bytes) || (!isRead && index == 0))
-            && (_plan.Spanning ??= new SpanningPlan()).TryAdd(client, index, in command);
+        // A write that comes first goes even without memory, so that the round makes progress.
+        var isFirstWrite = !isRead && index == 0;
+        var isPlaced = false;
+        if (command.Dispatch != DispatchKind.Plain && AreAvailable(slots, isRead))
+        {
+            var hasMemory = bytes == 0 || memory.TryFit(_plannedBytes + bytes);
+            if (hasMemory || isFirstWrite)
+            {
+                _plan.Spanning ??= new SpanningPlan();
+                isPlaced = _plan.Spanning.TryAdd(client, index, in command); // False if the round has too many keys.
+            }
+        }
+
+        // Whether or not the command was placed, later commands for its slots must not overtake it.
         foreach (var slot in slots)
         {
             _slots[slot] = new SlotState { Use = isPlaced && isRead ? SlotUse.SpanningReads : SlotUse.Closed };
@@ -217,8 +228,9 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
             return RedisBatch.MaxReplyBytes;
         }
 
-        // RENAME and COPY pass their value through this node.
-        return command.Data.LastKey == 2 ? 3 * client.Server.Limits.MaxValueBytes : 0;
+        // A command with a source and a destination key, such as RENAME or COPY, passes its value through this node.
+        var hasSourceAndDestination = command.Data.LastKey == 2;
+        return hasSourceAndDestination ? 3 * client.Server.Limits.MaxValueBytes : 0;
     }
 
     private bool AreAvailable(Slot[] slots, bool isRead)

@@ -15,8 +15,16 @@ internal static class ScriptRequests
     private static readonly byte[] EvalReadOnly = "eval_ro"u8.ToArray();
 
     /// <summary>The arguments of a command, with the full text of its script (if any), for a leader that may not know the script.</summary>
-    public static ReadOnlyMemory<byte>[] WithText(ReadOnlyMemory<byte>[] arguments, DataCommand form, Script? script) =>
-        script is null ? arguments : [form.IsWrite ? Eval : EvalReadOnly, script.Text, .. arguments.AsSpan(2)];
+    public static ReadOnlyMemory<byte>[] WithText(ReadOnlyMemory<byte>[] arguments, DataCommand variant, Script? script)
+    {
+        if (script is null)
+        {
+            return arguments;
+        }
+
+        // Replace the first two arguments, as in EVALSHA sha, by EVAL and the text.
+        return [variant.IsWrite ? Eval : EvalReadOnly, script.Text, .. arguments.AsSpan(2)];
+    }
 
     /// <summary>Wraps one command in a script that runs it and returns its reply.</summary>
     public static ReadOnlyMemory<byte>[] Around(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
@@ -26,8 +34,13 @@ internal static class ScriptRequests
     public static ReadOnlyMemory<byte> PermissionsOf(ClientState client)
     {
         var caller = client.Caller;
-        if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
-            || (caller?.User?.Channels is null && authorizer.HasPermission(caller, isWrite: true, client.Prefix.Span)))
+        if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
+        {
+            return default;
+        }
+
+        var mayUseAllChannels = caller?.User?.Channels is null;
+        if (mayUseAllChannels && authorizer.HasPermission(caller, isWrite: true, client.Prefix.Span))
         {
             return default;
         }
@@ -36,7 +49,7 @@ internal static class ScriptRequests
             .Where(static permission => permission.Kind is PermissionKind.Read or PermissionKind.Write)
             .Select(static permission =>
                 (MayWrite: permission.Kind == PermissionKind.Write, Prefix: Encoding.UTF8.GetBytes(permission.Prefix)));
-        var channels = caller?.User is { } user ? user.Channels : [];
+        var channels = caller?.User is { } user ? user.Channels : []; // Null allows all channels, and an empty list none.
         return ScriptPermissions.Of(
             [.. permissions.Where(permission => authorizer.HasPermission(caller, permission.MayWrite, permission.Prefix))], channels);
     }

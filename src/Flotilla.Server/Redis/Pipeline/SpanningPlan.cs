@@ -6,12 +6,12 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
-/// The commands of a round whose keys are in several slots. Each write becomes a transaction. All reads share one request, and so see the
-/// same point in time.
+/// Collects the commands with keys in several slots from one round of a pipeline, that is, from the commands that are sent together. Each
+/// write becomes a transaction. All reads share one request, and so see the same point in time.
 /// </summary>
 internal sealed class SpanningPlan
 {
-    private static readonly byte[] SetMany = "MSET"u8.ToArray();
+    private static readonly byte[] MSet = "MSET"u8.ToArray();
 
     private int _writtenKeys;
 
@@ -55,7 +55,7 @@ internal sealed class SpanningPlan
         if (command.Data.Name == "msetnx")
         {
             absent = [.. command.Data.KeysOf(arguments).Select(static key => (key, Version.None))];
-            arguments[0] = SetMany;
+            arguments[0] = MSet;
         }
 
         Writes.Add((index, RedisBatch.Of([arguments], absent, client.HeadOf(BatchForm.Transaction))));

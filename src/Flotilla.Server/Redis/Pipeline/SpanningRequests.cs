@@ -6,14 +6,17 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Server.Redis.Pipeline;
 
-/// <summary>Sends the requests of a <see cref="SpanningPlan"/>, and gives their answers to the commands. Used for one round.</summary>
+/// <summary>
+/// Sends the requests for the commands with keys in several slots (a <see cref="SpanningPlan"/>), and gives their answers to the commands.
+/// An instance serves one round of a pipeline.
+/// </summary>
 internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, PipelineMemory memory, KeyLookups lookups)
 {
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
 
-    private Answer[] _answers = []; // The answers to the writes.
-    private ScanAnswer? _page; // The records of all reads; null if there are no reads.
+    private Answer[] _writeAnswers = [];
+    private ScanAnswer? _readAnswer; // The records of all reads; null if there are no reads.
 
     /// <summary>
     /// Sends all requests at once. After its first await this method does not use the client, so the sub-batches may run meanwhile.
@@ -22,8 +25,8 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
     {
         var gateway = client.Served.Gateway;
         var writes = Task.WhenAll(plan.Writes.Select(write => gateway.ExecuteAsync(write.Request, options).AsTask()));
-        _page = plan.HasReads ? await gateway.GetManyAsync(plan.ReadKeys, options) : null;
-        _answers = await writes;
+        _readAnswer = plan.HasReads ? await gateway.GetManyAsync(plan.ReadKeys, options) : null;
+        _writeAnswers = await writes;
     }
 
     /// <summary>Gives the commands their replies or errors. A command that is to be sent again stays unanswered.</summary>
@@ -31,16 +34,16 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
     {
         for (var i = 0; i < plan.Writes.Count; i++)
         {
-            TakeWrite(ref commands[plan.Writes[i].Index], in _answers[i]);
+            TakeWrite(ref commands[plan.Writes[i].Index], in _writeAnswers[i]);
         }
 
-        if (_page is { Code: ResultCode.Ok })
+        if (_readAnswer is { Code: ResultCode.Ok })
         {
-            TakeReads(commands, _page);
+            TakeReads(commands, _readAnswer);
         }
-        else if (_page is not null)
+        else if (_readAnswer is not null)
         {
-            RefuseReads(commands, _page);
+            RefuseReads(commands, _readAnswer);
         }
     }
 
@@ -74,15 +77,16 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
     private void TakeReads(Span<QueuedCommand> commands, ScanAnswer page)
     {
         var records = new FetchedRecords(page.Records, nowMs: 0);
-        var bytes = 0;
+        var replyBytes = 0;
         var fits = true;
         foreach (var index in plan.Reads)
         {
-            // A key may be named many times, so replies can be large. Once a reply does not fit, later reads must not overtake it.
+            // A key may be named many times, so replies can be large. An empty reply means that it would be too long. Once a reply does not
+            // fit, all later reads are retried too, so that they do not overtake that read.
             ref var command = ref commands[index];
             var reply = fits ? records.Read(command.Arguments()) : default;
-            bytes += reply.Length;
-            fits = !reply.IsEmpty && bytes <= RedisBatch.MaxReplyBytes / 2;
+            replyBytes += reply.Length;
+            fits = !reply.IsEmpty && replyBytes <= RedisBatch.MaxReplyBytes / 2;
             if (fits)
             {
                 command.Answer(reply);

@@ -7,8 +7,8 @@ using Flotilla.Redis.Notifications;
 namespace Flotilla.Server.Redis.PubSub;
 
 /// <summary>
-/// Encodes keyspace notifications for transport from a leader to the subscribers' nodes. They travel as lists on one reserved channel,
-/// because each client has its own database numbers and its own permissions.
+/// Encodes keyspace notifications for transport from a leader to the subscribers' nodes. The raw events travel as lists on one reserved
+/// channel. Only the subscriber's node turns them into Redis messages, because each client has its own database numbers and permissions.
 /// </summary>
 /// <remarks><code>list = setting:varint  (name:bytes  key:bytes) …</code></remarks>
 internal static class KeyspaceNotifications
@@ -22,7 +22,8 @@ internal static class KeyspaceNotifications
     /// <summary>Encodes events as messages for the other nodes.</summary>
     public static IEnumerable<ChannelMessage> Encode(IReadOnlyList<KeyEvent> events, KeyEventKinds setting)
     {
-        for (var next = 0; next < events.Count;)
+        var next = 0;
+        while (next < events.Count)
         {
             var list = new EncodedWriter();
             list.Varint((ulong)setting);
@@ -46,15 +47,18 @@ internal static class KeyspaceNotifications
             var setting = (KeyEventKinds)reader.Int32(0, int.MaxValue);
             while (reader.Remaining > 0)
             {
-                var one = new KeyEvent(KeyEventKinds.None, Encoding.ASCII.GetString(reader.Bytes().Span), reader.Bytes().ToArray());
+                var name = Encoding.ASCII.GetString(reader.Bytes().Span);
+                var keyEvent = new KeyEvent(KeyEventKinds.None, name, reader.Bytes().ToArray());
 
                 // Publish the event under the number of its database, and also under 0, because any database may be a client's database 0.
                 // The audience keeps each message from the clients that know the database under another number.
-                foreach (var number in new[] { (int)RedisDatabase.NumberOf(one.Prefix.Span), 0 }.Distinct())
+                foreach (var number in new[] { (int)RedisDatabase.NumberOf(keyEvent.Prefix.Span), 0 }.Distinct())
                 {
-                    var audience = new Audience(number, one.Key);
-                    messages.AddRange(
-                        one.MessagesFor(setting, number).Select(made => (new ChannelMessage(made.Channel, made.Payload), audience)));
+                    var audience = new Audience(number, keyEvent.Key);
+                    foreach (var message in keyEvent.MessagesFor(setting, number))
+                    {
+                        messages.Add((new ChannelMessage(message.Channel, message.Payload), audience));
+                    }
                 }
             }
         }
@@ -73,9 +77,21 @@ internal static class KeyspaceNotifications
 internal sealed record Audience(int Number, ReadOnlyMemory<byte> Key)
 {
     /// <summary>Whether a client may see the notification. Call this only from the client's own task.</summary>
-    public bool Has(RedisClient client) =>
-        Number < client.State.DatabaseCount
-        && Key.Span[..RedisDatabase.PrefixLength(Key.Span)].SequenceEqual((client.State.DatabaseOf(Number)?.Prefix ?? default).Span)
-        && (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
-            || authorizer.HasPermission(client.State.Caller, isWrite: false, Key.Span));
+    public bool Has(RedisClient client)
+    {
+        if (Number >= client.State.DatabaseCount)
+        {
+            return false;
+        }
+
+        var prefixOfKey = Key.Span[..RedisDatabase.PrefixLength(Key.Span)];
+        var prefixOfClientDatabase = client.State.DatabaseOf(Number)?.Prefix ?? default;
+        if (!prefixOfKey.SequenceEqual(prefixOfClientDatabase.Span))
+        {
+            return false;
+        }
+
+        return client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
+            || authorizer.HasPermission(client.State.Caller, isWrite: false, Key.Span);
+    }
 }

@@ -40,10 +40,14 @@ internal static class PubSubCommand
     {
         var subcommand = Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
         var isSharded = subcommand.StartsWith("shard", StringComparison.Ordinal);
+        var needsAuthentication = subcommand is "channels" or "numsub" or "numpat" or "shardchannels" or "shardnumsub";
+        if (needsAuthentication && client.RefuseIfForbidden($"pubsub {subcommand}", permission: null))
+        {
+            return;
+        }
+
         await ((subcommand, command.Count) switch
         {
-            ("channels" or "numsub" or "numpat" or "shardchannels" or "shardnumsub", _)
-                when client.RefuseIfForbidden($"pubsub {subcommand}", permission: null) => default,
             ("channels" or "shardchannels", 2 or 3) =>
                 ListAsync(client, Topic.Channels, command.Count == 3 ? command[2] : "*"u8.ToArray(), isSharded),
             ("numpat", 2) => ListAsync(client, Topic.Patterns, "*"u8.ToArray(), isSharded),
@@ -59,7 +63,9 @@ internal static class PubSubCommand
     /// <summary>This node's response to a query; empty if it does not understand the query.</summary>
     public static ReadOnlyMemory<byte> Answer(Subscribers subscribers, ReadOnlyMemory<byte> question)
     {
-        var (topic, names, answer) = ((Topic)question.Span[0], NamesIn(question[1..]), new ArrayBufferWriter<byte>());
+        var topic = (Topic)question.Span[0];
+        var names = NamesIn(question[1..]);
+        var answer = new ArrayBufferWriter<byte>();
         if (topic == Topic.Counts)
         {
             names.ForEach(name => Write(answer, subscribers.CountOf(name)));
@@ -91,26 +97,29 @@ internal static class PubSubCommand
     private static IEnumerable<int> NumbersIn(List<ReadOnlyMemory<byte>> answers) => answers
         .Where(static answer => answer.Length == sizeof(int)).Select(static answer => BinaryPrimitives.ReadInt32LittleEndian(answer.Span));
 
+    // The name that nodes use internally for a channel. A sharded channel gets a reserved prefix.
     private static ReadOnlyMemory<byte> NameOf(ReadOnlyMemory<byte> channel, bool isSharded) =>
         isSharded ? ChannelNames.OfSharded(channel.Span) : channel;
 
     private static async ValueTask CountAsync(RedisClient client, ReadOnlyMemory<byte>[] channels, bool isSharded)
     {
         var answers = await RequestAsync(client, Topic.Counts, Array.ConvertAll(channels, channel => NameOf(channel, isSharded)));
+
+        // Each node answers with one count for each channel. Ignore the nodes that have not understood the query.
         _ = answers.RemoveAll(answer => answer.Length != channels.Length * sizeof(int));
         client.Reply.WriteArrayHeader(2 * channels.Length);
         for (var i = 0; i < channels.Length; i++)
         {
-            var at = i * sizeof(int);
+            var offset = i * sizeof(int);
             client.Reply.WriteBulkString(channels[i].Span);
-            var count = answers.Sum(answer => (long)BinaryPrimitives.ReadInt32LittleEndian(answer.Span[at..]));
+            var count = answers.Sum(answer => (long)BinaryPrimitives.ReadInt32LittleEndian(answer.Span[offset..]));
             client.Reply.WriteInteger(UserLimits.Allow(client.State, channels[i]) ? count : 0);
         }
     }
 
     private static async ValueTask ListAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte> pattern, bool isSharded)
     {
-        // The lists may be long, so only some are fetched at once.
+        // The lists may be long, so wait for one of the few turns that limit how many large reads this node runs at once.
         using var turn = await client.Server.Options.Memory.BeginPageAsync();
         if (turn is null)
         {
@@ -118,10 +127,15 @@ internal static class PubSubCommand
             return;
         }
 
-        var names = (await RequestAsync(client, topic, [NameOf(Glob.PrefixOf(pattern), isSharded)])).SelectMany(NamesIn)
-            .Where(name => ChannelNames.IsSharded(name.Span) == isSharded).Select(ChannelNames.Shown)
+        var answers = await RequestAsync(client, topic, [NameOf(Glob.PrefixOf(pattern), isSharded)]);
+        var names = answers
+            .SelectMany(NamesIn)
+            .Where(name => ChannelNames.IsSharded(name.Span) == isSharded)
+            .Select(ChannelNames.Shown)
             .Where(name => UserLimits.Allow(client.State, name, isPattern: topic == Topic.Patterns))
-            .Where(name => Glob.Matches(pattern.Span, name.Span)).DistinctBy(Subscribers.NameOf, StringComparer.Ordinal).ToList();
+            .Where(name => Glob.Matches(pattern.Span, name.Span))
+            .DistinctBy(Subscribers.NameOf, StringComparer.Ordinal)
+            .ToList();
         if (topic == Topic.Patterns)
         {
             client.Reply.WriteInteger(names.Count);

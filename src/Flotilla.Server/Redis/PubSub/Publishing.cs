@@ -18,9 +18,10 @@ internal sealed class Publishing(RedisClient client)
 
     private const int MaxMessages = 1024;
     private const int MaxBytes = 256 << 10;
+    private const int RetainedCapacity = 16;
 
-    /// <summary>The maximum number of subscribers to which messages are delivered directly on an event loop.</summary>
-    private const int QuickWork = 4000;
+    /// <summary>The most deliveries and pattern matches that are done on an event loop. More are done in the thread pool.</summary>
+    private const int MaxWorkOnEventLoop = 4000;
 
     private readonly List<ChannelMessage> _messages = [];
     private RedisCommand? _entry; // The queued command. Null outside a pipeline, where the caller begins and ends the reply.
@@ -31,7 +32,7 @@ internal sealed class Publishing(RedisClient client)
     public bool Any => _messages.Count > 0;
 
     /// <summary>True if more messages may be queued. The queue is bounded, because other publishers wait while it is delivered.</summary>
-    public bool HasCapacity => _messages.Count < MaxMessages && _bytes < MaxBytes && _work < QuickWork / 2;
+    public bool HasCapacity => _messages.Count < MaxMessages && _bytes < MaxBytes && _work < MaxWorkOnEventLoop / 2;
 
     /// <summary>Whether a shard has reached the format level for reserved channels, which implies that all nodes support them.</summary>
     public static bool HasReservedChannels(ShardStatus shard) => shard.Level >= FormatLevel.ReservedChannels;
@@ -58,7 +59,9 @@ internal sealed class Publishing(RedisClient client)
     /// <summary>Adds a command if it is a valid <c>PUBLISH</c>.</summary>
     public bool TryAdd(RedisCommand entry, RespCommand command)
     {
-        if (!entry.Publishes || (Any && !ReferenceEquals(entry, _entry)) || SizeRefusal(client, command) is not null)
+        // All queued messages are counted under one command, so PUBLISH and SPUBLISH are not mixed.
+        var differsFromQueued = Any && !ReferenceEquals(entry, _entry);
+        if (!entry.Publishes || differsFromQueued || SizeRefusal(client, command) is not null)
         {
             return false;
         }
@@ -77,8 +80,9 @@ internal sealed class Publishing(RedisClient client)
         client.Meter.End();
         client.Trace.End(_entry!, default, Math.Max(1, _messages.Count));
         _messages.Clear();
-        _messages.Capacity = Math.Min(_messages.Capacity, 16);
-        (_bytes, _work) = (0, 0);
+        _messages.Capacity = Math.Min(_messages.Capacity, RetainedCapacity);
+        _bytes = 0;
+        _work = 0;
     }
 
     /// <summary>Queues a message for <see cref="SendAsync"/>.</summary>
@@ -93,7 +97,7 @@ internal sealed class Publishing(RedisClient client)
     public async ValueTask<int[]> SendAsync()
     {
         var subscribers = client.Server.Subscribers;
-        if (EventLoop.Current is not null && (_work > QuickWork || subscribers.PatternCount > 0))
+        if (EventLoop.Current is not null && (_work > MaxWorkOnEventLoop || subscribers.PatternCount > 0))
         {
             await Task.Yield();
         }
@@ -124,14 +128,19 @@ internal sealed class Publishing(RedisClient client)
 
     private async ValueTask PublishAsync()
     {
-        // A client that may not publish gets an error for each message, and each error is a line of the audit log.
+        // If the client may not publish, RefuseIfForbidden writes an error reply and a line of the audit log. Repeat that for each message.
         while (Any && client.RefuseIfForbidden("publish", permission: null))
         {
             _messages.RemoveAt(0);
             EndReply();
         }
 
-        foreach (var count in Any ? await SendAsync() : [])
+        if (!Any)
+        {
+            return;
+        }
+
+        foreach (var count in await SendAsync())
         {
             client.Reply.WriteInteger(count);
             EndReply();

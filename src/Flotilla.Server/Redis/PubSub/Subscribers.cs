@@ -20,7 +20,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>How soon a subscriber that gets no messages is disconnected after it loses its permissions.</summary>
     private static readonly TimeSpan ReviewInterval = TimeSpan.FromSeconds(1);
 
-    private readonly Lock _gate = new(); // Event loops wait for this lock, so no pattern is matched while it is held.
+    private readonly Lock _lock = new(); // Event loops wait for this lock, so no pattern is matched while it is held.
     private readonly Dictionary<string, SubscriberSet> _channels = new(StringComparer.Ordinal);
     private readonly Dictionary<string, SubscriberSet> _patterns = new(StringComparer.Ordinal);
     private readonly HashSet<Subscriptions> _clients = []; // Includes clients that have unsubscribed, until their messages are sent.
@@ -43,7 +43,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     {
         get
         {
-            lock (_gate)
+            lock (_lock)
             {
                 return _patterns.Count;
             }
@@ -62,7 +62,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>The patterns that have subscribers, or else the channels that have subscribers, including the sharded channels.</summary>
     public ReadOnlyMemory<byte>[] Names(bool isPattern)
     {
-        lock (_gate)
+        lock (_lock)
         {
             return [.. (isPattern ? _patterns : _channels).Values.Select(static set => set.Name)];
         }
@@ -71,7 +71,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>How many clients have subscribed to a channel by its name, not counting patterns.</summary>
     public int CountOf(ReadOnlyMemory<byte> channel)
     {
-        lock (_gate)
+        lock (_lock)
         {
             return _channels.TryGetValue(NameOf(channel), out var set) ? set.Clients.Count : 0;
         }
@@ -81,7 +81,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     public int CountReached(ReadOnlyMemory<byte> channel)
     {
         var matching = PatternsOf(channel);
-        lock (_gate)
+        lock (_lock)
         {
             return CountOf(channel) + matching.Sum(static set => set.Clients.Count);
         }
@@ -90,13 +90,14 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>Subscribes a client to a channel, or to all channels that a pattern matches.</summary>
     public void Add(Subscriptions client, ReadOnlyMemory<byte> name, bool isPattern)
     {
-        lock (_gate)
+        lock (_lock)
         {
             var all = isPattern ? _patterns : _channels;
             var key = NameOf(name);
             if (!all.TryGetValue(key, out var set))
             {
-                all.Add(key, set = new SubscriberSet(name.ToArray()));
+                set = new SubscriberSet(name.ToArray());
+                all.Add(key, set);
                 _allPatterns = isPattern ? null : _allPatterns;
             }
 
@@ -113,7 +114,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>Unsubscribes a client from a channel or pattern.</summary>
     public void Remove(Subscriptions client, string name, bool isPattern)
     {
-        lock (_gate)
+        lock (_lock)
         {
             var all = isPattern ? _patterns : _channels;
             if (!all.TryGetValue(name, out var set) || !set.Clients.Remove(client))
@@ -132,7 +133,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>Removes a client that has no subscriptions and no pending messages.</summary>
     public void Forget(Subscriptions client)
     {
-        lock (_gate)
+        lock (_lock)
         {
             _clients.Remove(client);
         }
@@ -163,58 +164,63 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         // The payload is empty if this node fell behind, or the sender had too many events. Subscribers must learn that they missed some.
         if (message.Payload.IsEmpty)
         {
-            Close(NotifiedClients(), "keyspace notifications came faster than the nodes could pass them on");
+            Close(KeyspaceSubscribers(), "keyspace notifications came faster than the nodes could pass them on");
             return 0;
         }
 
-        return KeyspaceNotifications.Decode(message.Payload).Sum(one => Take(one.Message, release, one.Audience));
+        return KeyspaceNotifications.Decode(message.Payload).Sum(entry => Take(entry.Message, release, entry.Audience));
     }
 
     // The subscribers of all channels and patterns that could match a keyspace notification.
-    private HashSet<Subscriptions> NotifiedClients()
+    private HashSet<Subscriptions> KeyspaceSubscribers()
     {
-        lock (_gate)
+        lock (_lock)
         {
             return [.. _channels.Values.Concat(_patterns.Values).Where(MayBeNotified).SelectMany(static set => set.Clients)];
         }
 
-        static bool MayBeNotified(SubscriberSet set) =>
-            Glob.PrefixOf(set.Name) is var start && (start.Span.StartsWith("__key"u8) || "__key"u8.StartsWith(start.Span));
+        // The channels of notifications begin with __keyspace or __keyevent.
+        static bool MayBeNotified(SubscriberSet set)
+        {
+            var literalPrefix = Glob.PrefixOf(set.Name).Span;
+            return literalPrefix.StartsWith("__key"u8) || "__key"u8.StartsWith(literalPrefix);
+        }
     }
 
     private SubscriberSet[] PatternsOf(ReadOnlyMemory<byte> channel) => ChannelNames.IsReserved(channel.Span)
         ? []
         : Array.FindAll(AllPatterns(), set => Glob.Matches(set.Name.Span, channel.Span));
 
+    // Queues a message for the subscribers of its channel and of the matching patterns. Returns the number of deliveries.
     private int Take(ChannelMessage message, Task<string?> release, Audience? audience)
     {
         var count = 0;
         SharedMessage? shared = null;
-        List<Subscriptions>? slow = null;
+        List<Subscriptions>? overflowed = null;
         var matching = PatternsOf(message.Channel);
-        lock (_gate)
+        lock (_lock)
         {
             if (_channels.TryGetValue(NameOf(message.Channel), out var direct))
             {
-                Give(direct, null);
+                QueueFor(direct, null);
             }
 
             foreach (var set in matching)
             {
-                Give(set, set.Name);
+                QueueFor(set, set.Name);
             }
         }
 
         // Close outside the lock, because a client that closes removes itself from the lists.
-        slow?.ForEach(static client => client.Close());
+        overflowed?.ForEach(static client => client.Close());
         if (WaitingBytes > maxWaitingBytes)
         {
-            MakeRoom();
+            CloseSlowestClients();
         }
 
         return count;
 
-        void Give(SubscriberSet set, ReadOnlyMemory<byte>? pattern)
+        void QueueFor(SubscriberSet set, ReadOnlyMemory<byte>? pattern)
         {
             shared ??= new SharedMessage(message, release, ++_lastNumber) { Audience = audience };
             var delivery = new Delivery(pattern, shared);
@@ -226,7 +232,8 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
                 }
                 else
                 {
-                    (slow ??= []).Add(client);
+                    overflowed ??= [];
+                    overflowed.Add(client);
                 }
             }
         }
@@ -239,12 +246,15 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     public void Miss(string reason, TimeSpan age = default)
     {
         HashSet<Subscriptions> all;
-        lock (_gate)
+        lock (_lock)
         {
-            all = [.. _channels.Values.Concat(_patterns.Values)
-                .Where(static set => !IsForHints(set.Name)).SelectMany(static set => set.Clients)
-                .Concat(_clients.Where(static client => client.Oldest is not null))
-                .Where(client => Machine.Current.GetElapsedTime(client.Since) >= age)];
+            var subscribed = _channels.Values.Concat(_patterns.Values)
+                .Where(static set => !IsForHints(set.Name))
+                .SelectMany(static set => set.Clients);
+            var withQueuedMessages = _clients.Where(static client => client.Oldest is not null);
+
+            // A client that subscribed less than `age` ago can't have missed the messages.
+            all = [.. subscribed.Concat(withQueuedMessages).Where(client => Machine.Current.GetElapsedTime(client.Since) >= age)];
         }
 
         Close(all, reason);
@@ -277,13 +287,21 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// Closes the clients that are furthest behind, until the messages of the others fit. Clients with <c>CLIENT NO-EVICT</c> are spared,
     /// as long as they leave half of the memory to the others.
     /// </summary>
-    private void MakeRoom()
+    private void CloseSlowestClients()
     {
         var count = 0;
         var sparedBytesLeft = maxWaitingBytes / 2;
-        var behind = AllClients().Select(static client => (Client: client, client.Oldest)).Where(static one => one.Oldest is not null);
-        foreach (var (client, _) in behind.OrderBy(static one => one.Oldest).TakeWhile(_ => WaitingBytes > maxWaitingBytes))
+        var furthestBehindFirst = AllClients()
+            .Select(static client => (Client: client, client.Oldest))
+            .Where(static entry => entry.Oldest is not null)
+            .OrderBy(static entry => entry.Oldest);
+        foreach (var (client, _) in furthestBehindFirst)
         {
+            if (WaitingBytes <= maxWaitingBytes)
+            {
+                break;
+            }
+
             if (client.IsSpared && client.WaitingBytes is var bytes && bytes <= sparedBytesLeft)
             {
                 sparedBytesLeft -= bytes;
@@ -308,7 +326,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             await Task.Yield();
             await Machine.Current.Delay(ReviewInterval);
             Array.ForEach(AllClients(), static client => client.ReviewPermissions());
-            lock (_gate)
+            lock (_lock)
             {
                 if (_clients.Count == 0)
                 {
@@ -321,7 +339,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
     private Subscriptions[] AllClients()
     {
-        lock (_gate)
+        lock (_lock)
         {
             return [.. _clients];
         }
@@ -329,7 +347,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
     private SubscriberSet[] AllPatterns()
     {
-        lock (_gate)
+        lock (_lock)
         {
             return _allPatterns ??= [.. _patterns.Values];
         }

@@ -20,15 +20,15 @@ internal sealed class Subscriptions(RedisClient client)
 
     private const int FlushBytes = 8 << 10;
 
-    private static readonly string[] Usual = ["pubsub", "noscript", "loading", "stale"];
+    private static readonly string[] UsualFlags = ["pubsub", "noscript", "loading", "stale"];
 
-    private readonly Lock _gate = new();
+    private readonly Lock _lock = new();
     private readonly HashSet<string> _channels = new(StringComparer.Ordinal);
     private readonly HashSet<string> _patterns = new(StringComparer.Ordinal);
     private readonly HashSet<string> _sharded = new(StringComparer.Ordinal); // Keyed by the names that nodes use internally.
     private readonly Queue<Delivery> _waiting = new();
     private TaskCompletionSource _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private volatile Caller? _checked; // The caller whose permissions were checked last.
+    private volatile Caller? _checkedCaller; // The caller whose permissions were checked last.
     private long _waitingBytes;
     private long _subscribedBytes;
     private bool _isClosed;
@@ -36,12 +36,12 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>The commands of publishers and subscribers.</summary>
     public static RedisCommand[] All { get; } =
     [
-        new("subscribe", -2, Usual, SubscribeAsync) { IsControl = true },
-        new("psubscribe", -2, Usual, SubscribeAsync) { IsControl = true },
-        new("ssubscribe", -2, Usual, SubscribeAsync) { IsControl = true, FirstKey = 1, LastKey = -1, KeyStep = 1 },
-        new("unsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
-        new("punsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
-        new("sunsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
+        new("subscribe", -2, UsualFlags, SubscribeAsync) { IsControl = true },
+        new("psubscribe", -2, UsualFlags, SubscribeAsync) { IsControl = true },
+        new("ssubscribe", -2, UsualFlags, SubscribeAsync) { IsControl = true, FirstKey = 1, LastKey = -1, KeyStep = 1 },
+        new("unsubscribe", -1, UsualFlags, UnsubscribeAsync) { IsControl = true },
+        new("punsubscribe", -1, UsualFlags, UnsubscribeAsync) { IsControl = true },
+        new("sunsubscribe", -1, UsualFlags, UnsubscribeAsync) { IsControl = true },
         new("publish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync),
         new("spublish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync) { FirstKey = 1, LastKey = 1, KeyStep = 1 },
         new("pubsub", -2, ["pubsub", "loading", "stale"], PubSubCommand.RunAsync),
@@ -61,7 +61,7 @@ internal sealed class Subscriptions(RedisClient client)
     {
         get
         {
-            lock (_gate)
+            lock (_lock)
             {
                 return _waiting.TryPeek(out var first) ? first.Message.Number : null;
             }
@@ -73,7 +73,7 @@ internal sealed class Subscriptions(RedisClient client)
     {
         get
         {
-            lock (_gate)
+            lock (_lock)
             {
                 return _waitingBytes + (_waiting.Count * SharedMessage.OwnBytes);
             }
@@ -88,7 +88,7 @@ internal sealed class Subscriptions(RedisClient client)
     {
         get
         {
-            lock (_gate)
+            lock (_lock)
             {
                 return _arrival.Task;
             }
@@ -96,15 +96,24 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Why a command is refused while subscribed; null if it is not. In RESP2, a message could be mistaken for a reply.</summary>
-    public string? Refusal(RedisCommand entry) =>
-        Count == 0 || client.State.Protocol == 3 || entry.Name is "ping" or "quit" or "reset"
-            or "subscribe" or "psubscribe" or "ssubscribe" or "unsubscribe" or "punsubscribe" or "sunsubscribe" ? null
-        : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+    public string? Refusal(RedisCommand entry)
+    {
+        if (Count == 0 || client.State.Protocol == 3)
+        {
+            return null;
+        }
+
+        var isAllowed = entry.Name is "ping" or "quit" or "reset"
+            or "subscribe" or "psubscribe" or "ssubscribe" or "unsubscribe" or "punsubscribe" or "sunsubscribe";
+        return isAllowed
+            ? null
+            : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+    }
 
     /// <summary>Queues a message. False if the queue is full, or the connection is closed. Any thread may call this.</summary>
     public bool TryAdd(in Delivery delivery)
     {
-        lock (_gate)
+        lock (_lock)
         {
             _isClosed |= _waitingBytes + delivery.Cost > MaxWaitingBytes;
             if (_isClosed)
@@ -127,10 +136,10 @@ internal sealed class Subscriptions(RedisClient client)
     /// <exception cref="IOException">The connection is broken, the client has missed a message, or it has lost its permissions.</exception>
     public async ValueTask SendAsync()
     {
-        int left;
-        lock (_gate)
+        int messagesLeft;
+        lock (_lock)
         {
-            left = _waiting.Count;
+            messagesLeft = _waiting.Count;
             if (_arrival.Task.IsCompleted)
             {
                 _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -142,9 +151,9 @@ internal sealed class Subscriptions(RedisClient client)
             CheckPermissions();
         }
 
-        for (; left > 0; left--)
+        for (; messagesLeft > 0; messagesLeft--)
         {
-            var release = First().Message.Release;
+            var release = PeekOldest().Message.Release;
             if (!release.IsCompleted)
             {
                 await client.FlushAsync();
@@ -154,9 +163,9 @@ internal sealed class Subscriptions(RedisClient client)
             if (reasonWhyMissed is null)
             {
                 CheckPermissions();
-                await WriteAsync(First());
+                await WriteAsync(PeekOldest());
             }
-            else if (First().Missed is not null)
+            else if (PeekOldest().Missed is not null)
             {
                 client.Server.Subscribers.CloseMissed(); // Close all affected clients at once, so that the log gets only one line.
                 throw new IOException("This subscriber has missed messages.");
@@ -171,9 +180,15 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>Makes the client's task check its permissions, if they may have changed. Any thread may call this.</summary>
     public void ReviewPermissions()
     {
-        if (client.Served.Authorizer is { Mode: AuthMode.On } authorizer && (_checked is not { } known || authorizer.Renew(known) != known))
+        if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
         {
-            lock (_gate)
+            return;
+        }
+
+        var mayHaveChanged = _checkedCaller is not { } known || authorizer.Renew(known) != known;
+        if (mayHaveChanged)
+        {
+            lock (_lock)
             {
                 _arrival.TrySetResult();
             }
@@ -183,7 +198,7 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>Closes the client's connection, and frees the memory of its messages at once. Any thread may call this.</summary>
     public void Close()
     {
-        lock (_gate)
+        lock (_lock)
         {
             _isClosed = true;
         }
@@ -199,9 +214,11 @@ internal sealed class Subscriptions(RedisClient client)
     public string? CloseIfMissed()
     {
         string? reason;
-        lock (_gate)
+        lock (_lock)
         {
-            reason = _isClosed ? null : _waiting.Select(static one => one.Missed).FirstOrDefault(static missed => missed is not null);
+            reason = _isClosed
+                ? null
+                : _waiting.Select(static delivery => delivery.Missed).FirstOrDefault(static missed => missed is not null);
             _isClosed |= reason is not null;
         }
 
@@ -220,7 +237,7 @@ internal sealed class Subscriptions(RedisClient client)
         Leave(_sharded, isPattern: false);
         Leave(_patterns, isPattern: true);
         client.Server.Subscribers.Forget(this);
-        Return(_subscribedBytes);
+        ReleaseMemory(_subscribedBytes);
         Drop(int.MaxValue);
 
         void Leave(HashSet<string> names, bool isPattern)
@@ -234,9 +251,9 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    private Delivery First()
+    private Delivery PeekOldest()
     {
-        lock (_gate)
+        lock (_lock)
         {
             return _isClosed ? throw new IOException("This subscriber has missed messages.") : _waiting.Peek();
         }
@@ -244,7 +261,7 @@ internal sealed class Subscriptions(RedisClient client)
 
     private void Drop(int count)
     {
-        lock (_gate)
+        lock (_lock)
         {
             for (; count > 0 && _waiting.TryDequeue(out var first); count--)
             {
@@ -263,7 +280,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
 
         var caller = client.State.Caller!;
-        var hasLostChannel = caller != _checked && caller.User?.Channels is not null
+        var hasLostChannel = caller != _checkedCaller && caller.User?.Channels is not null
             && !Enum.GetValues<Kind>().All(AreAllowed);
         var isRefused = hasLostChannel
             ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
@@ -273,10 +290,11 @@ internal sealed class Subscriptions(RedisClient client)
             throw new IOException("The permissions of this subscriber have expired or were revoked.");
         }
 
-        _checked = caller;
+        _checkedCaller = caller;
     }
 
-    private bool AreAllowed(Kind kind) => Names(kind).All(name => UserLimits.Allow(client.State, Shown(name), kind == Kind.Pattern));
+    private bool AreAllowed(Kind kind) =>
+        Names(kind).All(name => UserLimits.Allow(client.State, ClientNameOf(name), kind == Kind.Pattern));
 
     private ValueTask WriteAsync(in Delivery delivery)
     {
@@ -285,22 +303,27 @@ internal sealed class Subscriptions(RedisClient client)
             return default;
         }
 
-        var to = client.Replies.Push;
+        var writer = client.Replies.Push;
         var (channel, payload) = delivery.Message.Content;
-        to.WritePushHeader(delivery.Pattern is null ? 3 : 4);
-        to.WriteBulkString(delivery.Pattern is not null ? "pmessage"u8 : ChannelNames.IsSharded(channel.Span) ? "smessage"u8 : "message"u8);
         if (delivery.Pattern is { } pattern)
         {
-            to.WriteBulkString(pattern.Span);
+            writer.WritePushHeader(4);
+            writer.WriteBulkString("pmessage"u8);
+            writer.WriteBulkString(pattern.Span);
+        }
+        else
+        {
+            writer.WritePushHeader(3);
+            writer.WriteBulkString(ChannelNames.IsSharded(channel.Span) ? "smessage"u8 : "message"u8);
         }
 
-        to.WriteBulkString(ChannelNames.Shown(channel).Span);
+        writer.WriteBulkString(ChannelNames.Shown(channel).Span);
         if (payload.Length > RequestMemory.Small && client.State.Silence == ReplySilence.None)
         {
             return client.Replies.SendValueAsync(payload); // No subscriber needs a copy.
         }
 
-        to.WriteBulkString(payload.Span);
+        writer.WriteBulkString(payload.Span);
         return client.FlushAsync(FlushBytes);
     }
 
@@ -310,29 +333,36 @@ internal sealed class Subscriptions(RedisClient client)
     private bool TryReserve(long bytes)
     {
         var memory = client.Server.Subscribers.Subscribed;
-        var fits = (_subscribedBytes + bytes <= RequestMemory.Small || memory.Held + bytes <= memory.MaxBytes / 4 * 3)
-            && memory.TryTake(bytes);
+        var hasFewSubscriptions = _subscribedBytes + bytes <= RequestMemory.Small;
+        var mayTake = hasFewSubscriptions || memory.Held + bytes <= memory.MaxBytes / 4 * 3;
+        var fits = mayTake && memory.TryTake(bytes);
         _subscribedBytes += fits ? bytes : 0;
         return fits;
     }
 
-    private void Return(long bytes)
+    private void ReleaseMemory(long bytes)
     {
         client.Server.Subscribers.Subscribed.Return(bytes);
         _subscribedBytes -= bytes;
     }
 
-    private static Kind KindOf(RespCommand command) => command[0].Span[0] is (byte)'p' or (byte)'P' ? Kind.Pattern
-        : RespArguments.Is(command[0], "ssubscribe") || RespArguments.Is(command[0], "sunsubscribe") ? Kind.Sharded
-        : Kind.Channel;
+    private static Kind KindOf(RespCommand command)
+    {
+        if (RespArguments.Is(command[0], "psubscribe") || RespArguments.Is(command[0], "punsubscribe"))
+        {
+            return Kind.Pattern;
+        }
+
+        return RespArguments.Is(command[0], "ssubscribe") || RespArguments.Is(command[0], "sunsubscribe") ? Kind.Sharded : Kind.Channel;
+    }
 
     // Converts an argument to the channel name that nodes use internally.
     private static ReadOnlyMemory<byte> NameOf(ReadOnlyMemory<byte> argument, Kind kind) =>
         kind == Kind.Sharded ? ChannelNames.OfSharded(argument.Span) : argument;
 
-    private static ReadOnlyMemory<byte> Shown(string name) => ChannelNames.Shown(System.Text.Encoding.Latin1.GetBytes(name));
+    private static ReadOnlyMemory<byte> ClientNameOf(string name) => ChannelNames.Shown(System.Text.Encoding.Latin1.GetBytes(name));
 
-    // A name is kept as two strings and as bytes, in three tables.
+    // The memory of one subscription. Its name is kept as two UTF-16 strings and as bytes, and it has an entry in three tables.
     private static long CostOf(string name) => (5L * name.Length) + 400;
 
     private HashSet<string> Names(Kind kind) => kind switch
@@ -354,28 +384,28 @@ internal sealed class Subscriptions(RedisClient client)
             return client.Fail(Publishing.Reserved);
         }
 
-        var own = client.Subscriptions;
+        var subscriptions = client.Subscriptions;
         var kind = KindOf(command);
         for (var i = 1; i < command.Count; i++)
         {
             var name = Subscribers.NameOf(NameOf(command[i], kind));
-            if (!own.Names(kind).Contains(name))
+            if (!subscriptions.Names(kind).Contains(name))
             {
-                if (!own.TryReserve(CostOf(name)))
+                if (!subscriptions.TryReserve(CostOf(name)))
                 {
                     return client.Fail("OOM this node has no memory for more subscriptions; confirmed subscriptions stay active");
                 }
 
-                if (own.Count == 0)
+                if (subscriptions.Count == 0)
                 {
-                    own.Since = Machine.Current.GetTimestamp();
+                    subscriptions.Since = Machine.Current.GetTimestamp();
                 }
 
-                own.Names(kind).Add(name);
-                client.Server.Subscribers.Add(own, NameOf(command[i], kind), kind == Kind.Pattern);
+                subscriptions.Names(kind).Add(name);
+                client.Server.Subscribers.Add(subscriptions, NameOf(command[i], kind), kind == Kind.Pattern);
             }
 
-            own.Confirm(kind, "subscribe", command[i]);
+            subscriptions.Confirm(kind, "subscribe", command[i]);
         }
 
         return default;
@@ -388,32 +418,32 @@ internal sealed class Subscriptions(RedisClient client)
             return;
         }
 
-        var own = client.Subscriptions;
+        var subscriptions = client.Subscriptions;
         var kind = KindOf(command);
-        var names = own.Names(kind);
+        var names = subscriptions.Names(kind);
         string[] leaving = command.Count == 1
             ? [.. names]
             : [.. Enumerable.Range(1, command.Count - 1).Select(i => Subscribers.NameOf(NameOf(command[i], kind)))];
         foreach (var name in leaving.Where(names.Contains))
         {
-            client.Server.Subscribers.Remove(own, name, kind == Kind.Pattern);
+            client.Server.Subscribers.Remove(subscriptions, name, kind == Kind.Pattern);
         }
 
-        await own.SendAsync(); // No message may be sent after the confirmation.
+        await subscriptions.SendAsync(); // No message may be sent after the confirmation.
         foreach (var name in leaving)
         {
-            own.Return(names.Remove(name) ? CostOf(name) : 0);
-            own.Confirm(kind, "unsubscribe", Shown(name));
+            subscriptions.ReleaseMemory(names.Remove(name) ? CostOf(name) : 0);
+            subscriptions.Confirm(kind, "unsubscribe", ClientNameOf(name));
         }
 
         if (leaving.Length == 0)
         {
-            own.Confirm(kind, "unsubscribe", null);
+            subscriptions.Confirm(kind, "unsubscribe", null);
         }
 
-        if (own.Count == 0)
+        if (subscriptions.Count == 0)
         {
-            own.End();
+            subscriptions.End();
         }
     }
 

@@ -4,14 +4,14 @@ using Flotilla.Server.Redis.Pipeline;
 namespace Flotilla.Server.Redis.Statistics;
 
 /// <summary>
-/// Counts the commands of one client. Equal commands that are answered together reach the shared counters as one, so a pipeline costs
-/// about as much as a single command. Not thread-safe.
+/// Counts the commands of one client. Consecutive calls of the same command that are answered together are added to the shared counters in
+/// one step, so counting a pipeline costs about as much as counting a single command. Not thread-safe.
 /// </summary>
 internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
 {
-    private CommandEntry? _entry; // The command of the current run of equal commands.
-    private int _calls; // The length of that run, which has not reached the shared counters yet.
-    private long _answered; // The timestamp of the first reply since the last call of End.
+    private CommandEntry? _pendingEntry; // The command of the current run of equal commands.
+    private int _pendingCalls; // The length of that run, which has not reached the shared counters yet.
+    private long _answeredAt; // The timestamp of the first reply since the last call of End.
 
     /// <summary>The timestamp at which the last commands arrived. Any thread may read it.</summary>
     public long Arrived { get; private set; } = Machine.Current.GetTimestamp();
@@ -25,23 +25,23 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
     /// <summary>Counts a command that has been answered.</summary>
     public void Count(CommandEntry entry)
     {
-        if (_calls == 0)
+        if (_pendingCalls == 0)
         {
-            _answered = Machine.Current.GetTimestamp();
+            _answeredAt = Machine.Current.GetTimestamp();
         }
-        else if (!ReferenceEquals(entry, _entry))
+        else if (!ReferenceEquals(entry, _pendingEntry))
         {
             FlushCalls();
         }
 
-        _entry = entry;
-        _calls++;
+        _pendingEntry = entry;
+        _pendingCalls++;
     }
 
     /// <summary>Adds the commands that were answered together to the server's counters.</summary>
     public void End()
     {
-        if (_calls > 0)
+        if (_pendingCalls > 0)
         {
             FlushCalls();
         }
@@ -52,7 +52,7 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
 
     private void FlushCalls()
     {
-        metrics.CountCalls(ends, _entry!, _calls, Arrived, _answered);
-        _calls = 0;
+        metrics.CountCalls(ends, _pendingEntry!, _pendingCalls, Arrived, _answeredAt);
+        _pendingCalls = 0;
     }
 }

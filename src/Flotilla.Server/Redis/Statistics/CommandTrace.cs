@@ -10,8 +10,9 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Statistics;
 
 /// <summary>
-/// Reports one client's commands to the process's <see cref="Traffic"/>. A command's duration starts when the commands before it are
-/// answered, so only commands that run together share a duration. A command that a limit refuses counts as slow. Not thread-safe.
+/// Reports one client's commands to the slow log and the traffic samples of the process (<see cref="Traffic"/>). A command's duration
+/// starts when the commands before it are answered, so only commands that run together share a duration. A command that is refused because
+/// of a limit always goes into the slow log. Not thread-safe.
 /// </summary>
 internal sealed class CommandTrace(RedisClient client)
 {
@@ -33,7 +34,7 @@ internal sealed class CommandTrace(RedisClient client)
     /// <summary>Restarts the timer, when commands have arrived or a wait that the client requested has ended.</summary>
     public void Begin(long now) => _began = now;
 
-    /// <summary>Samples the keys of an accepted command.</summary>
+    /// <summary>Offers the keys of an accepted command to the sampler, which keeps a random selection of the traffic.</summary>
     public void Count(RedisCommand entry, RespCommand command)
     {
         var (samples, keys) = (Traffic.Samples, entry.KeysIn(command));
@@ -42,9 +43,11 @@ internal sealed class CommandTrace(RedisClient client)
         var count = Math.Max(1, keys.Count);
         for (var i = 0; i < count; i++)
         {
-            if (samples.Wants(_began, ++_keysSeen, out var lot))
+            _keysSeen++;
+            if (samples.Wants(_began, _keysSeen, out var lot))
             {
-                samples.Add(_began, new Sample(Shown.Cut(KeyOf(command, keys, i)), entry.Class == CommandClass.Write, Client, lot));
+                var shortenedKey = Shown.Cut(KeyOf(command, keys, i));
+                samples.Add(_began, new Sample(shortenedKey, entry.Class == CommandClass.Write, Client, lot));
             }
         }
     }
@@ -76,19 +79,19 @@ internal sealed class CommandTrace(RedisClient client)
     /// </summary>
     public void End(RedisCommand entry, RespCommand command, int count = 1)
     {
-        var isSlow = RestartTimer(out var micros) && entry.Name != "wait";
+        var isSlow = RestartTimer(out var micros) && entry.Name != "wait"; // WAIT takes as long as its client asks.
         if (isSlow || Limit is not null)
         {
-            var (main, batch) = Transaction.Count > 0 ? Transaction : (new QueuedCommand(entry, command), count);
-            Log(entry.Name, in main, batch, micros, Limit);
+            var (main, batchSize) = Transaction.Count > 0 ? Transaction : (new QueuedCommand(entry, command), count);
+            Log(entry.Name, in main, batchSize, micros, Limit);
         }
 
         Transaction = default;
         Limit = null;
     }
 
-    private static bool AreAlike(in QueuedCommand one, in QueuedCommand other) =>
-        ReferenceEquals(one.Entry, other.Entry) && one.Script == other.Script;
+    private static bool AreAlike(in QueuedCommand first, in QueuedCommand second) =>
+        ReferenceEquals(first.Entry, second.Entry) && first.Script == second.Script;
 
     // The title is only the script's leading comment, because programs may embed values in the code.
     private static string? TitleOf(Script script)
@@ -100,9 +103,12 @@ internal sealed class CommandTrace(RedisClient client)
         }
 
         text = text.TrimStart();
-        var comment = text.StartsWith("--[[", StringComparison.Ordinal) ? text[4..].TrimStart()
-            : text.StartsWith("--", StringComparison.Ordinal) ? text[2..]
-            : "";
+        var comment = text switch
+        {
+            ['-', '-', '[', '[', .. var blockComment] => blockComment.TrimStart(),
+            ['-', '-', .. var lineComment] => lineComment,
+            _ => "",
+        };
         return Shown.Name(comment.Split('\n', '\r', ']')[0].Trim());
     }
 
@@ -115,7 +121,7 @@ internal sealed class CommandTrace(RedisClient client)
         return Traffic.Slow.IsSlow(micros);
     }
 
-    private void Log(string name, in QueuedCommand command, int batch, long micros, string? refusal)
+    private void Log(string name, in QueuedCommand command, int batchSize, long micros, string? refusal)
     {
         if (refusal is null && !Traffic.Slow.Wants(name, command.Script?.Sha, micros))
         {
@@ -124,7 +130,7 @@ internal sealed class CommandTrace(RedisClient client)
 
         var request = new SlowRequest(name, micros, Client, client.Ends.From.Port)
         {
-            Batch = batch,
+            Batch = batchSize,
             Script = command.Script?.Sha,
             ScriptTitle = command.Script is { } script ? TitleOf(script) : null,
             Limit = refusal is null ? null : LimitRefusals.LimitOf(refusal),

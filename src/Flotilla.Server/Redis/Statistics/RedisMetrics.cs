@@ -34,10 +34,10 @@ internal sealed class RedisMetrics : IDisposable
         ["CLUSTERDOWN", "ERR", "LOADING", "MISCONF", "NOREPLICAS", "OOM", "TRYAGAIN", "UNAVAILABLE", "UNCERTAIN"];
 
     private readonly Meter _meter;
-    private readonly BatchHistogram[][] _seconds; // By port, and then by CommandClass.
+    private readonly BatchHistogram[][] _durations; // By port, and then by CommandClass.
     private readonly CommandCounts[] _commands = new CommandCounts[RedisCommand.WithSubcommands.Count];
     private readonly ConcurrentDictionary<(string Port, string Word), long> _errors = new();
-    private volatile Sample _sample = new(Machine.Current.GetTimestamp(), 0, 0);
+    private volatile RateSample _sample = new(Machine.Current.GetTimestamp(), 0, 0);
     private long _hits;
     private long _misses;
     private long _receivedBytes;
@@ -50,10 +50,7 @@ internal sealed class RedisMetrics : IDisposable
     public RedisMetrics(object scope, Func<IEnumerable<RedisClient>> clients, int maxClients)
     {
         _meter = new Meter(new MeterOptions("Flotilla.Redis") { Scope = scope });
-        _seconds = [.. PortNames.Select(port => Enum.GetNames<CommandClass>().Select(kind => new BatchHistogram(
-            _meter, "flotilla_redis_command_duration_seconds", "s",
-                "Time from the arrival of a Redis command to its reply, by kind: read, write or other.",
-            [new("kind", kind.ToLowerInvariant()), new("port", port)])).ToArray())];
+        _durations = [.. PortNames.Select(CreateDurationHistograms)];
         foreach (var key in PortNames.SelectMany(static _ => UsualErrors, static (port, word) => (port, word)))
         {
             _errors[key] = 0;
@@ -61,7 +58,7 @@ internal sealed class RedisMetrics : IDisposable
 
         _meter.CreateObservableGauge(
             "flotilla_redis_connections",
-            () => PortNames.Select(port => Of(clients().Count(client => PortOf(client.Ends) == port), "port", port)),
+            () => PortNames.Select(port => Labeled(clients().Count(client => PortOf(client.Ends) == port), "port", port)),
             "{connection}", "Connected Redis clients, by port: resp or resp-cluster.");
         _meter.CreateObservableGauge(
             "flotilla_redis_connections_limit", () => maxClients, "{connection}",
@@ -69,22 +66,24 @@ internal sealed class RedisMetrics : IDisposable
         _meter.CreateObservableCounter(
             "flotilla_redis_commands_total",
             () => RedisCommand.WithSubcommands.Where(entry => CountsOf(entry).Calls > 0 || entry.Name is "get" or "set")
-                .Select(entry => Of(CountsOf(entry).Calls, "command", entry.Name)),
+                .Select(entry => Labeled(CountsOf(entry).Calls, "command", entry.Name)),
             null, "Redis commands executed, including those that failed.");
         _meter.CreateObservableCounter(
             "flotilla_redis_errors_total",
-            () => _errors.Select(static one => new Measurement<long>(one.Value, new("error", one.Key.Word), new("port", one.Key.Port))),
+            () => _errors.Select(static pair =>
+                new Measurement<long>(pair.Value, new("error", pair.Key.Word), new("port", pair.Key.Port))),
             null, "Error replies sent to Redis clients, by the first word of the error.");
         _meter.CreateObservableCounter(
             "flotilla_redis_limit_refusals_total",
-            () => Refusals.Counts.Select(static one =>
-                new Measurement<long>(one.Value, new("script", one.Key.Script), new("limit", one.Key.Kind))),
+            () => Refusals.Counts.Select(static pair =>
+                new Measurement<long>(pair.Value, new("script", pair.Key.Script), new("limit", pair.Key.Kind))),
             null, "Commands, scripts and transactions that were refused because they exceeded a time, memory or size limit.");
         _meter.CreateObservableCounter(
-            "flotilla_redis_lookups_total", () => new[] { Of(Hits, "result", "hit"), Of(Misses, "result", "miss") }, null,
+            "flotilla_redis_lookups_total", () => new[] { Labeled(Hits, "result", "hit"), Labeled(Misses, "result", "miss") }, null,
             "Key lookups outside of transactions, by result: hit or miss.");
         _meter.CreateObservableCounter(
-            "flotilla_redis_bytes_total", () => new[] { Of(ReceivedBytes, "direction", "in"), Of(SentBytes, "direction", "out") }, "By",
+            "flotilla_redis_bytes_total",
+            () => new[] { Labeled(ReceivedBytes, "direction", "in"), Labeled(SentBytes, "direction", "out") }, "By",
             "Bytes received from (in) and sent to (out) Redis clients.");
     }
 
@@ -110,9 +109,9 @@ internal sealed class RedisMetrics : IDisposable
     public long CallsPerSecond => SampleAt(Machine.Current.GetTimestamp()).PerSecond;
 
     /// <summary>The errors that have occurred, by their first word.</summary>
-    public IEnumerable<KeyValuePair<string, long>> Errors => _errors.Where(static one => one.Value > 0)
-        .AggregateBy(static one => one.Key.Word, 0L, static (sum, one) => sum + one.Value, StringComparer.Ordinal)
-        .OrderBy(static one => one.Key, StringComparer.Ordinal);
+    public IEnumerable<KeyValuePair<string, long>> Errors => _errors.Where(static pair => pair.Value > 0)
+        .AggregateBy(static pair => pair.Key.Word, 0L, static (sum, pair) => sum + pair.Value, StringComparer.Ordinal)
+        .OrderBy(static pair => pair.Key, StringComparer.Ordinal);
 
     /// <summary>The counters of a command.</summary>
     public CommandCounts CountsOf(RedisCommand entry) => _commands[entry.Number];
@@ -124,7 +123,8 @@ internal sealed class RedisMetrics : IDisposable
         ref var counts = ref _commands[entry.Number];
         Interlocked.Add(ref counts.Calls, calls);
         Interlocked.Add(ref counts.Ticks, calls * (answered - arrived));
-        _seconds[ends.IsCluster ? 1 : 0][(int)entry.Class].Record((double)(answered - arrived) / Machine.Current.TimestampFrequency, calls);
+        var seconds = (double)(answered - arrived) / Machine.Current.TimestampFrequency;
+        _durations[PortIndexOf(ends)][(int)entry.Class].Record(seconds, calls);
     }
 
     /// <summary>Counts an error.</summary>
@@ -135,9 +135,12 @@ internal sealed class RedisMetrics : IDisposable
     public void CountError(ClientEnds ends, string word, CommandEntry? entry, bool hasBegun)
     {
         // A script can make up any number of codes, and each would be a series of its own.
-        var isMadeUp = entry is { Data.IsScript: true } or { Name: "exec" } && !_errors.ContainsKey((PortOf(ends), word))
-            && (_errors.Count >= MaxErrorCodes || word.Length is 0 or > LongestErrorCode || !word.All(char.IsAsciiLetterUpper));
-        word = isMadeUp ? "ERR" : word;
+        var mayComeFromScript = entry is { Data.IsScript: true } or { Name: "exec" };
+        if (mayComeFromScript && !MayHaveOwnSeries(PortOf(ends), word))
+        {
+            word = "ERR";
+        }
+
         _errors.AddOrUpdate((PortOf(ends), word), 1, static (_, count) => count + 1);
         if (entry is not null)
         {
@@ -162,6 +165,15 @@ internal sealed class RedisMetrics : IDisposable
     /// <inheritdoc/>
     public void Dispose() => _meter.Dispose();
 
+    // The histograms of one port, in the order of CommandClass.
+    private BatchHistogram[] CreateDurationHistograms(string port) =>
+    [
+        .. Enum.GetNames<CommandClass>().Select(kind => new BatchHistogram(
+            _meter, "flotilla_redis_command_duration_seconds", "s",
+            "Time from the arrival of a Redis command to its reply, by kind: read, write or other.",
+            [new("kind", kind.ToLowerInvariant()), new("port", port)])),
+    ];
+
     private static void Add(ref long counter, int count)
     {
         if (count > 0)
@@ -170,24 +182,40 @@ internal sealed class RedisMetrics : IDisposable
         }
     }
 
-    private static string PortOf(ClientEnds ends) => PortNames[ends.IsCluster ? 1 : 0];
+    private static int PortIndexOf(ClientEnds ends) => ends.IsCluster ? 1 : 0;
 
-    private static Measurement<long> Of(long value, string label, string text) =>
+    private static string PortOf(ClientEnds ends) => PortNames[PortIndexOf(ends)];
+
+    // Whether an error code either has a series already, or looks like a code while the number of series is below its limit.
+    private bool MayHaveOwnSeries(string port, string word)
+    {
+        if (_errors.ContainsKey((port, word)))
+        {
+            return true;
+        }
+
+        var looksLikeCode = word.Length is > 0 and <= LongestErrorCode && word.All(char.IsAsciiLetterUpper);
+        return _errors.Count < MaxErrorCodes && looksLikeCode;
+    }
+
+    private static Measurement<long> Labeled(long value, string label, string text) =>
         new(value, new KeyValuePair<string, object?>(label, text));
 
     // Samples are taken when commands run, so an idle node does no work. If two seconds pass without a sample, the last second had no
     // commands.
-    private Sample SampleAt(long now)
+    private RateSample SampleAt(long now)
     {
         var last = _sample;
         if (now - last.At >= Machine.Current.TimestampFrequency)
         {
             var (calls, seconds) = (Calls, Machine.Current.GetElapsedTime(last.At, now).TotalSeconds);
-            _sample = last = new Sample(now, calls, seconds < 2 ? (long)((calls - last.Calls) / seconds) : 0);
+            var perSecond = seconds < 2 ? (long)((calls - last.Calls) / seconds) : 0;
+            last = new RateSample(now, calls, perSecond);
+            _sample = last;
         }
 
         return last;
     }
 
-    private sealed record Sample(long At, long Calls, long PerSecond);
+    private sealed record RateSample(long At, long Calls, long PerSecond);
 }

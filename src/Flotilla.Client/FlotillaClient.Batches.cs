@@ -139,12 +139,8 @@ public sealed partial class FlotillaClient
 
     private static async ValueTask<GetResult> AsGetAsync(ValueTask<BatchResult> batched)
     {
-        var result = await batched;
-        return new GetResult(result.Outcome, result.Value, result.Version, result.Error)
-        {
-            Type = result.Type,
-            ExpiresAt = result.ExpiresAt,
-        };
+        var read = await batched;
+        return new GetResult(read.Outcome, read.Value, read.Version, read.Error) { Type = read.Type, ExpiresAt = read.ExpiresAt };
     }
 
     private static async ValueTask<IncrementResult> AsIncrementAsync(ValueTask<BatchResult> batched)

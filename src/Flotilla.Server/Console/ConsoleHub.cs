@@ -22,7 +22,7 @@ namespace Flotilla.Server.Console;
 internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILogger logger, CancellationToken stopping)
 {
     /// <summary>How long to wait for reports. Later ones are shown in the next second.</summary>
-    private const int AnswerMs = 150;
+    private const int ReportWaitMs = 150;
 
     private readonly Lock _gate = new();
     private TaskCompletionSource _nextUpdate = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -44,7 +44,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
         try
         {
             var sentVersions = new Dictionary<string, long>(StringComparer.Ordinal);
-            var processesOfSentPast = "";
+            var processesInSentHistory = "";
             byte[] sentHelloJson = [];
             while (!ended.IsCancellationRequested && buildHello() is { } hello)
             {
@@ -52,32 +52,31 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                 if (!helloJson.AsSpan().SequenceEqual(sentHelloJson))
                 {
                     sentHelloJson = helloJson;
-                    Write(output, "hello", sentHelloJson);
+                    WriteEvent(output, "hello", sentHelloJson);
                 }
 
                 Task nextUpdate;
                 IReadOnlyList<Section> sections;
                 lock (_gate)
                 {
-                    (nextUpdate, sections) = (_nextUpdate.Task, _sections);
+                    nextUpdate = _nextUpdate.Task;
+                    sections = _sections;
                 }
 
                 foreach (var section in sections.Where(section => sentVersions.GetValueOrDefault(section.Name) != section.Version))
                 {
                     sentVersions[section.Name] = section.Version;
-                    Write(output, section.Name, section.Json);
+                    WriteEvent(output, section.Name, section.Json);
                 }
 
                 // The history is large, so it is sent only at first, and again when the set of reporting processes changes.
                 var reported = reports.All;
                 var processes = string.Join(' ', reported.Select(static process => process.Name).Order());
-                if (processes != processesOfSentPast)
+                if (processes != processesInSentHistory)
                 {
-                    processesOfSentPast = processes;
-                    Write(
-                        output, "past",
-                        JsonSerializer.SerializeToUtf8Bytes(
-                            ConsoleSections.Past(gateway.Status, reported, NowMs), ConsoleJson.Default.PastSection));
+                    processesInSentHistory = processes;
+                    var history = ConsoleSections.Past(gateway.Status, reported, NowMs);
+                    WriteEvent(output, "past", JsonSerializer.SerializeToUtf8Bytes(history, ConsoleJson.Default.PastSection));
                 }
 
                 if ((await output.FlushAsync(CancellationToken.None)).IsCompleted)
@@ -112,10 +111,11 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
         }
     }
 
+    // Rebuilds the sections once a second, until the last page is closed.
     private async Task RunAsync()
     {
         // The first update has no reports of other nodes yet, so the second one follows as soon as they can have arrived.
-        var pauseMs = AnswerMs;
+        var pauseMs = ReportWaitMs;
         while (!stopping.IsCancellationRequested)
         {
             try
@@ -140,22 +140,24 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                 }
             }
 
-            // Later updates happen AnswerMs after each full second of the clock.
-            var msSinceLastUpdateTime = (int)((NowMs - AnswerMs) % 1000);
+            // Later updates happen ReportWaitMs after each full second of the clock.
+            var msSinceLastUpdateTime = (int)((NowMs - ReportWaitMs) % 1000);
             pauseMs = 1000 - msSinceLastUpdateTime;
         }
     }
 
     private void RebuildSections()
     {
-        var (status, reported, now) = (gateway.Status, reports.All, NowMs);
+        var status = gateway.Status;
+        var reported = reports.All;
+        var now = NowMs;
         Section[] sections =
         [
-            Of("cluster", ConsoleSections.Cluster(status, reported), ConsoleJson.Default.ClusterSection),
-            Of("ring", ConsoleSections.Ring(status), ConsoleJson.Default.RingSection),
-            Of("replicas", ConsoleSections.Replicas(reported), ConsoleJson.Default.IReadOnlyListReplicaPart),
-            Of("numbers", ConsoleSections.Numbers(status, reported, now), ConsoleJson.Default.NumbersSection),
-            Of("timeline", ConsoleSections.Timeline(reported), ConsoleJson.Default.IReadOnlyListIncidentPart),
+            BuildSection("cluster", ConsoleSections.Cluster(status, reported), ConsoleJson.Default.ClusterSection),
+            BuildSection("ring", ConsoleSections.Ring(status), ConsoleJson.Default.RingSection),
+            BuildSection("replicas", ConsoleSections.Replicas(reported), ConsoleJson.Default.IReadOnlyListReplicaPart),
+            BuildSection("numbers", ConsoleSections.Numbers(status, reported, now), ConsoleJson.Default.NumbersSection),
+            BuildSection("timeline", ConsoleSections.Timeline(reported), ConsoleJson.Default.IReadOnlyListIncidentPart),
         ];
         lock (_gate)
         {
@@ -166,13 +168,13 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
     }
 
     // Serializes a section. It gets a new version only if its JSON has changed.
-    private Section Of<T>(string name, T section, JsonTypeInfo<T> type)
+    private Section BuildSection<T>(string name, T section, JsonTypeInfo<T> type)
     {
         var json = JsonSerializer.SerializeToUtf8Bytes(section, type);
-        var before = _sections.FirstOrDefault(one => one.Name == name);
-        return before is not null && before.Json.AsSpan().SequenceEqual(json)
-            ? before
-            : new Section(name, (before?.Version ?? 0) + 1, json);
+        var previous = _sections.FirstOrDefault(existing => existing.Name == name);
+        return previous is not null && previous.Json.AsSpan().SequenceEqual(json)
+            ? previous
+            : new Section(name, (previous?.Version ?? 0) + 1, json);
     }
 
     [LoggerMessage(1016, LogLevel.Error, "Internal error in the console: it shows data from a second ago. "
@@ -180,7 +182,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
     private static partial void LogBroken(ILogger logger, Exception exception);
 
     // JSON has no line breaks outside of escapes, so the data is one line.
-    private static void Write(PipeWriter output, string name, byte[] json)
+    private static void WriteEvent(PipeWriter output, string name, byte[] json)
     {
         output.Write("event: "u8);
         Encoding.ASCII.GetBytes(name, output);

@@ -74,25 +74,9 @@ internal static class ConsoleSections
         return new ClusterSection(
             ClusterHealth.Of(status, problems),
             problems,
-            [.. status.Nodes.Select(node => new NodePart(
-                node.Node.ToString(), node.Http, node.Rpc.Length == 0 ? null : node.Rpc, node.Alive, node.Release?.Name,
-                status.Shards.Count(shard => shard.Leader == node.Node),
-                status.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node)),
-
-                // Zones ignore case, so all nodes of a zone are shown with the spelling of its first node.
-                status.Nodes.First(other => string.Equals(other.Zone, node.Zone, StringComparison.OrdinalIgnoreCase)).Zone,
-                expiries[node.Node].FirstOrDefault()))],
-            [.. status.Shards.Select(shard => new ShardPart(
-                shard.Shard.Value, shard.State, shard.Mode, shard.IsOpen, shard.Leader.Value, shard.Term.Value,
-                Ids(shard.Voters), Ids(shard.Learners), Ids(shard.InSync),
-                shard.Ranges.Sum(static range => range.Last - range.First + 1), ClusterHealth.SpareOf(shard, alive.Contains))
-            {
-                Transfers = shard.Transfers,
-            })],
-            [.. status.Shards.SelectMany(static shard => (shard.Moves ?? []).Where(static move => !move.IsIncoming && move.Slots > 0)
-                .Select(
-                    move => new MovePart(
-                        shard.Shard.Value, move.Other.Value, move.Stage, move.Slots, move.Records, move.RecordsTotal, move.BeganMs)))])
+            [.. status.Nodes.Select(node => NodePartOf(node, status, expiries[node.Node].FirstOrDefault()))],
+            [.. status.Shards.Select(shard => ShardPartOf(shard, alive))],
+            [.. status.Shards.SelectMany(OutgoingMovesOf)])
         {
             Placement = status.Placement(),
             HasQuotas = status.Quotas.All.Count > 0,
@@ -138,11 +122,11 @@ internal static class ConsoleSections
         // Times are Unix seconds, rounded down to whole steps. The series begin at the oldest sample that any process has.
         var step = NodeSample.PastSeconds;
         var end = timeMs / 1000 / step * step;
-        var begin = reports.SelectMany(static process => process.Report.Past.Take(1))
+        var oldestSampleTime = reports.SelectMany(static process => process.Report.Past.Take(1))
             .Select(static sample => sample.Time)
             .DefaultIfEmpty(end)
-            .Min() / step * step;
-        begin = Math.Max(begin, end - NodeReport.MemorySeconds);
+            .Min();
+        var begin = Math.Max(oldestSampleTime / step * step, end - NodeReport.MemorySeconds);
         var count = (int)((end - begin) / step);
         var samplesByProcess = reports.ToDictionary(static process => process, process => ByTime(process.Report.Past, begin, count));
         var holdings = new Holdings(status, reports);
@@ -162,23 +146,29 @@ internal static class ConsoleSections
             var nodes = string.Join(' ', sampled.Select(static pair => pair.Key.Name));
             if (!copiesOn.TryGetValue(nodes, out var copies))
             {
-                copiesOn[nodes] = copies = holdings.CopiesOn(sampled.Select(static pair => pair.Key.Name).ToHashSet());
+                copies = holdings.CopiesOn(sampled.Select(static pair => pair.Key.Name).ToHashSet());
+                copiesOn[nodes] = copies;
             }
 
             var samples = sampled.Select(pair => pair.Value[i]!).ToArray();
-            total[i] = Total(samples, copies is not { } copiesPerRecord ? null : (
-                (long)Math.Round(samples.Sum(static sample => sample.Keys) / copiesPerRecord),
-                (long)Math.Round(samples.Sum(static sample => sample.Bytes) / copiesPerRecord)));
+            (long Keys, long Bytes)? distinctRecords = null;
+            if (copies is { } copiesPerRecord)
+            {
+                var keys = (long)Math.Round(samples.Sum(static sample => sample.Keys) / copiesPerRecord);
+                var bytes = (long)Math.Round(samples.Sum(static sample => sample.Bytes) / copiesPerRecord);
+                distinctRecords = (keys, bytes);
+            }
+
+            total[i] = Total(samples, distinctRecords);
         }
 
-        return new PastSection(
-            begin * 1000, step * 1000, Series(total),
-            samplesByProcess.Where(static pair => !pair.Key.IsRouter).ToDictionary(
-                static pair => pair.Key.Name.ToString(),
-                static pair =>
-                    (IReadOnlyDictionary<string, double?[]>)Series([
-                        .. pair.Value.Select(static sample => sample is null ? null : Of(sample))]),
-                StringComparer.Ordinal));
+        var seriesByNode = new Dictionary<string, IReadOnlyDictionary<string, double?[]>>(StringComparer.Ordinal);
+        foreach (var (node, nodeSamples) in samplesByProcess.Where(static pair => !pair.Key.IsRouter))
+        {
+            seriesByNode.Add(node.Name.ToString(), Series([.. nodeSamples.Select(static sample => sample is null ? null : Of(sample))]));
+        }
+
+        return new PastSection(begin * 1000, step * 1000, Series(total), seriesByNode);
     }
 
     /// <summary>
@@ -197,9 +187,9 @@ internal static class ConsoleSections
         foreach (var (reporter, incident) in all)
         {
             var key = (incident.Kind, incident.Node, incident.Shard, incident.Text);
-            if (newest.TryGetValue(key, out var at) && incident.TimeMs - groups[at].First.TimeMs < SameIncidentMs)
+            if (newest.TryGetValue(key, out var index) && incident.TimeMs - groups[index].First.TimeMs < SameIncidentMs)
             {
-                _ = groups[at].Reporters.Add(reporter);
+                _ = groups[index].Reporters.Add(reporter);
                 continue;
             }
 
@@ -216,11 +206,15 @@ internal static class ConsoleSections
     /// reporting node was the partitioned one.
     /// </summary>
     private static bool WereReportersPartitioned(
-        (Incident First, HashSet<NodeId> Reporters) group, List<(Incident First, HashSet<NodeId> Reporters)> all) =>
-        group.First.Kind is IncidentKind.NodeDown or IncidentKind.NodeUp
-        && group.Reporters.All(reporter => all.Exists(other =>
-            other.First.Kind == group.First.Kind && other.First.Node == reporter
-            && Math.Abs(other.First.TimeMs - group.First.TimeMs) < SameIncidentMs && other.Reporters.Count > group.Reporters.Count));
+        (Incident First, HashSet<NodeId> Reporters) group, List<(Incident First, HashSet<NodeId> Reporters)> all)
+    {
+        return group.First.Kind is IncidentKind.NodeDown or IncidentKind.NodeUp && group.Reporters.All(WasReportedByMoreNodes);
+
+        bool WasReportedByMoreNodes(NodeId reporter) => all
+            .Where(other => other.First.Kind == group.First.Kind && other.First.Node == reporter)
+            .Where(other => Math.Abs(other.First.TimeMs - group.First.TimeMs) < SameIncidentMs)
+            .Any(other => other.Reporters.Count > group.Reporters.Count);
+    }
 
     /// <summary>An incident in the form for the page.</summary>
     public static IncidentPart Of(Incident incident) => new(
@@ -238,21 +232,58 @@ internal static class ConsoleSections
             IncidentKind.Pause => "pause",
             _ => "member",
         },
-        incident.Kind == IncidentKind.NodeDown ? "bad" : incident.PauseMs > 1000 ? "warning" : "good",
+        LevelOf(incident),
         incident.Text,
         incident.Shard.Value == 0 ? null : incident.Shard.Value,
         incident.Node.Value,
         incident.PauseMs);
 
+    private static NodePart NodePartOf(NodeStatus node, ClusterStatus status, long? certificateExpiresMs)
+    {
+        var ledShards = status.Shards.Count(shard => shard.Leader == node.Node);
+        var replicas = status.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node));
+
+        // Zones ignore case, so all nodes of a zone are shown with the spelling of its first node.
+        var zone = status.Nodes.First(other => string.Equals(other.Zone, node.Zone, StringComparison.OrdinalIgnoreCase)).Zone;
+        var rpc = node.Rpc.Length == 0 ? null : node.Rpc;
+        return new NodePart(
+            node.Node.ToString(), node.Http, rpc, node.Alive, node.Release?.Name, ledShards, replicas, zone, certificateExpiresMs);
+    }
+
+    private static ShardPart ShardPartOf(ShardStatus shard, HashSet<NodeId> alive)
+    {
+        var slots = shard.Ranges.Sum(static range => range.Last - range.First + 1);
+        return new ShardPart(
+            shard.Shard.Value, shard.State, shard.Mode, shard.IsOpen, shard.Leader.Value, shard.Term.Value,
+            Ids(shard.Voters), Ids(shard.Learners), Ids(shard.InSync), slots, ClusterHealth.SpareOf(shard, alive.Contains))
+        {
+            Transfers = shard.Transfers,
+        };
+    }
+
+    // Both shards of a slot move report it. Only the source's report is taken, so that the move is shown once.
+    private static IEnumerable<MovePart> OutgoingMovesOf(ShardStatus shard) => (shard.Moves ?? [])
+        .Where(static move => !move.IsIncoming && move.Slots > 0)
+        .Select(move => new MovePart(
+            shard.Shard.Value, move.Other.Value, move.Stage, move.Slots, move.Records, move.RecordsTotal, move.BeganMs));
+
+    private static string LevelOf(Incident incident) => incident switch
+    {
+        { Kind: IncidentKind.NodeDown } => "bad",
+        { PauseMs: > 1000 } => "warning",
+        _ => "good",
+    };
+
+    // Puts each sample at the index of its time step. A step without a sample stays null.
     private static NodeSample?[] ByTime(IReadOnlyList<NodeSample> past, long begin, int count)
     {
         var samples = new NodeSample?[count];
         foreach (var sample in past)
         {
-            var at = (sample.Time - begin) / NodeSample.PastSeconds;
-            if (at >= 0 && at < count)
+            var index = (sample.Time - begin) / NodeSample.PastSeconds;
+            if (index >= 0 && index < count)
             {
-                samples[at] = sample;
+                samples[index] = sample;
             }
         }
 
@@ -272,9 +303,9 @@ internal static class ConsoleSections
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
 
     /// <summary>
-    /// Sums the samples of all processes. The record totals come from <c>held</c> instead, so that each record counts once.
+    /// Sums the samples of all processes. The record totals come from <c>distinctRecords</c> instead, so that each record counts once.
     /// </summary>
-    private static SamplePart Total(IReadOnlyList<NodeSample> samples, (long Keys, long Bytes)? held)
+    private static SamplePart Total(IReadOnlyList<NodeSample> samples, (long Keys, long Bytes)? distinctRecords)
     {
         if (samples.Count == 0)
         {
@@ -308,8 +339,8 @@ internal static class ConsoleSections
         };
         return Of(all, samples.Sum(static sample => sample.ServedReads), samples.Sum(static sample => sample.ServedWrites)) with
         {
-            Keys = held?.Keys,
-            Bytes = held?.Bytes,
+            Keys = distinctRecords?.Keys,
+            Bytes = distinctRecords?.Bytes,
         };
     }
 

@@ -20,8 +20,8 @@ internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport
 
     private readonly ILookup<ShardId, (NodeId Node, ReplicaSample Replica)> _replicas = reports
         .SelectMany(static process => process.Report.Replicas.Select(replica => (process.Name, replica)))
-        .Where(static held => !held.replica.IsRemoved)
-        .ToLookup(static held => held.replica.Shard);
+        .Where(static reported => !reported.replica.IsRemoved)
+        .ToLookup(static reported => reported.replica.Shard);
 
     /// <summary>The records and their bytes now; null if unknown.</summary>
     public (long Keys, long Bytes)? Now
@@ -33,8 +33,8 @@ internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport
                 return null;
             }
 
-            var keys = _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Keys));
-            var bytes = _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Bytes));
+            var keys = _shards.Sum(shard => _replicas[shard].Max(static reported => reported.Replica.Keys));
+            var bytes = _shards.Sum(shard => _replicas[shard].Max(static reported => reported.Replica.Bytes));
             return (keys, bytes);
         }
     }
@@ -49,14 +49,14 @@ internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport
         var distinctRecords = 0.0;
         foreach (var shard in _shards)
         {
-            var replicasOnNodes = _replicas[shard].Where(held => nodes.Contains(held.Node)).ToArray();
+            var replicasOnNodes = _replicas[shard].Where(reported => nodes.Contains(reported.Node)).ToArray();
             if (replicasOnNodes.Length == 0)
             {
                 return null;
             }
 
-            copies += replicasOnNodes.Sum(static held => held.Replica.Keys + 1.0);
-            distinctRecords += _replicas[shard].Max(static held => held.Replica.Keys + 1.0);
+            copies += replicasOnNodes.Sum(static reported => reported.Replica.Keys + 1.0);
+            distinctRecords += _replicas[shard].Max(static reported => reported.Replica.Keys + 1.0);
         }
 
         return distinctRecords == 0 ? null : copies / distinctRecords;

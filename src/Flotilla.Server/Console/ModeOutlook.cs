@@ -16,18 +16,18 @@ internal static class ModeOutlook
     /// <param name="config">The cluster.</param>
     /// <param name="mode">The mode.</param>
     /// <param name="only">Only this shard; null for all.</param>
-    /// <param name="force">Leave async without the nodes that do not answer.</param>
+    /// <param name="force">True if the switch would leave mode async without waiting for unresponsive nodes.</param>
     public static IReadOnlyList<string> Of(ConfigDocument config, string mode, int? only = null, bool force = false)
     {
         var alive = config.Nodes.Where(static node => node.Alive).Select(static node => node.Id).ToHashSet(StringComparer.Ordinal);
-        var all = config.Shards.Where(static shard => shard.State != "retired").ToArray();
-        var chosen = all.Where(shard => only is null || shard.Id == only).ToArray();
+        var liveShards = config.Shards.Where(static shard => shard.State != "retired").ToArray();
+        var chosen = liveShards.Where(shard => only is null || shard.Id == only).ToArray();
 
         // Shards with the same effect share one sentence. Each effect is a format string, in which {0} stands for the shards.
         var sentences = chosen.Select(shard => (shard.Id, Effect: EffectOn(shard, mode, force, alive)))
-            .Where(static one => one.Effect is not null)
-            .GroupBy(static one => one.Effect!, static one => one.Id, StringComparer.Ordinal)
-            .Select(same => string.Format(null, same.Key, ShardsOf([.. same], all.Length)))
+            .Where(static shardEffect => shardEffect.Effect is not null)
+            .GroupBy(static shardEffect => shardEffect.Effect!, static shardEffect => shardEffect.Id, StringComparer.Ordinal)
+            .Select(group => string.Format(null, group.Key, ShardsOf([.. group], liveShards.Length)))
             .ToList();
         if (chosen.Any(shard => shard.Mode != mode))
         {
@@ -69,18 +69,21 @@ internal static class ModeOutlook
         var needsAllInSync = mode is "sync" or "chain";
 
         // In the modes sync and chain, a write needs every member of the in-sync set. A shard in another mode has no such set yet.
-        var needed = needsAllInSync && shard.Mode is "sync" or "chain" ? shard.InSync : shard.Voters;
+        var hasInSyncSet = shard.Mode is "sync" or "chain";
+        var needed = needsAllInSync && hasInSyncSet ? shard.InSync : shard.Voters;
         var silent = needed.Where(node => !alive.Contains(node)).ToArray();
-        var (names, answer) = (ClusterProblems.Names(silent), silent.Length == 1 ? "answers" : "answer");
         if (silent.Length == 0)
         {
             return null;
         }
 
+        var names = ClusterProblems.Names(silent);
+        var answerVerb = silent.Length == 1 ? "answers" : "answer";
+
         if (shard.Mode == "async" && mode != "async")
         {
             return force ? $"Lost in {{0}}: writes that only {names} accepted."
-                : $"The switch of {{0}} waits until {names} {answer}, to keep writes that may exist on no other node. "
+                : $"The switch of {{0}} waits until {names} {answerVerb}, to keep writes that may exist on no other node. "
                     + "With --force the switch does not wait, and those writes are lost.";
         }
 
@@ -93,13 +96,14 @@ internal static class ModeOutlook
 
         if (needsAllInSync)
         {
-            return $"Writes to {{0}} are refused until {names} {answer}, or {(silent.Length == 1 ? "is" : "are")} removed from the "
+            return $"Writes to {{0}} are refused until {names} {answerVerb}, or {(silent.Length == 1 ? "is" : "are")} removed from the "
                 + "in-sync set: after 10 s, unless --heal-after says otherwise.";
         }
 
-        return mode == "async" ? $"No way back from async for {{0}} until {names} {answer}, except with --force." : null;
+        return mode == "async" ? $"No way back from async for {{0}} until {names} {answerVerb}, except with --force." : null;
     }
 
-    private static string ShardsOf(int[] ids, int all) =>
-        ids.Length == all ? "all shards" : $"shard{(ids.Length == 1 ? "" : "s")} {ClusterProblems.Names(ids.Select(static id => $"{id}"))}";
+    private static string ShardsOf(int[] ids, int shardCount) => ids.Length == shardCount
+        ? "all shards"
+        : $"shard{(ids.Length == 1 ? "" : "s")} {ClusterProblems.Names(ids.Select(static id => $"{id}"))}";
 }

@@ -2,6 +2,7 @@ using System.Globalization;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Raft;
 using Flotilla.Topology;
 using Flotilla.Topology.Ownership;
 
@@ -34,21 +35,22 @@ internal static class ShardPreview
         ClusterStatus status, IReadOnlyList<ProcessReport> reports, RingEdit edit, ShardId subject, string sentenceStart, string command)
     {
         var shares = status.Shards.Select(shard => ShareOf(shard, reports)).ToArray();
-        var flows = RingPreview.Of(shares, status.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Ring.Newest).Max(), edit);
+        var ringVersion = status.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Ring.Newest).Max();
+        var flows = RingPreview.Of(shares, ringVersion, edit);
         var moving = flows.Aggregate(default(Flow), static (sum, flow) => sum + flow.Out);
         var fullNode = NodeWithoutCapacity(status, reports, flows);
         var amount = string.Create(
             CultureInfo.InvariantCulture,
             $"{sentenceStart} {moving.Slots:N0} slots with about {moving.Records:N0} records ({Size(moving.Bytes)}).");
-        return new PreviewPart(
-            fullNode is null
-                ? amount
-                : $"{amount} That does not fit on {fullNode}: give it a larger disk, or add a node.",
-            fullNode is null, moving.Slots, moving.Records, moving.Bytes,
-            [.. flows.Where(flow => flow.Shard != subject && flow.In.Slots + flow.Out.Slots > 0).Select(flow => edit is RingEdit.Add
+        var fits = fullNode is null;
+        var sentence = fits ? amount : $"{amount} That does not fit on {fullNode}: give it a larger disk, or add a node.";
+
+        // The subject is the shard that is added or removed. Every move has it at one end, and one of the other shards at the other.
+        var moves = flows.Where(flow => flow.Shard != subject && flow.In.Slots + flow.Out.Slots > 0)
+            .Select(flow => edit is RingEdit.Add
                 ? new FlowPart(flow.Shard.Value, subject.Value, flow.Out.Slots, flow.Out.Records, flow.Out.Bytes)
-                : new FlowPart(subject.Value, flow.Shard.Value, flow.In.Slots, flow.In.Records, flow.In.Bytes))],
-            command);
+                : new FlowPart(subject.Value, flow.Shard.Value, flow.In.Slots, flow.In.Records, flow.In.Bytes));
+        return new PreviewPart(sentence, fits, moving.Slots, moving.Records, moving.Bytes, [.. moves], command);
     }
 
     // What a shard owns now: its slots, and the records and bytes of its largest replica.
@@ -78,10 +80,7 @@ internal static class ShardPreview
 
             // For a node that reports no usable space, the capacity is what is left of 95% of its memory budget.
             var space = latest.UsableSpace > 0 ? latest.UsableSpace : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
-            var incomingBytes = flows
-                .Where(flow => status.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known
-                    || known.Voters.Contains(process.Name))
-                .Sum(static flow => flow.In.Bytes);
+            var incomingBytes = flows.Where(flow => MayBeHostedBy(process.Name, flow.Shard, status)).Sum(static flow => flow.In.Bytes);
             if (incomingBytes > space)
             {
                 return process.Name.ToString();
@@ -90,6 +89,10 @@ internal static class ShardPreview
 
         return null;
     }
+
+    // True if the node is a voter of the shard, or if the shard does not exist yet.
+    private static bool MayBeHostedBy(NodeId node, ShardId shard, ClusterStatus status) =>
+        status.Shards.FirstOrDefault(known => known.Shard == shard) is not { } existing || existing.Voters.Contains(node);
 
     private static string Size(long bytes) => bytes switch
     {

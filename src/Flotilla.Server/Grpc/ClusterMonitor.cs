@@ -13,9 +13,9 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
     // The gateway has snapshots but no events, so changes are found by polling. This interval limits the delay.
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>Sends events until the caller disconnects.</summary>
+    /// <summary>Sends events until the caller disconnects, or until <paramref name="isStillAuthorized"/> returns false.</summary>
     public async Task StreamAsync(
-        TimeSpan interval, RpcStreamWriter<MonitorEvent> writer, Func<bool> mayGoOn, CancellationToken cancellation)
+        TimeSpan interval, RpcStreamWriter<MonitorEvent> writer, Func<bool> isStillAuthorized, CancellationToken cancellation)
     {
         using var timer = new PeriodicTimer(PollInterval, time);
         MonitorEvent? lastSent = null;
@@ -27,19 +27,19 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
             var isDue = lastSent is null || time.GetElapsedTime(sentAt) >= interval;
             if (!isDue && ReferenceEquals(status, lastPolled))
             {
-                continue;
+                continue; // The snapshot is unchanged, so wait for the next tick.
             }
 
             lastPolled = status;
-            var next = ToProto(status);
-            if (isDue || !WithoutCounters(next).Equals(lastSent))
+            var current = ToProto(status);
+            if (isDue || !WithoutCounters(current).Equals(lastSent))
             {
-                await writer.WriteAsync(next);
-                lastSent = WithoutCounters(next);
+                await writer.WriteAsync(current);
+                lastSent = WithoutCounters(current);
                 sentAt = time.GetTimestamp();
             }
         }
-        while (await timer.WaitForNextTickAsync(cancellation) && mayGoOn());
+        while (await timer.WaitForNextTickAsync(cancellation) && isStillAuthorized());
     }
 
     /// <summary>Converts the cluster status to an event.</summary>
@@ -81,9 +81,9 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
                 protoShard.Open = shard.IsOpen;
             }
 
-            Add(protoShard.Voters, shard.Voters);
-            Add(protoShard.Learners, shard.Learners);
-            Add(protoShard.InSync, shard.InSync);
+            AddNames(protoShard.Voters, shard.Voters);
+            AddNames(protoShard.Learners, shard.Learners);
+            AddNames(protoShard.InSync, shard.InSync);
             foreach (var (first, last) in shard.Ranges)
             {
                 protoShard.Ranges.Add(new SlotRange { First = (uint)first, Last = (uint)last });
@@ -133,7 +133,7 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
         return stripped;
     }
 
-    private static void Add(RepeatedField<string> to, IReadOnlyList<NodeId> nodes)
+    private static void AddNames(RepeatedField<string> to, IReadOnlyList<NodeId> nodes)
     {
         foreach (var node in nodes)
         {

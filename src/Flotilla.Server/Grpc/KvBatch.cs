@@ -18,8 +18,8 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
     public Command Atomic { get; private set; }
 
     /// <summary>Reads all commands. Returns null, or the status for the client if one is invalid.</summary>
-    /// <param name="once">The idempotency key from the call's metadata.</param>
-    public RpcStatus? Read(WriteIdentity? once)
+    /// <param name="idempotencyKey">The idempotency key from the call's metadata.</param>
+    public RpcStatus? Read(WriteIdentity? idempotencyKey)
     {
         if (request.Commands.Count > IGateway.MaxBatch)
         {
@@ -44,15 +44,15 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
 
         if (request.Atomic)
         {
-            var refusal = AtomicRequest.Refusal(Commands, request.Commands.Count, once, out var atomic);
+            var refusal = AtomicRequest.Refusal(Commands, request.Commands.Count, idempotencyKey, out var atomic);
             Atomic = atomic;
             return refusal is { } refused ? KvStatus.Of(refused) : null;
         }
 
         // The commands are independent writes, so each gets an identity of its own, which is derived from the idempotency key.
-        return IdempotencyHeader.NameAll(once, CollectionsMarshal.AsSpan(Commands), CollectionsMarshal.AsSpan(_indexes)) is { } wrong
-            ? KvStatus.BadRequest(wrong)
-            : null;
+        var keyProblem = IdempotencyHeader.NameAll(
+            idempotencyKey, CollectionsMarshal.AsSpan(Commands), CollectionsMarshal.AsSpan(_indexes));
+        return keyProblem is null ? null : KvStatus.BadRequest(keyProblem);
     }
 
     /// <summary>The result of each command, in the order of the request.</summary>
@@ -79,17 +79,17 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
         return response;
     }
 
-    private RpcStatus? Read(BatchCommand from, out Command command)
+    private RpcStatus? Read(BatchCommand item, out Command command)
     {
         command = default;
-        return from switch
+        return item switch
         {
             { Get: { } get } => get.Stale || get.HasForward ? OptionNotAllowed : reader.Read(get, out command),
             { Put: { } put } => put.Prepare || put.HasForward ? OptionNotAllowed : reader.Read(put, out command),
             { Expire: { } expire } => expire.HasForward ? OptionNotAllowed : reader.Read(expire, out command),
             { Check: { } check } => request.Atomic ? reader.Read(check, out command)
                 : KvStatus.BadRequest("A check is only allowed in an atomic batch. Nothing was written."),
-            _ => from.Delete.Prepare || from.Delete.HasForward ? OptionNotAllowed : reader.Read(from.Delete, out command),
+            _ => item.Delete.Prepare || item.Delete.HasForward ? OptionNotAllowed : reader.Read(item.Delete, out command),
         };
     }
 

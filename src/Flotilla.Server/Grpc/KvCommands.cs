@@ -10,7 +10,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Server.Grpc;
 
 /// <summary>
-/// Converts gRPC requests about one record to commands, and results to answers. An invalid request gives the status for the client.
+/// Converts gRPC requests about one record to commands, and results to answers. Each <c>Read</c> method returns null, or the
+/// error status for the client if the request is invalid.
 /// </summary>
 internal sealed class KvCommands(RequestLimits limits)
 {
@@ -36,11 +37,12 @@ internal sealed class KvCommands(RequestLimits limits)
         }
 
         var key = request.Key.Memory;
-        var conditions = (request.ExpectedVersion.Length > 0 ? 1 : 0) + (request.OnlyIfAbsent ? 1 : 0);
+        var hasExpectedVersion = request.ExpectedVersion.Length > 0;
+        var hasCondition = hasExpectedVersion || request.OnlyIfAbsent;
         if (request.HasIncrement)
         {
             command = Command.Increment(key, request.Increment, (long)request.TtlMs);
-            return conditions > 0 || !request.Value.IsEmpty ? KvStatus.BadRequest("An increment takes no value and no condition.") : null;
+            return hasCondition || !request.Value.IsEmpty ? KvStatus.BadRequest("An increment takes no value and no condition.") : null;
         }
 
         if (RecordRules.ValueRefusal(request.Value.Length, limits.MaxValueBytes) is { } tooLong)
@@ -48,21 +50,21 @@ internal sealed class KvCommands(RequestLimits limits)
             return KvStatus.Of(Problems.TooLarge, tooLong);
         }
 
-        if (conditions > 1)
+        if (hasExpectedVersion && request.OnlyIfAbsent)
         {
             return KvStatus.BadRequest("Use either expected_version or only_if_absent, not both.");
         }
 
         command = Command.Put(key, request.Value.Memory, (long)request.TtlMs) with { KeepsExpiry = request.KeepExpiry };
         command = request.OnlyIfAbsent ? ConditionalWrite.Over(command, null) : command;
-        return ReadVersion(request.ExpectedVersion, ref command);
+        return AddVersionCondition(request.ExpectedVersion, ref command);
     }
 
     /// <summary>Reads a Delete.</summary>
     public RpcStatus? Read(DeleteRequest request, out Command command)
     {
         command = Command.Delete(request.Key.Memory);
-        return KeyRefusal(request.Key, CommandKind.Delete) ?? ReadVersion(request.ExpectedVersion, ref command);
+        return KeyRefusal(request.Key, CommandKind.Delete) ?? AddVersionCondition(request.ExpectedVersion, ref command);
     }
 
     /// <summary>Reads an Expire.</summary>
@@ -76,6 +78,7 @@ internal sealed class KvCommands(RequestLimits limits)
     /// <summary>Reads a check of an atomic batch.</summary>
     public RpcStatus? Read(CheckRequest request, out Command command)
     {
+        // An empty version is valid: the check then requires that there is no record.
         var isVersion = Version.TryParse(request.ExpectedVersion, out var expected) || request.ExpectedVersion.Length == 0;
         command = Command.Check(request.Key.Memory, expected);
         return KeyRefusal(request.Key, CommandKind.Check) ?? (isVersion ? null : NotAVersion(request.ExpectedVersion));
@@ -119,7 +122,7 @@ internal sealed class KvCommands(RequestLimits limits)
         RecordRules.KeyRefusal(key.Length, kind, limits.MaxKeyBytes, out var problem) is { } detail ? KvStatus.Of(problem, detail) : null;
 
     /// <summary>Adds the condition <c>expected_version</c> if there is one.</summary>
-    private static RpcStatus? ReadVersion(string text, ref Command command)
+    private static RpcStatus? AddVersionCondition(string text, ref Command command)
     {
         if (text.Length == 0)
         {

@@ -24,7 +24,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private const int MaxMonitors = 256;
 
     // Most clients accept a response of this size by default, with space left for versions and errors.
-    private const int MaxBatchValues = 3 << 20;
+    private const int MaxResponseValueBytes = 3 << 20;
     private const double AnswerGraceMs = 1000;
     private static readonly TimeSpan MaxAddNodeTime = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan AnswerTime = TimeSpan.FromMilliseconds(200);
@@ -39,8 +39,11 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     {
         ArgumentNullException.ThrowIfNull(services);
         // This runs before the request is read, so that unauthenticated clients can't use up the request memory.
-        services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, permission: null) : null)
-            ?? MemoryRefusal(call, bytes);
+        services.Admission = (call, bytes) =>
+        {
+            var authRefusal = bytes > RequestMemory.Small ? PermissionRefusal(call, permission: null) : null;
+            return authRefusal ?? MemoryRefusal(call, bytes);
+        };
         Add(services, "Get", GetRequest.Parser, GetAsync);
         Add(services, "GetMany", GetManyRequest.Parser, GetManyAsync);
         Add(
@@ -95,20 +98,21 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         using var permit = _intake.Enter();
-        using var turn = permit.IsFree ? await limits.Memory.BeginPageAsync(call.Cancellation) : null;
-        if (turn is null)
+        using var pagePermit = permit.IsFree ? await limits.Memory.BeginPageAsync(call.Cancellation) : null;
+        if (pagePermit is null)
         {
             return RefuseAsOverloaded();
         }
 
-        var how = Options(call, request.HasForward, request.Forward);
-        var answer = await _gateway.GetManyAsync([.. request.Keys.Distinct().Select(static key => key.Memory)], how);
+        var options = Options(call, request.HasForward, request.Forward);
+        var answer = await _gateway.GetManyAsync([.. request.Keys.Distinct().Select(static key => key.Memory)], options);
         if (answer.Code != ResultCode.Ok)
         {
             return KvStatus.Of(answer);
         }
 
-        var response = new GetManyResponse { Records = { answer.Records.Select(static one => RecordOf(one, ShownValue.Of(one.Value))) } };
+        var records = answer.Records.Select(static record => RecordOf(record, ShownValue.Of(record.Value)));
+        var response = new GetManyResponse { Records = { records } };
         return TryHoldAnswer(call, response.CalculateSize()) ? KvStatus.Done(response, Guarantees.Of(answer)) : RefuseAsOverloaded();
     }
 
@@ -125,7 +129,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         : WriteAsync(request, call, command, prepares: false, Options(call, request.HasForward, request.Forward), KvCommands.Done);
 
     private async ValueTask<RpcReply<TResponse>> WriteAsync<TRequest, TResponse>(
-        TRequest request, RpcCall call, Command command, bool prepares, CallOptions how, Func<TRequest, Answer, TResponse> done)
+        TRequest request, RpcCall call, Command command, bool prepares, CallOptions options, Func<TRequest, Answer, TResponse> toResponse)
         where TResponse : class, IMessage
     {
         if (ReadIdempotencyKey(call, prepares, ref command, out var isRetry) is { } problem)
@@ -139,9 +143,9 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return RefuseAsOverloaded();
         }
 
-        var answer = await _gateway.ExecuteAsync(command, how with { IsRetry = isRetry });
+        var answer = await _gateway.ExecuteAsync(command, options with { IsRetry = isRetry });
         return answer.Result.Code == ResultCode.Ok || (answer.Result.Code == ResultCode.NotFound && request is DeleteRequest)
-            ? KvStatus.Done(done(request, answer), Guarantees.Of(answer))
+            ? KvStatus.Done(toResponse(request, answer), Guarantees.Of(answer))
             : KvStatus.Of(answer);
     }
 
@@ -163,11 +167,11 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return RefuseAsOverloaded();
         }
 
-        var how = Options(call, request.HasForward, request.Forward, request.Stale, isRetry);
+        var options = Options(call, request.HasForward, request.Forward, request.Stale, isRetry);
         Answer[] answers = [];
         if (request.Atomic)
         {
-            var answer = await _gateway.ExecuteAsync(batch.Atomic, how);
+            var answer = await _gateway.ExecuteAsync(batch.Atomic, options);
             if (answer.Result.Code != ResultCode.Ok)
             {
                 return KvStatus.Of(answer);
@@ -177,10 +181,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
         else if (batch.Commands.Count > 0)
         {
-            answers = await _gateway.ExecuteManyAsync(batch.Commands, how);
+            answers = await _gateway.ExecuteManyAsync(batch.Commands, options);
         }
 
-        var types = BatchAnswerLimit.Share(answers, MaxBatchValues, answer => TryHoldAnswer(call, answer.Result.Value.Length));
+        var types = BatchAnswerLimit.Share(answers, MaxResponseValueBytes, answer => TryHoldAnswer(call, answer.Result.Value.Length));
         return KvStatus.Done(batch.ToResponse(answers, types), Guarantees.Of(answers));
     }
 
@@ -199,14 +203,14 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             return RefuseAsOverloaded();
         }
 
-        using var turn = await limits.Memory.BeginPageAsync(call.Cancellation);
-        if (turn is null)
+        using var pagePermit = await limits.Memory.BeginPageAsync(call.Cancellation);
+        if (pagePermit is null)
         {
             return RefuseAsOverloaded();
         }
 
-        var how = Options(call, request.HasForward, request.Forward, request.Stale);
-        var answer = await _gateway.ScanAsync(page, how);
+        var options = Options(call, request.HasForward, request.Forward, request.Stale);
+        var answer = await _gateway.ScanAsync(page, options);
         if (answer.Code != ResultCode.Ok)
         {
             return KvStatus.Of(answer);
@@ -231,7 +235,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             var value = ShownValue.Of(record.Value);
             var length = record.Key.Length + value.Bytes.Length;
             hasJson |= value.Type is not null;
-            if (hasJson && bytes > 0 && bytes + length > MaxBatchValues)
+            if (hasJson && bytes > 0 && bytes + length > MaxResponseValueBytes)
             {
                 next = record.Key;
                 break;
@@ -267,16 +271,21 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         // The change continues after the caller's deadline. Answer before it, so that the caller learns the state.
-        var timeout = call.Remaining is { } left && left - AnswerTime < MaxAddNodeTime ? left - AnswerTime : MaxAddNodeTime;
-        var answer = await served.Cluster.Changes.AddNodeAsync(
-            new NodeId(request.Id), address, ShardChoice.Hosted, timeout < TimeSpan.Zero ? TimeSpan.Zero : timeout);
+        var remainingForChange = call.Remaining - AnswerTime; // Null without a deadline.
+        var timeout = remainingForChange < MaxAddNodeTime ? remainingForChange.Value : MaxAddNodeTime;
+        if (timeout < TimeSpan.Zero)
+        {
+            timeout = TimeSpan.Zero;
+        }
+
+        var answer = await served.Cluster.Changes.AddNodeAsync(new NodeId(request.Id), address, ShardChoice.Hosted, timeout);
         served.Authorizer?.Note(CallerOf(call), $"{call.Path} {request.Id} at {address}", Problems.StatusOf(answer.Code));
         return answer.Code == ChangeCode.Done ? new AddNodeResponse() : KvStatus.Of(answer);
     }
 
     private async Task<RpcStatus> MonitorAsync(MonitorRequest request, RpcStreamWriter<MonitorEvent> writer, RpcCall call)
     {
-        if (Refusal(call, permission: null) is { } refusal)
+        if (PermissionRefusal(call, permission: null) is { } refusal)
         {
             return refusal;
         }
@@ -294,15 +303,16 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
         try
         {
-            await _monitor.StreamAsync(
-                TimeSpan.FromMilliseconds(request.IntervalMs == 0 ? 1000 : request.IntervalMs), writer,
-                () => served.Authorizer is not { Mode: AuthMode.On } || Refusal(call, permission: null) is null, call.Cancellation);
-            return Refusal(call, permission: null) ?? RpcStatus.Ok;
+            var interval = TimeSpan.FromMilliseconds(request.IntervalMs == 0 ? 1000 : request.IntervalMs);
+            await _monitor.StreamAsync(interval, writer, IsStillAuthorized, call.Cancellation);
+            return PermissionRefusal(call, permission: null) ?? RpcStatus.Ok;
         }
         finally
         {
             Interlocked.Decrement(ref _monitors);
         }
+
+        bool IsStillAuthorized() => served.Authorizer is not { Mode: AuthMode.On } || PermissionRefusal(call, permission: null) is null;
     }
 
     /// <summary>Registers a method whose calls are authorized before they are handled.</summary>
@@ -326,10 +336,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             Service + name, parser,
             served.Authorizer is null
                 ? handler
-                : (request, call) => Refusal(call, permission) is { } refusal ? new(refusal) : handler(request, call),
+                : (request, call) => PermissionRefusal(call, permission) is { } refusal ? new(refusal) : handler(request, call),
             maxBytes);
 
-    private RpcStatus? Refusal(RpcCall call, PermissionKind? permission) =>
+    private RpcStatus? PermissionRefusal(RpcCall call, PermissionKind? permission) =>
         served.Authorizer is { } authorizer && authorizer.Check(CallerOf(call)!, permission, call.Path) is { } refusal
             ? KvStatus.Of(refusal)
             : null;
@@ -401,21 +411,21 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private static RpcStatus? ReadIdempotencyKey(RpcCall call, bool prepares, ref Command command, out bool isRetry)
     {
         var (key, retry) = (call.Header(IdempotencyHeader.Name), call.Header(IdempotencyHeader.RetryName));
-        if (IdempotencyHeader.TryParse(key, retry, prepares, out var once, out isRetry) is { } wrong)
+        if (IdempotencyHeader.TryParse(key, retry, prepares, out var identity, out isRetry) is { } wrong)
         {
             return KvStatus.BadRequest(wrong);
         }
 
-        command = command with { WriteIdentity = once };
+        command = command with { WriteIdentity = identity };
         return null;
     }
 
     private CallOptions Options(RpcCall call, bool hasForward, bool forward, bool stale = false, bool isRetry = false)
     {
-        // Without a deadline the node's default applies. A deadline that has just passed becomes 1 ms and not 0, because 0 would
-        // mean that default. The answer must arrive before the deadline; afterwards the caller would not learn the reason.
-        var timeoutMs = call.Remaining is { TotalMilliseconds: var left }
-            ? (int)Math.Clamp(left - Math.Min(left / 4, AnswerGraceMs), 1, int.MaxValue)
+        // The gateway gets less time than the caller's deadline leaves, so that an error still reaches the caller: a quarter less, but at
+        // most AnswerGraceMs less. A timeout of 0 means the node's default, so a deadline that has just passed becomes 1 ms.
+        var timeoutMs = call.Remaining is { TotalMilliseconds: var remainingMs }
+            ? (int)Math.Clamp(remainingMs - Math.Min(remainingMs / 4, AnswerGraceMs), 1, int.MaxValue)
             : 0;
         var caller = CallerOf(call);
         var trace = new GrpcTrace(served.Traffic, call, caller);

@@ -42,7 +42,12 @@ internal static class KvStatus
     public static RpcStatus Of(in Answer answer)
     {
         var status = Of(answer.Result, answer.Detail, answer.Leader, answer.LeaderHttp, Guarantees.Of(answer));
-        return AtomicBatch.FailedAt(answer.Result) is not { } index ? status : status with
+        if (AtomicBatch.FailedAt(answer.Result) is not { } index)
+        {
+            return status;
+        }
+
+        return status with
         {
             Message = $"commands[{index}]: {status.Message}",
             Trailers = [.. status.Trailers!, new("flotilla-command", index.ToString(CultureInfo.InvariantCulture))],
@@ -56,19 +61,20 @@ internal static class KvStatus
     {
         if (answer.Code == ChangeCode.UnderWay)
         {
-            var how = string.Join(
-                "; ", answer.Shards.Where(static p => p.Code != ChangeCode.Done).Select(static p => $"shard {p.Shard}: {p.Detail}"));
+            var unfinished = answer.Shards.Where(static shard => shard.Code != ChangeCode.Done);
+            var progress = string.Join("; ", unfinished.Select(static shard => $"shard {shard.Shard}: {shard.Detail}"));
             return RpcStatus.WithCode(
                 RpcCode.DeadlineExceeded, "under_way",
-                $"The change has begun and continues by itself ({how}). Repeat the call to see its state.");
+                $"The change has begun and continues by itself ({progress}). Repeat the call to see its state.");
         }
 
+        // One shard has refused the change. The message also names the shards that have made it or begun it.
         var kind = Problems.Of(answer);
-        var others = string.Join(
+        var acceptedShards = string.Join(
             "; ",
-            answer.Shards.Where(static p => p.Code is ChangeCode.Done or ChangeCode.UnderWay)
-                .Select(static p => $"shard {p.Shard}: {p.Detail ?? (p.Code == ChangeCode.Done ? "done" : "under way")}"));
-        return Of(kind, (answer.Detail ?? kind.Detail) + (others.Length > 0 ? $" Elsewhere: {others}." : ""));
+            answer.Shards.Where(static shard => shard.Code is ChangeCode.Done or ChangeCode.UnderWay)
+                .Select(static shard => $"shard {shard.Shard}: {shard.Detail ?? (shard.Code == ChangeCode.Done ? "done" : "under way")}"));
+        return Of(kind, (answer.Detail ?? kind.Detail) + (acceptedShards.Length > 0 ? $" Elsewhere: {acceptedShards}." : ""));
     }
 
     /// <summary>The status of a scan.</summary>
@@ -89,7 +95,8 @@ internal static class KvStatus
             trailers.Add(NoRetry);
         }
 
-        // An idempotency key can belong to a stretch of the shard's log. If that stretch has ended, name the current one.
+        // An idempotency key can be limited to one stretch (a range of entries) of the shard's log. If that stretch has ended, name the
+        // current one, so that the client can make a valid key.
         if (result.Reason is Reason.StretchEnded ended && LogKeys.NameOf(ended.Present) is { } stretch)
         {
             trailers.Add(new("flotilla-stretch", stretch));
@@ -104,8 +111,8 @@ internal static class KvStatus
             }
         }
 
-        var clock = result.Reason is Reason.KeyEnded late ? $" The shard's clock is at {late.LogTimeMs} ms since 1970." : "";
-        return new RpcStatus(kind.Rpc, (detail ?? kind.Detail) + clock, trailers);
+        var clockHint = result.Reason is Reason.KeyEnded keyEnded ? $" The shard's clock is at {keyEnded.LogTimeMs} ms since 1970." : "";
+        return new RpcStatus(kind.Rpc, (detail ?? kind.Detail) + clockHint, trailers);
     }
 
     private static List<KeyValuePair<string, string>> TrailersOf(Guarantees guarantees)

@@ -10,40 +10,40 @@ namespace Flotilla.Server.Http;
 
 /// <summary>
 /// Writes one response of <see cref="ShardBackupRoute"/>, within the node's rate limit for backups. The shard's state is read on a
-/// dedicated thread.
+/// dedicated thread. <c>image</c> is that state: a read-only view of the shard at one point of its log.
 /// </summary>
 internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter output, IBackups backups, StateImage image) : IDisposable
 {
     /// <summary>Looking up one record takes about as long as scanning this many bytes.</summary>
     private const int LookupBytes = 2 << 10;
 
-    private readonly Executor _disk = Machine.Current.StartThread("backup");
+    private readonly Executor _diskThread = Machine.Current.StartThread("backup");
     private readonly ArrayBufferWriter<byte> _block = new(ImageWriter.MaxBlockBytes);
 
-    /// <summary>Sends the whole image. With a salt, each record has its fingerprint instead of its value.</summary>
+    /// <summary>Sends the whole image. With a salt, each record has a fingerprint (a salted hash) instead of its value.</summary>
     public async Task SendImageAsync(BackupShard shard, ulong? salt)
     {
         using var fingerprints = salt is null ? null : new Fingerprints(salt.Value);
-        var blocks = new ImageWriter(image) { Fingerprint = fingerprints is null ? null : fingerprints.Of };
+        var imageWriter = new ImageWriter(image) { Fingerprint = fingerprints is null ? null : fingerprints.Of };
         var frames = new BackupFrameWriter();
-        var count = 0L;
+        var blockCount = 0L;
         frames.Write(output, BackupFrameKind.Shard, shard.Encode());
-        while (await _disk.Run(() => Task.FromResult(blocks.TryWrite(_block))))
+        while (await _diskThread.Run(() => Task.FromResult(imageWriter.TryWrite(_block))))
         {
-            if (AbortsWithoutPermissions())
+            if (AbortIfPermissionsAreLost())
             {
                 return;
             }
 
             frames.Write(output, BackupFrameKind.Block, _block.WrittenSpan);
-            count++;
-            if (!await TryFlushAsync(Math.Max(_block.WrittenCount, blocks.ScannedBytes)))
+            blockCount++;
+            if (!await TryFlushAsync(Math.Max(_block.WrittenCount, imageWriter.ScannedBytes)))
             {
                 return;
             }
         }
 
-        frames.Write(output, BackupFrameKind.ShardEnd, new BackupShardEnd(count, image.Records.Count).Encode());
+        frames.Write(output, BackupFrameKind.ShardEnd, new BackupShardEnd(blockCount, image.Records.Count).Encode());
         await output.FlushAsync();
     }
 
@@ -52,8 +52,8 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
     {
         while (keys.Count > 0)
         {
-            var workBytes = await _disk.Run(() => Task.FromResult(ReadValues(keys)));
-            if (AbortsWithoutPermissions())
+            var workBytes = await _diskThread.Run(() => Task.FromResult(ReadValues(keys)));
+            if (AbortIfPermissionsAreLost())
             {
                 return;
             }
@@ -67,7 +67,7 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
     }
 
     /// <inheritdoc/>
-    public void Dispose() => _disk.Dispose();
+    public void Dispose() => _diskThread.Dispose();
 
     // Fills the block with the values of the next keys, each preceded by its length. Returns the cost for the rate limit, in bytes.
     private int ReadValues(Queue<ReadOnlyMemory<byte>> keys)
@@ -86,7 +86,7 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
     }
 
     // Aborts the response, and returns true, if the client's permissions have expired or were revoked since the request began.
-    private bool AbortsWithoutPermissions()
+    private bool AbortIfPermissionsAreLost()
     {
         var hasLostPermissions = exchange.HasLostPermissions();
         if (hasLostPermissions)

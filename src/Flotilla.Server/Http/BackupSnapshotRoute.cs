@@ -5,7 +5,10 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>POST /backup</c> creates a backup snapshot. With <c>?view=…</c>, POST renews the snapshot and DELETE releases it.</summary>
+/// <summary>
+/// <c>POST /backup</c> creates a backup snapshot: a consistent state of all shards, which their replicas keep while a backup reads it. The
+/// HTTP API calls a snapshot a view. With <c>?view=…</c>, POST renews the snapshot and DELETE releases it.
+/// </summary>
 internal static class BackupSnapshotRoute
 {
     /// <summary>The error for a malformed name.</summary>
@@ -43,7 +46,7 @@ internal static class BackupSnapshotRoute
 
     private static async Task CreateAsync(HttpExchange exchange, IBackupSnapshots snapshots)
     {
-        exchange.Act = "a view";
+        exchange.AuditSubject = "a view";
         var snapshot = await snapshots.CreateAsync();
         if (snapshot.Code != ResultCode.Ok)
         {

@@ -15,7 +15,7 @@ internal static class BatchAnswers
     private static readonly JsonEncodedText Version = JsonEncodedText.Encode("version");
     private static readonly JsonWriterOptions Json = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping, SkipValidation = true };
 
-    /// <summary>Writes a result for each place of the batch.</summary>
+    /// <summary>Writes a result for each item of the batch.</summary>
     /// <param name="exchange">The request.</param>
     /// <param name="maxBytes">
     /// The most bytes of values in the answer. The first value is always sent; later gets that do not fit are answered <c>overloaded</c>.
@@ -25,36 +25,37 @@ internal static class BatchAnswers
     public static async Task Send(HttpExchange exchange, int maxBytes, BatchBody batch, Answer[] answers)
     {
         // Replace the values that do not fit into the response by errors, and reserve memory for the copies that the response keeps.
-        var types = BatchAnswerLimit.Share(answers, maxBytes, answer => !answer.HoldsValue
+        var valueTypes = BatchAnswerLimit.Share(answers, maxBytes, answer => !answer.HoldsValue
             || exchange.Permit.TryHold(exchange.Permit.Bytes + answer.Result.Value.Length));
-        RecordAnswers.Name(exchange, Guarantees.Of(answers));
+        RecordAnswers.SetGuaranteeHeaders(exchange, Guarantees.Of(answers));
         var output = await exchange.Begin(200, "application/json");
-        using var unread = exchange.AwaitClient();
+        using var waitingForClient = exchange.AwaitClient();
         try
         {
             await using var writer = new Utf8JsonWriter(output, Json);
             writer.WriteStartObject();
             writer.WriteStartArray("results"u8);
-            var sent = 0L;
+            var sentBytes = 0L;
 
-            // A null item of the request has no command and no answer, and gets a null result. So `index` counts the items, and `next` the
-            // answers.
-            for (var (index, next) = (0, 0); index < batch.Count; index++)
+            // A null item of the request has no command and no answer, and gets a null result. So items and answers are counted separately.
+            var nextAnswer = 0;
+            for (var index = 0; index < batch.Count; index++)
             {
-                if (next < answers.Length && batch.Indexes[next] == index)
+                if (nextAnswer < answers.Length && batch.Indexes[nextAnswer] == index)
                 {
-                    Write(writer, batch.Commands[next].Kind, answers[next], types?[next]);
-                    next++;
+                    Write(writer, batch.Commands[nextAnswer].Kind, answers[nextAnswer], valueTypes?[nextAnswer]);
+                    nextAnswer++;
                 }
                 else
                 {
                     writer.WriteNullValue();
                 }
 
-                if (writer.BytesCommitted + writer.BytesPending - sent >= ChunkBytes)
+                var unsentBytes = writer.BytesCommitted + writer.BytesPending - sentBytes;
+                if (unsentBytes >= ChunkBytes)
                 {
                     writer.Flush();
-                    sent = writer.BytesCommitted;
+                    sentBytes = writer.BytesCommitted;
                     if ((await output.FlushAsync()).IsCompleted)
                     {
                         return;
@@ -74,6 +75,8 @@ internal static class BatchAnswers
     private static void Write(Utf8JsonWriter writer, CommandKind kind, in Answer answer, string? type)
     {
         var result = answer.Result;
+
+        // A delete of a missing record is a success, with "deleted":false.
         var isDelete = kind is CommandKind.Delete or CommandKind.CompareAndDelete;
         writer.WriteStartObject();
         if (result.Code != ResultCode.Ok && !(isDelete && result.Code == ResultCode.NotFound))

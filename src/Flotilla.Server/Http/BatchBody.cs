@@ -107,7 +107,7 @@ internal sealed class BatchBody(RequestLimits limits)
             reader.Read();
             if (reader.TokenType != JsonTokenType.StartArray)
             {
-                break;
+                break; // The check after the loop reports the error.
             }
 
             while (reader.Read() && reader.TokenType != JsonTokenType.EndArray)
@@ -121,8 +121,8 @@ internal sealed class BatchBody(RequestLimits limits)
                 if (reader.TokenType != JsonTokenType.Null && ReadCommand(ref reader, out detail) is { } problem)
                 {
                     // The messages of RecordRules about sizes already say that nothing was written.
-                    var end = problem == Problems.TooLarge ? "" : " Nothing was written.";
-                    detail = $"commands[{Count}]: {detail}{end}";
+                    var suffix = problem == Problems.TooLarge ? "" : " Nothing was written.";
+                    detail = $"commands[{Count}]: {detail}{suffix}";
                     return problem;
                 }
 
@@ -138,9 +138,9 @@ internal sealed class BatchBody(RequestLimits limits)
 
         // Read to the end: anything but white space there is invalid JSON.
         reader.Read();
-        if (!IsAtomic && Commands.FindIndex(static command => command.Kind == CommandKind.Check) is >= 0 and var check)
+        if (!IsAtomic && Commands.FindIndex(static command => command.Kind == CommandKind.Check) is >= 0 and var firstCheck)
         {
-            detail = $"commands[{Indexes[check]}]: \"check\" is allowed only in batches with \"atomic\":true. Nothing was written.";
+            detail = $"commands[{Indexes[firstCheck]}]: \"check\" is allowed only in batches with \"atomic\":true. Nothing was written.";
             return Problems.BadRequest;
         }
 
@@ -158,14 +158,20 @@ internal sealed class BatchBody(RequestLimits limits)
 
         string? op = null;
         Command command = default;
-        var (given, nulls) = (Fields.None, Fields.None);
+        var given = Fields.None; // The fields with a value other than null.
+        var nulls = Fields.None;
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             var field = FieldAt(ref reader);
-            if (field == Fields.None || (given & field) != Fields.None)
+            if (field == Fields.None)
             {
-                detail = field == Fields.None ? $"Unknown property at byte {reader.TokenStartIndex + 1} of the body."
-                    : $"{NameOf(field)} is given twice.";
+                detail = $"Unknown property at byte {reader.TokenStartIndex + 1} of the body.";
+                return Problems.BadRequest;
+            }
+
+            if ((given & field) != Fields.None)
+            {
+                detail = $"{NameOf(field)} is given twice.";
                 return Problems.BadRequest;
             }
 
@@ -191,7 +197,8 @@ internal sealed class BatchBody(RequestLimits limits)
         }
 
         // A null field counts as missing, except for the ttlSeconds of an expire, where null removes the expiry.
-        detail = Refusal(op, op is "expire" ? given | (nulls & Fields.TtlSeconds) : given, command);
+        var present = op is "expire" ? given | (nulls & Fields.TtlSeconds) : given;
+        detail = Refusal(op, present, command);
         if (detail is not null)
         {
             return Problems.BadRequest;
@@ -209,6 +216,7 @@ internal sealed class BatchBody(RequestLimits limits)
         return null;
     }
 
+    // Reads the value of one field into `op` or `command`. Returns null, or the kind of problem with a message.
     private ProblemKind? ReadField(ref Utf8JsonReader reader, Fields field, ref string? op, ref Command command, out string? detail)
     {
         detail = null;
@@ -255,7 +263,7 @@ internal sealed class BatchBody(RequestLimits limits)
                 detail = reader.TokenType is JsonTokenType.True or JsonTokenType.False ? null : JsonBody.BadKeepExpiry;
                 command = command with { KeepsExpiry = reader.TokenType == JsonTokenType.True };
                 break;
-            default:
+            default: // Fields.Increment
                 var delta = 0L;
                 if (reader.TokenType != JsonTokenType.Number || !reader.TryGetInt64(out delta))
                 {
@@ -310,10 +318,10 @@ internal sealed class BatchBody(RequestLimits limits)
             "check" => conditions,
             _ => Fields.None,
         };
-        var others = given & ~(allowed | keys | Fields.Op);
-        if (others != Fields.None)
+        var unexpected = given & ~(allowed | keys | Fields.Op);
+        if (unexpected != Fields.None)
         {
-            return $"\"{op}\" does not take {NameOf(others)}.";
+            return $"\"{op}\" does not take {NameOf(unexpected)}.";
         }
 
         return op switch
@@ -346,7 +354,7 @@ internal sealed class BatchBody(RequestLimits limits)
         return $"\"{char.ToLowerInvariant(name[0])}{name[1..]}\"";
     }
 
-    // The fields of a typical load come first.
+    // The most frequent fields are compared first, for speed.
     private static Fields FieldAt(ref Utf8JsonReader reader) =>
         reader.ValueTextEquals("op"u8) ? Fields.Op
         : reader.ValueTextEquals("key"u8) ? Fields.Key

@@ -12,11 +12,17 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
         const Parameters known = Parameters.Forward | Parameters.Consistency;
-        CallOptions call = default;
-        WriteIdentity? idempotencyKey = null;
-        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
-            || (problem = CallParameters.TryParse(exchange, query, options, out call)) is not null
-            || !RecordRoutes.TryOnce(exchange, prepares: false, ref call, out idempotencyKey, out problem))
+        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem))
+        {
+            return exchange.Fail(Problems.BadRequest, problem);
+        }
+
+        if (CallParameters.TryParse(exchange, query, options, out var call) is { } callProblem)
+        {
+            return exchange.Fail(Problems.BadRequest, callProblem);
+        }
+
+        if (!RecordRoutes.TryReadIdempotencyKey(exchange, prepares: false, ref call, out var idempotencyKey, out problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -26,13 +32,13 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
             return exchange.Fail(Problems.BadRequest, reason);
         }
 
-        return exchange.Headers.ContentLength > options.MaxBatchBytes ? TooLong(exchange) : Run(exchange, call, idempotencyKey);
+        return exchange.Headers.ContentLength > options.MaxBatchBytes ? RefuseAsTooLong(exchange) : Run(exchange, call, idempotencyKey);
     }
 
     private async Task Run(HttpExchange exchange, CallOptions call, WriteIdentity? idempotencyKey)
     {
         var batch = new BatchBody(options);
-        if (!await TryRead(exchange, batch, idempotencyKey))
+        if (!await TryReadBodyAsync(exchange, batch, idempotencyKey))
         {
             return;
         }
@@ -47,7 +53,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
         Answer[] answers = [];
         if (batch.Commands.Count > 0)
         {
-            // Not cancelled when the client disconnects, as for a single write.
+            // Like a single write, the batch continues if the client disconnects.
             answers = batch.IsAtomic ? [await gateway.ExecuteAsync(atomic, call)] : await gateway.ExecuteManyAsync(batch.Commands, call);
         }
 
@@ -69,43 +75,44 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
     /// Reads the body into one buffer, because contiguous memory is parsed much faster than several segments. False if the request has
     /// already been answered.
     /// </summary>
-    private async Task<bool> TryRead(HttpExchange exchange, BatchBody batch, WriteIdentity? idempotencyKey)
+    private async Task<bool> TryReadBodyAsync(HttpExchange exchange, BatchBody batch, WriteIdentity? idempotencyKey)
     {
-        var size = 0;
+        var bufferedBytes = 0;
 
-        // Do not allocate by Content-Length: no memory is reserved yet.
+        // The first buffer is small even if Content-Length is large, because no memory is reserved for this request yet.
         var buffer = ArrayPool<byte>.Shared.Rent((int)Math.Clamp(exchange.Headers.ContentLength ?? 0, 4 << 10, 64 << 10));
         try
         {
-            for (var isWhole = false; !isWhole;)
+            var isWhole = false;
+            while (!isWhole)
             {
                 var read = await exchange.Body.ReadAsync();
                 var arrived = read.Buffer;
-                var isTooLong = size + arrived.Length > options.MaxBatchBytes;
+                var isTooLong = bufferedBytes + arrived.Length > options.MaxBatchBytes;
 
-                // Twice the size, because the commands hold copies that stay when the buffer is returned.
-                if (isTooLong || !exchange.Permit.TryHold(2 * (size + arrived.Length)))
+                // Reserve twice the size: once for the buffer, and once for the copies of keys and values in the parsed commands.
+                if (isTooLong || !exchange.Permit.TryHold(2 * (bufferedBytes + arrived.Length)))
                 {
                     exchange.Body.AdvanceTo(arrived.End);
-                    await (isTooLong ? TooLong(exchange) : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyBodies));
+                    await (isTooLong ? RefuseAsTooLong(exchange) : exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyBodies));
                     return false;
                 }
 
-                if (size + arrived.Length > buffer.Length)
+                if (bufferedBytes + arrived.Length > buffer.Length)
                 {
-                    var larger = ArrayPool<byte>.Shared.Rent((int)Math.Max(size + arrived.Length, 2L * buffer.Length));
-                    buffer.AsSpan(0, size).CopyTo(larger);
+                    var larger = ArrayPool<byte>.Shared.Rent((int)Math.Max(bufferedBytes + arrived.Length, 2L * buffer.Length));
+                    buffer.AsSpan(0, bufferedBytes).CopyTo(larger);
                     ArrayPool<byte>.Shared.Return(buffer);
                     buffer = larger;
                 }
 
-                arrived.CopyTo(buffer.AsSpan(size));
-                size += (int)arrived.Length;
+                arrived.CopyTo(buffer.AsSpan(bufferedBytes));
+                bufferedBytes += (int)arrived.Length;
                 isWhole = read.IsCompleted;
                 exchange.Body.AdvanceTo(arrived.End);
             }
 
-            var kind = batch.TryParse(buffer.AsSpan(0, size), out var detail);
+            var kind = batch.TryParse(buffer.AsSpan(0, bufferedBytes), out var detail);
             if (kind is null && !batch.IsAtomic)
             {
                 // The commands are independent writes, so each gets an identity of its own, derived from the idempotency key.
@@ -127,7 +134,7 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
         }
     }
 
-    private Task TooLong(HttpExchange exchange) => exchange.Fail(
+    private Task RefuseAsTooLong(HttpExchange exchange) => exchange.Fail(
         Problems.TooLarge,
         $"The body of a batch has at most {options.MaxBatchBytes} bytes here. Nothing was written: send several batches.");
 }

@@ -57,15 +57,19 @@ internal readonly record struct BrowserRequest(string Method, bool IsPage, strin
 /// </summary>
 /// <param name="isLoopback">True if only this machine reaches the listener. Then every host name must be configured.</param>
 /// <param name="ownName">The host in the listener's address.</param>
-/// <param name="allowed">The names of <c>--allowed-hosts</c>; port 0 stands for the default port.</param>
-/// <param name="known">The HTTP addresses of nodes, routers and this listener. Only called if a header requires it.</param>
-internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyList<HostPort> allowed, Func<IEnumerable<HostPort>> known)
+/// <param name="allowedHosts">The names of <c>--allowed-hosts</c>; port 0 stands for the default port.</param>
+/// <param name="clusterAddresses">The HTTP addresses of nodes, routers and this listener. Only called if a header requires it.</param>
+internal sealed class BrowserRules(
+    bool isLoopback, string ownName, IReadOnlyList<HostPort> allowedHosts, Func<IEnumerable<HostPort>> clusterAddresses)
 {
-    private const string Nothing = "Nothing was read or written.";
+    private const string NothingWasDone = "Nothing was read or written.";
 
-    private readonly bool _checksHost = isLoopback || allowed.Count > 0;
+    private readonly bool _checksHost = isLoopback || allowedHosts.Count > 0;
 
-    /// <summary>A quick check of <c>Host</c> for each request, without allocations. True if the header is certainly valid.</summary>
+    /// <summary>
+    /// Whether a <c>Host</c> header is certainly acceptable. This runs for each request, so it does not allocate. If it returns false,
+    /// <see cref="Judge"/> may still find the host among the addresses of the cluster.
+    /// </summary>
     public bool Takes(string? host)
     {
         if (!_checksHost || string.IsNullOrEmpty(host))
@@ -74,7 +78,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
         }
 
         // An IP address can't be redirected by DNS.
-        var name = NameIn(host);
+        var name = HostNameOf(host);
         return IPAddress.IsValid(name) || Same(name, "localhost") || Same(name, ownName) || IsAllowed(name);
     }
 
@@ -83,14 +87,15 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
     {
         reason = "";
         var host = request.Host;
-        if (!Takes(host) && !known().Any(address => Same(NameIn(address.Host), NameIn(host))))
+        if (!Takes(host) && !clusterAddresses().Any(address => Same(HostNameOf(address.Host), HostNameOf(host))))
         {
             reason = $"Host: {Truncated(host!)} is not a known name of this process, so the request may come from a foreign web page. "
-                + $"{Nothing} If the name is correct, for example behind a proxy, start the "
-                + $"process with --allowed-hosts {Truncated(NameIn(host).ToString())}.";
+                + $"{NothingWasDone} If the name is correct, for example behind a proxy, start the "
+                + $"process with --allowed-hosts {Truncated(HostNameOf(host).ToString())}.";
             return BrowserVerdict.Refuse;
         }
 
+        // The browser says that our own page sent the request, or that the user typed the address.
         if (request.Site is "same-origin" or "none")
         {
             return BrowserVerdict.Pass;
@@ -99,7 +104,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
         if (request.Origin is { } origin)
         {
             // The answer repeats the origin, and a header holds only printable ASCII.
-            if (IsOurs(origin, host) && !origin.AsSpan().ContainsAnyExceptInRange('!', '~'))
+            if (IsPageOfCluster(origin, host) && !origin.AsSpan().ContainsAnyExceptInRange('!', '~'))
             {
                 return request is { Method: "OPTIONS", AsksFor: not null } ? BrowserVerdict.Preflight : BrowserVerdict.PassToPage;
             }
@@ -108,6 +113,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
             return BrowserVerdict.Refuse;
         }
 
+        // Any other value of Sec-Fetch-Site means another site. Its pages may only link to the console.
         if (request.Site is { } site)
         {
             if (request is { IsLinkable: true, Mode: "navigate" })
@@ -116,18 +122,19 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
             }
 
             reason = $"Sec-Fetch-Site: {Truncated(site)} means that another site's web page sent the request. "
-                + $"{Nothing} A link may only lead to /; for anything else type the address, or use a program such as curl.";
+                + $"{NothingWasDone} A link may only lead to /; for anything else type the address, or use a program such as curl.";
             return BrowserVerdict.Refuse;
         }
 
+        // Without Origin and Sec-Fetch-Site, only Referer can tell which page sent the request.
         if (request is { Referer: null, IsBrowserWritingByGet: true })
         {
             reason = "The browser did not say which web page sent the request, so it may be a foreign one. "
-                + $"{Nothing} Use the console at /, or a program such as curl.";
+                + $"{NothingWasDone} Use the console at /, or a program such as curl.";
             return BrowserVerdict.Refuse;
         }
 
-        if (request.Referer is not { } referer || request.IsLinkable || IsOurs(referer, host))
+        if (request.Referer is not { } referer || request.IsLinkable || IsPageOfCluster(referer, host))
         {
             return BrowserVerdict.Pass;
         }
@@ -142,27 +149,27 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
             ? $"If it is a page of this cluster, for example behind a proxy, start the process with --allowed-hosts {Truncated(authority)}."
             : "Open the page at an address of the cluster, or use a program such as curl.";
         return $"{header}: {Truncated(url)} belongs to another site. "
-            + $"Only pages of this cluster's nodes and routers may send requests. {Nothing} {remedy}";
+            + $"Only pages of this cluster's nodes and routers may send requests. {NothingWasDone} {remedy}";
     }
 
-    /// <summary>True if the page comes from the address that it asks, or from another address of the cluster.</summary>
-    private bool IsOurs(string url, string? host)
+    /// <summary>True if the page at a URL was served by the host that it now calls, or by another address of the cluster.</summary>
+    private bool IsPageOfCluster(string url, string? host)
     {
-        if (AuthorityOf(url, out var usualPort) is not { } authority || ParseAddress(authority, usualPort) is not { } page)
+        if (AuthorityOf(url, out var defaultPort) is not { } authority || ParseAddress(authority, defaultPort) is not { } page)
         {
             return false;
         }
 
-        return (host is not null && ParseAddress(host, usualPort) == page)
-            || allowed.Any(name => Normalized(name.Port == 0 ? name with { Port = usualPort } : name) == page)
-            || known().Any(address => Normalized(address) == page);
+        return (host is not null && ParseAddress(host, defaultPort) == page)
+            || allowedHosts.Any(name => Normalized(name.Port == 0 ? name with { Port = defaultPort } : name) == page)
+            || clusterAddresses().Any(address => Normalized(address) == page);
     }
 
     private bool IsAllowed(ReadOnlySpan<char> name)
     {
-        for (var i = 0; i < allowed.Count; i++)
+        for (var i = 0; i < allowedHosts.Count; i++)
         {
-            if (Same(name, NameIn(allowed[i].Host)))
+            if (Same(name, HostNameOf(allowedHosts[i].Host)))
             {
                 return true;
             }
@@ -172,36 +179,36 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
     }
 
     /// <summary>The part between scheme and path; null if the origin is not HTTP, such as <c>null</c>.</summary>
-    private static string? AuthorityOf(string url, out int usualPort)
+    private static string? AuthorityOf(string url, out int defaultPort)
     {
         var isTls = url.StartsWith("https://", StringComparison.OrdinalIgnoreCase);
-        usualPort = isTls ? 443 : 80;
+        defaultPort = isTls ? 443 : 80;
         if (!isTls && !url.StartsWith("http://", StringComparison.OrdinalIgnoreCase))
         {
             return null;
         }
 
-        var rest = url[(isTls ? "https://" : "http://").Length..];
-        var end = rest.AsSpan().IndexOfAny('/', '?', '#');
-        return end < 0 ? rest : rest[..end];
+        var afterScheme = url[(isTls ? "https://" : "http://").Length..];
+        var end = afterScheme.AsSpan().IndexOfAny('/', '?', '#');
+        return end < 0 ? afterScheme : afterScheme[..end];
     }
 
-    private static HostPort? ParseAddress(string authority, int usualPort)
+    private static HostPort? ParseAddress(string authority, int defaultPort)
     {
         var hasPort = authority.LastIndexOf(':') > authority.LastIndexOf(']');
-        return HostPort.TryParse(hasPort ? authority : $"{authority}:{usualPort}", out var address, out _) ? Normalized(address) : null;
+        return HostPort.TryParse(hasPort ? authority : $"{authority}:{defaultPort}", out var address, out _) ? Normalized(address) : null;
     }
 
     /// <summary>Normalizes an address, so that all names of the loopback address compare equal.</summary>
     private static HostPort Normalized(HostPort address)
     {
-        var name = NameIn(address.Host).ToString().ToLowerInvariant();
+        var name = HostNameOf(address.Host).ToString().ToLowerInvariant();
         var host = IPAddress.TryParse(name, out var ip) ? ip.ToString() : name;
         return address with { Host = host is "127.0.0.1" or "::1" ? "localhost" : host };
     }
 
     /// <summary>The host without its port, and without the final dot of an absolute name.</summary>
-    private static ReadOnlySpan<char> NameIn(ReadOnlySpan<char> host)
+    private static ReadOnlySpan<char> HostNameOf(ReadOnlySpan<char> host)
     {
         var colon = host.LastIndexOf(':');
 

@@ -18,7 +18,7 @@ internal enum ConditionKind
     Absent,
 
     /// <summary>Any other condition. No command can express it, so the record is read first.</summary>
-    Checked,
+    NeedsRead,
 }
 
 /// <summary>
@@ -44,18 +44,20 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
             return true;
         }
 
-        if (!TryParseTags(match, out var matchTags, out var version) || !TryParseTags(noneMatch, out var noneMatchTags, out _))
+        if (!TryParseTags(match, out var strongMatchTags, out var version)
+            || !TryParseTags(noneMatch, out var strongNoneMatchTags, out _))
         {
             problem = "If-Match and If-None-Match take * or ETags in quotes, as in a response: If-Match: \"1.0.42.3\".";
             return false;
         }
 
-        var kind = ConditionKind.Checked;
-        if (noneMatch.Count == 0 && matchTags <= 1 && version is not null)
+        // An If-Match with only weak tags has no strong tag, and gets Version.Never. So it becomes a compare-and-swap that always fails.
+        var kind = ConditionKind.NeedsRead;
+        if (noneMatch.Count == 0 && strongMatchTags <= 1 && version is not null)
         {
             kind = ConditionKind.VersionIs;
         }
-        else if (match.Count == 0 && noneMatchTags == 1 && noneMatch[0].AsSpan().Trim() is Any)
+        else if (match.Count == 0 && strongNoneMatchTags == 1 && noneMatch[0].AsSpan().Trim() is Any)
         {
             kind = ConditionKind.Absent;
         }
@@ -65,7 +67,7 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
     }
 
     /// <summary>
-    /// Adds this condition to a put or delete. For <see cref="ConditionKind.Checked"/> the command stays unchanged, and the caller must
+    /// Adds this condition to a put or delete. For <see cref="ConditionKind.NeedsRead"/> the command stays unchanged, and the caller must
     /// check <see cref="Holds"/>.
     /// </summary>
     public Command On(in Command command) => Kind switch
@@ -81,11 +83,13 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
     public bool Holds(Version version)
     {
         var etag = version.IsNone ? null : $"\"{version}\"";
-        return (Match.Count == 0 || Lists(Match, etag, weak: false)) && !Lists(NoneMatch, etag, weak: true);
+        var ifMatchHolds = Match.Count == 0 || HasTag(Match, etag, weak: false);
+        return ifMatchHolds && !HasTag(NoneMatch, etag, weak: true);
     }
 
-    /// <summary>The message for an <c>If-Match</c> that did not hold; null for the usual one.</summary>
-    public static string? Refusal(IHeaderDictionary headers) => !headers.IfMatch.ToString().Contains("W/", StringComparison.Ordinal) ? null
+    /// <summary>Explains a failed <c>If-Match</c> that has a weak ETag. Null if it has none, so that the default message applies.</summary>
+    public static string? WeakTagDetail(IHeaderDictionary headers) => !headers.IfMatch.ToString().Contains("W/", StringComparison.Ordinal)
+        ? null
         : "If-Match has a weak ETag, W/\"…\", which never matches (RFC 9110, section 13.1.1). Nothing was written. "
             + "Proxies that compress make ETags weak: leave out W/, or send the version that the body has, in quotes.";
 
@@ -93,14 +97,15 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
     /// True if <paramref name="etag"/>, a quoted version, is in a list of entity tags, or the list is <c>*</c>. With
     /// <paramref name="weak"/>, weak tags match too. Null stands for no record, which no list has.
     /// </summary>
-    public static bool Lists(StringValues header, string? etag, bool weak)
+    public static bool HasTag(StringValues header, string? etag, bool weak)
     {
         foreach (var line in header)
         {
-            var rest = line.AsSpan();
-            while (etag is not null && TryTakeTag(ref rest, out var tag))
+            var unparsed = line.AsSpan();
+            while (etag is not null && TryTakeTag(ref unparsed, out var tag))
             {
-                if (tag is Any || (weak && IsWeak(tag) ? tag[2..] : tag).SequenceEqual(etag))
+                var comparable = weak && IsWeak(tag) ? tag["W/".Length..] : tag;
+                if (tag is Any || comparable.SequenceEqual(etag))
                 {
                     return true;
                 }
@@ -112,37 +117,38 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
 
     /// <summary>Validates the entity tags of a header. False if a tag is malformed, or if the header is present but empty.</summary>
     /// <param name="header">The lines of the header.</param>
-    /// <param name="strong">The number of tags that are not weak, including <c>*</c>.</param>
+    /// <param name="strongTags">The number of tags that are not weak, including <c>*</c>.</param>
     /// <param name="version">
     /// The version in the last of those tags; null if that tag is <c>*</c>. <see cref="Version.Never"/>, which no record has, if there is
     /// no such tag or its text is not a version.
     /// </param>
-    private static bool TryParseTags(StringValues header, out int strong, out Version? version)
+    private static bool TryParseTags(StringValues header, out int strongTags, out Version? version)
     {
-        (strong, version) = (0, Version.Never);
-        var isEmpty = header.Count > 0;
+        strongTags = 0;
+        version = Version.Never;
+        var hasTag = false;
         foreach (var line in header)
         {
-            var rest = line.AsSpan();
-            while (TryTakeTag(ref rest, out var tag))
+            var unparsed = line.AsSpan();
+            while (TryTakeTag(ref unparsed, out var tag))
             {
-                isEmpty = false;
+                hasTag = true;
                 var isWeak = IsWeak(tag);
-                var opaque = isWeak ? tag[2..] : tag;
-                if (tag is not Any && (opaque.Length < 2 || opaque[0] != '"' || opaque[^1] != '"'))
+                var quoted = isWeak ? tag["W/".Length..] : tag;
+                if (tag is not Any && quoted is not ['"', .., '"'])
                 {
                     return false;
                 }
 
                 if (!isWeak)
                 {
-                    strong++;
-                    version = tag is Any ? null : VersionIn(opaque);
+                    strongTags++;
+                    version = tag is Any ? null : VersionIn(quoted);
                 }
             }
         }
 
-        return !isEmpty;
+        return hasTag || header.Count == 0;
     }
 
     private static Version VersionIn(ReadOnlySpan<char> quoted) =>
@@ -151,12 +157,12 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
     private static bool IsWeak(ReadOnlySpan<char> tag) => tag.StartsWith("W/", StringComparison.Ordinal);
 
     /// <summary>Takes the next element of a list. A tag may contain commas; empty elements are skipped (section 5.6.1).</summary>
-    private static bool TryTakeTag(ref ReadOnlySpan<char> rest, out ReadOnlySpan<char> tag)
+    private static bool TryTakeTag(ref ReadOnlySpan<char> unparsed, out ReadOnlySpan<char> tag)
     {
-        rest = rest.TrimStart(" \t,");
-        var length = LengthOfFirstTag(rest);
-        tag = rest[..length].Trim();
-        rest = rest[length..];
+        unparsed = unparsed.TrimStart(" \t,");
+        var length = LengthOfFirstTag(unparsed);
+        tag = unparsed[..length].Trim();
+        unparsed = unparsed[length..];
         return tag.Length > 0;
     }
 

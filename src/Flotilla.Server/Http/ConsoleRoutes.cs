@@ -36,7 +36,7 @@ internal sealed class ConsoleRoutes(RouteServices services)
         switch (target.Path)
         {
             case "/":
-                exchange.ResponseHeaders.ContentSecurityPolicy = Policy();
+                exchange.ResponseHeaders.ContentSecurityPolicy = BuildSecurityPolicy();
                 exchange.ResponseHeaders["Referrer-Policy"] = "no-referrer";
                 return exchange.Send(200, Html, Page);
             case "/console/console.js":
@@ -44,19 +44,19 @@ internal sealed class ConsoleRoutes(RouteServices services)
             case "/console/console.css":
                 return exchange.Send(200, "text/css; charset=utf-8", Style);
             case "/console/events":
-                return Stream(exchange);
+                return StreamEvents(exchange);
             case "/console/modes":
                 return exchange.Send(200, ModeGuide.Of(_served.Gateway.Status), ConsoleJson.Default.IReadOnlyListModeChoice);
             case "/console/preview":
                 return Preview(exchange, target);
             case "/console/key":
-                return Locate(exchange, target);
+                return LocateKey(exchange, target);
             default:
                 return exchange.Fail(Problems.UnknownRoute, $"There is no {target.Path.ToString()} in the console.");
         }
     }
 
-    private async Task Stream(HttpExchange exchange)
+    private async Task StreamEvents(HttpExchange exchange)
     {
         exchange.ResponseHeaders.CacheControl = "no-store";
         exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
@@ -117,26 +117,28 @@ internal sealed class ConsoleRoutes(RouteServices services)
         return namesLoopback && !exchange.Headers.ContainsKey("Forwarded") && !exchange.Headers.ContainsKey("X-Forwarded-For");
     }
 
+    // The HTTP addresses of all nodes, with the address of this process first.
     private IEnumerable<string> Addresses(ClusterStatus status)
     {
         var own = _options.Listen.ToString();
         return status.Nodes.Select(static node => node.Http).OfType<string>().Where(http => http != own).Prepend(own);
     }
 
-    private string Policy()
+    private string BuildSecurityPolicy()
     {
         // When this node dies, the page continues with another one. So it may connect to all nodes of the cluster, and to nothing else.
         var sources = new StringBuilder("connect-src 'self'");
         foreach (var address in Addresses(_served.Gateway.Status))
         {
-            // The grammar of these policies has no IPv6 addresses. A star stands for any host, and only the port is checked then.
-            sources.Append(_options.Credentials is null ? " http://" : " https://")
-                .Append(address[0] == '[' ? $"*{address[address.LastIndexOf(':')..]}" : address);
+            // A Content-Security-Policy can't name an IPv6 address, so such a node is allowed as "*:PORT": any host with that port.
+            var isIpv6 = address[0] == '[';
+            var source = isIpv6 ? $"*{address[address.LastIndexOf(':')..]}" : address;
+            sources.Append(_options.Credentials is null ? " http://" : " https://").Append(source);
         }
 
         if (_options.Lab.Address is { } lab)
         {
-            sources.Append(" http://").Append(lab); // It listens on loopback only, without TLS.
+            sources.Append(" http://").Append(lab); // The lab, the control server of `flotilla dev`, has no TLS.
         }
 
         return "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
@@ -159,7 +161,7 @@ internal sealed class ConsoleRoutes(RouteServices services)
             : exchange.Fail(Problems.BadRequest, "Ask for /console/preview?add=1 or /console/preview?remove=SHARD.");
     }
 
-    private Task Locate(HttpExchange exchange, RequestTarget target)
+    private Task LocateKey(HttpExchange exchange, RequestTarget target)
     {
         if (!QueryParameters.TryParse(target.Query, Parameters.Key, strict: true, out var query, out var problem))
         {
@@ -174,10 +176,11 @@ internal sealed class ConsoleRoutes(RouteServices services)
         var slot = Slot.Of(key);
         var owner = _served.Gateway.Status.Shards.FirstOrDefault(
             shard => shard.Ranges.Any(range => range.First <= slot.Value && slot.Value <= range.Last));
-        return exchange.Send(200, new KeyLocation(
-            Encoding.UTF8.GetString(key), Encoding.UTF8.GetString(Slot.Hashed(key)), slot.Value, owner?.Shard.Value, owner?.Leader.Value,
-            [.. (owner?.Voters ?? []).Select(static node => node.ToString())]),
-            ConsoleJson.Default.KeyLocation);
+        string[] voters = [.. (owner?.Voters ?? []).Select(static node => node.ToString())];
+        var hashedPart = Encoding.UTF8.GetString(Slot.Hashed(key));
+        var location = new KeyLocation(
+            Encoding.UTF8.GetString(key), hashedPart, slot.Value, owner?.Shard.Value, owner?.Leader.Value, voters);
+        return exchange.Send(200, location, ConsoleJson.Default.KeyLocation);
     }
 
     private static byte[] Asset(string name)

@@ -18,10 +18,14 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
         const Parameters known = Parameters.Key | Parameters.Limit | Parameters.Cursor | Parameters.Forward;
-        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
-            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
+        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
+        }
+
+        if (CallParameters.TryParse(exchange, query, limits, out var call) is { } callProblem)
+        {
+            return exchange.Fail(Problems.BadRequest, callProblem);
         }
 
         var limit = RecordRules.DefaultPage;
@@ -36,8 +40,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
             return exchange.Fail(Problems.BadRequest, RecordRoutes.BadEncoding);
         }
 
-        return RecordRules.KeyRefusal(key.Length, CommandKind.Get, limits.MaxKeyBytes, out var kind) is { } wrong
-            ? exchange.Fail(kind, wrong)
+        return RecordRules.KeyRefusal(key.Length, CommandKind.Get, limits.MaxKeyBytes, out var kind) is { } keyProblem
+            ? exchange.Fail(kind, keyProblem)
             : Send(exchange, key, query.Cursor.IsEmpty ? ElementPage.First : query.Cursor.ToString(), limit, call);
     }
 
@@ -50,10 +54,13 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
             Id = TextOf(parts[0]),
             Fields = [.. parts.Skip(1).Chunk(2).Select(static field => DocumentOf(RecordType.Hash, field))],
         },
-        RecordType.Hash => DocumentOf(RecordType.Set, parts) with { Name = TextOf(parts[0]), NameBase64 = Base64Of(parts[0]) },
-        RecordType.SortedSet => DocumentOf(RecordType.Set, parts) with { Score = TextOf(parts[0]) },
-        _ => new() { Value = TextOf(parts[^1]), ValueBase64 = Base64Of(parts[^1]) },
+        RecordType.Hash => ValueOf(parts) with { Name = TextOf(parts[0]), NameBase64 = Base64Of(parts[0]) },
+        RecordType.SortedSet => ValueOf(parts) with { Score = TextOf(parts[0]) },
+        _ => ValueOf(parts),
     };
+
+    private static ElementDocument ValueOf(ReadOnlyMemory<byte>[] parts) =>
+        new() { Value = TextOf(parts[^1]), ValueBase64 = Base64Of(parts[^1]) };
 
     private static string? TextOf(ReadOnlyMemory<byte> bytes) => Utf8.IsValid(bytes.Span) ? Encoding.UTF8.GetString(bytes.Span) : null;
 
@@ -72,14 +79,17 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
         // Only a few large reads may run at once. The permit is released before the response is sent, so that a slow client does not keep
         // it.
         Task sent;
-        using (var turn = await limits.Memory.BeginPageAsync())
+        using (var permit = await limits.Memory.BeginPageAsync())
         {
-            sent = turn is null ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)
-                : await ReadAsync(key, cursor, limit, call) switch
-                {
-                    ({ } page, _) => Reply(exchange, page),
-                    var (_, failure) => RecordAnswers.Failed(exchange, failure),
-                };
+            if (permit is null)
+            {
+                sent = exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers);
+            }
+            else
+            {
+                var (page, failure) = await ReadAsync(key, cursor, limit, call);
+                sent = page is null ? RecordAnswers.Failed(exchange, failure) : Reply(exchange, page);
+            }
         }
 
         await sent;
@@ -88,7 +98,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
     private async Task<(ElementsResponse? Page, Answer Failure)> ReadAsync(byte[] key, string cursor, int limit, CallOptions call)
     {
         var answer = await gateway.GetAsync(key, call);
-        var (type, root) = (RecordTypes.Of(answer.Result.Value.Span), Root.Read(answer.Result.Value));
+        var type = RecordTypes.Of(answer.Result.Value.Span);
+        var root = Root.Read(answer.Result.Value);
 
         // A collection has a root record with its length. A small hash has no root, because it is stored as one value.
         if ((root?.Length ?? HashValue.Read(answer.Result.Value)?.Count) is not { } length)
@@ -102,8 +113,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
         }
 
         var averageElementBytes = (root?.Bytes ?? 0) / Math.Max(1, length);
-        var fitting = limits.MaxPageBytes / Math.Max(1, averageElementBytes);
-        var page = await ElementPage.ReadAsync(RequestAsync, type, key, cursor, (int)Math.Clamp(fitting, 1, limit));
+        var elementsThatFit = limits.MaxPageBytes / Math.Max(1, averageElementBytes);
+        var page = await ElementPage.ReadAsync(RequestAsync, type, key, cursor, (int)Math.Clamp(elementsThatFit, 1, limit));
         if (page.Error is { } error)
         {
             return Failed(error.Text);
@@ -125,7 +136,8 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
         }
 
         // If the gateway has failed, or has found no record, the client gets that error instead of the detail.
-        (ElementsResponse?, Answer) Failed(string detail) => (null, answer.Result.Code != ResultCode.Ok ? answer
-            : answer with { Result = CommandResult.Of(ResultCode.BadRequest), Detail = detail });
+        (ElementsResponse?, Answer) Failed(string detail) => answer.Result.Code != ResultCode.Ok
+            ? (null, answer)
+            : (null, answer with { Result = CommandResult.Of(ResultCode.BadRequest), Detail = detail });
     }
 }

@@ -17,7 +17,7 @@ internal sealed class FormFields
     /// <summary>The value of a field; null if it is missing or empty.</summary>
     public string? this[string name] => _fields.TryGetValue(name, out var value) && value.Length > 0 ? value : null;
 
-    /// <summary>Reads query and body. Returns null, or the error for the client.</summary>
+    /// <summary>Reads the query, and the body of a POST. <c>Problem</c> is the error for the client; null if there is none.</summary>
     public static async Task<(FormFields Fields, string? Problem)> ReadAsync(HttpExchange exchange, string query)
     {
         var fields = new FormFields();
@@ -49,6 +49,7 @@ internal sealed class FormFields
                 return (fields, fields.Add(text));
             }
 
+            // Consume nothing, so that the next read returns the whole body so far.
             body.AdvanceTo(read.Buffer.Start, read.Buffer.End);
         }
     }
@@ -59,7 +60,8 @@ internal sealed class FormFields
         {
             var equals = pair.IndexOf('=', StringComparison.Ordinal);
             var name = equals < 0 ? pair : pair[..equals];
-            if (!PercentEncoding.TryDecode(equals < 0 ? default : pair.AsSpan(equals + 1), plusIsSpace: true, out var value))
+            var encodedValue = equals < 0 ? default : pair.AsSpan(equals + 1);
+            if (!PercentEncoding.TryDecode(encodedValue, plusIsSpace: true, out var value))
             {
                 return $"The value of \"{name}\" is not percent-encoded as it should be.";
             }

@@ -50,6 +50,7 @@ internal sealed partial class HttpApplication(
     {
         if (context.Connection?.TryBegin() == false)
         {
+            // The connection is being closed, so the request must not run.
             // Without the abort, the server would answer 200 if the connection is still open.
             context.Abort();
             return Task.CompletedTask;
@@ -64,6 +65,8 @@ internal sealed partial class HttpApplication(
 
             var target = RequestTarget.Parse(context.RawTarget);
             context.Route = Routes.Of(target.Path);
+
+            // The console's script and style have no data, so the rules for web pages do not apply to them.
             if (ConsoleRoutes.IsAsset(target.Path) || !TryAnswerBrowser(context, out var answered))
             {
                 answered = _answers!.Answer(context, target);
@@ -73,7 +76,7 @@ internal sealed partial class HttpApplication(
         }
         catch (Exception e)
         {
-            return Failed(context, e);
+            return HandleFailure(context, e);
         }
     }
 
@@ -94,7 +97,7 @@ internal sealed partial class HttpApplication(
         }
         catch (Exception e)
         {
-            await Failed(exchange, e);
+            await HandleFailure(exchange, e);
         }
     }
 
@@ -102,30 +105,32 @@ internal sealed partial class HttpApplication(
     /// Ends a request whose route has thrown. Kestrel would log each exception as an error, but most are the client's doing: it is gone, or
     /// its body is too slow or malformed.
     /// </summary>
-    private Task Failed(HttpExchange exchange, Exception failure)
+    private Task HandleFailure(HttpExchange exchange, Exception failure)
     {
-        // The reader of a body learns of a reset before the request counts as aborted.
+        // A read of the body can fail with a connection reset before ClientIsGone becomes true, so the exception is checked too.
         var isGone = failure is ConnectionResetException or ConnectionAbortedException || exchange.ClientIsGone;
-        int? refusal = failure switch
+        int? clientErrorStatus = failure switch
         {
             BadHttpRequestException bad => bad.StatusCode,
             IOException { InnerException: OverflowException } => StatusCodes.Status400BadRequest, // The size of a chunk is over 2 GiB.
             _ => null,
         };
-        if (!isGone && refusal is null)
+        if (!isGone && clientErrorStatus is null)
         {
             LogBroken(logger, failure, exchange.Route.Template);
         }
 
-        if (isGone || exchange.Status != 0)
+        var hasResponseBegun = exchange.Status != 0;
+        if (isGone || hasResponseBegun)
         {
-            // Kestrel must learn of a broken body, or it reads on in the connection. After the abort it logs nothing.
+            // No error response can be sent. A malformed body is passed on to Kestrel, which would otherwise keep reading from the
+            // connection. Kestrel does not log the exception, because the connection is aborted first.
             exchange.Abort();
             return failure is BadHttpRequestException ? Task.FromException(failure) : Task.CompletedTask;
         }
 
         exchange.ResponseHeaders.Connection = "close";
-        return refusal is { } status ? exchange.SendNothing(status) : exchange.Fail(Problems.Internal);
+        return clientErrorStatus is { } status ? exchange.SendNothing(status) : exchange.Fail(Problems.Internal);
     }
 
     /// <summary>Answers preflight requests, and requests of foreign web pages that are not allowed. False for all other requests.</summary>
@@ -152,22 +157,22 @@ internal sealed partial class HttpApplication(
             IsBrowserWritingByGet = isBrowserWritingByGet,
         };
         var verdict = Browsers.Judge(request, out var reason);
-        var answer = exchange.ResponseHeaders;
-        answer.Vary = "Origin";
+        var responseHeaders = exchange.ResponseHeaders;
+        responseHeaders.Vary = "Origin";
         if (verdict is BrowserVerdict.PassToPage or BrowserVerdict.Preflight)
         {
-            answer.AccessControlAllowOrigin = request.Origin;
-            answer.AccessControlExposeHeaders = "*";
+            responseHeaders.AccessControlAllowOrigin = request.Origin;
+            responseHeaders.AccessControlExposeHeaders = "*";
         }
 
         if (verdict == BrowserVerdict.Preflight)
         {
-            answer.AccessControlAllowMethods = "GET, HEAD, PUT, POST, DELETE";
-            answer.AccessControlAllowHeaders = "*, Authorization"; // In CORS, the wildcard does not cover the Authorization header.
-            answer.AccessControlMaxAge = "600";
+            responseHeaders.AccessControlAllowMethods = "GET, HEAD, PUT, POST, DELETE";
+            responseHeaders.AccessControlAllowHeaders = "*, Authorization"; // In CORS, the wildcard does not cover Authorization.
+            responseHeaders.AccessControlMaxAge = "600";
             if (headers.ContainsKey("Access-Control-Request-Private-Network"))
             {
-                answer["Access-Control-Allow-Private-Network"] = "true";
+                responseHeaders["Access-Control-Allow-Private-Network"] = "true";
             }
 
             answered = exchange.SendNothing(204);

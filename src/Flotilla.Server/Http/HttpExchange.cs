@@ -21,7 +21,7 @@ internal sealed class HttpExchange
     /// <summary>
     /// An answer up to this length stays in the connection's buffer until the request ends. Then it is sent with its headers in one packet.
     /// </summary>
-    private const int FlushAbove = 32 << 10;
+    private const int MaxUnflushedBytes = 32 << 10;
 
     private IFeatureCollection _features = null!;
     private IHttpRequestFeature _request = null!;
@@ -50,7 +50,7 @@ internal sealed class HttpExchange
     public Route Route { get; set; } = Routes.Unknown;
 
     /// <summary>What a change of the cluster is about, for the audit log; null for all other requests.</summary>
-    public string? Act { get; set; }
+    public string? AuditSubject { get; set; }
 
     /// <summary>The method.</summary>
     public Verbs Verb { get; private set; }
@@ -62,7 +62,7 @@ internal sealed class HttpExchange
     public int Status { get; private set; }
 
     /// <summary>The listener has refused the request because there are too many. The gateway counts its own refusals.</summary>
-    public bool IsTooMuch { get; private set; }
+    public bool WasRefusedAsOverloaded { get; private set; }
 
     /// <summary>The request's permit, which counts it as in flight and holds the memory for its body or a large response.</summary>
     public ref Intake.Permit Permit => ref _permit;
@@ -107,8 +107,8 @@ internal sealed class HttpExchange
         Verb = VerbNames.Parse(_request.Method);
         StartedAt = startedAt;
         Status = 0;
-        Act = null;
-        IsTooMuch = false;
+        AuditSubject = null;
+        WasRefusedAsOverloaded = false;
     }
 
     /// <summary>Why the caller may not use the route; null if it may. The gateway decides about keys.</summary>
@@ -132,14 +132,16 @@ internal sealed class HttpExchange
     /// </summary>
     public bool HasLostPermissions()
     {
-        if (Authorizer is not { } authorizer || Caller is not { } before)
+        if (Authorizer is not { } authorizer || Caller is not { } previousCaller)
         {
             return false;
         }
 
-        // In mode log, each check of the same caller would repeat a line of the audit log.
-        Caller = authorizer.Renew(before);
-        return (authorizer.Mode == AuthMode.On || Caller != before) && CheckPermissions(authorizer) is not null;
+        // With `--auth log`, a failed check only writes to the audit log. An unchanged caller is not checked again in that mode, so that
+        // the same line is not logged repeatedly.
+        Caller = authorizer.Renew(previousCaller);
+        var mustCheck = authorizer.Mode == AuthMode.On || Caller != previousCaller;
+        return mustCheck && CheckPermissions(authorizer) is not null;
     }
 
     /// <summary>Refuses the request if <see cref="HasLostPermissions"/>. Call this when the body has been read.</summary>
@@ -153,13 +155,16 @@ internal sealed class HttpExchange
         }
     }
 
-    /// <summary>Until the result is disposed, the client is disconnected if it reads nothing and others need its memory.</summary>
+    /// <summary>
+    /// Marks the response as waiting for the client to read it, until the result is disposed. If the client reads nothing while other
+    /// requests need the memory that this response has reserved, the client is disconnected. Null if no memory is reserved.
+    /// </summary>
     public IDisposable? AwaitClient() => _permit.Bytes == 0 ? null : _permit.AwaitClient(Abort);
 
     /// <summary>Sends a complete body. It is no error if the client is gone.</summary>
     public Task Send(int status, string contentType, ReadOnlySpan<byte> body)
     {
-        Head(status, contentType, body.Length);
+        SetHeaders(status, contentType, body.Length);
         if (Verb == Verbs.Head)
         {
             return Task.CompletedTask;
@@ -183,7 +188,7 @@ internal sealed class HttpExchange
             return Task.CompletedTask;
         }
 
-        return body.Length <= FlushAbove ? Task.CompletedTask : Flush(output.Writer);
+        return body.Length <= MaxUnflushedBytes ? Task.CompletedTask : Flush(output.Writer);
     }
 
     /// <summary>Sends the JSON in this thread's scratch buffer.</summary>
@@ -202,7 +207,7 @@ internal sealed class HttpExchange
     {
         _response.Headers.ContentLength = record.Length;
         var output = await Begin(200, contentType);
-        using var unread = AwaitClient();
+        using var waitingForClient = AwaitClient();
         try
         {
             if (Verb != Verbs.Head && await record.WriteAsync(output))
@@ -254,9 +259,8 @@ internal sealed class HttpExchange
         if (kind == Problems.Unauthenticated || (kind == Problems.Forbidden && HasToken))
         {
             // RFC 6750, section 3.1: without a token there is no error to name.
-            ResponseHeaders.WWWAuthenticate = !HasToken ? "Bearer"
-                : kind == Problems.Forbidden ? "Bearer error=\"insufficient_scope\""
-                : "Bearer error=\"invalid_token\"";
+            var challenge = kind == Problems.Forbidden ? "Bearer error=\"insufficient_scope\"" : "Bearer error=\"invalid_token\"";
+            ResponseHeaders.WWWAuthenticate = HasToken ? challenge : "Bearer";
         }
 
         if (kind.RetryAfter)
@@ -272,7 +276,7 @@ internal sealed class HttpExchange
     /// <summary>Sends a problem with a message.</summary>
     public Task Fail(ProblemKind kind, string? detail = null)
     {
-        IsTooMuch = kind == Problems.Overloaded;
+        WasRefusedAsOverloaded = kind == Problems.Overloaded;
         return Fail(kind, Problems.Document(kind, detail));
     }
 
@@ -286,11 +290,11 @@ internal sealed class HttpExchange
 
     private async Task Flush(PipeWriter writer)
     {
-        using var unread = AwaitClient();
+        using var waitingForClient = AwaitClient();
         await writer.FlushAsync();
     }
 
-    private void Head(int status, string contentType, int length)
+    private void SetHeaders(int status, string contentType, int length)
     {
         SetStatus(status);
         var headers = _response.Headers;

@@ -38,6 +38,8 @@ public sealed class HttpServer : IAsyncDisposable
         _options = options;
         _loggers = loggers;
         _intake = new Intake(options);
+
+        // Before the first scrape, the callback makes the series appear that have no value yet. _metrics is assigned by then.
         _exporter = new PrometheusExporter(this, () =>
         {
             KnownSeries.Show();
@@ -97,9 +99,9 @@ public sealed class HttpServer : IAsyncDisposable
         _clusterMetrics = new ClusterMetrics(this, served.Gateway, _options.Version, _options.Credentials);
         var services = new RouteServices(served, _options, _exporter, _loggers.CreateLogger<HttpServer>(), _stopping.Token);
         var answers = new ServedRoutes(services);
-        var before = _application.Answers as WaitingRoutes;
+        var waitingRoutes = _application.Answers as WaitingRoutes;
         _application.Answers = answers;
-        before?.End(answers);
+        waitingRoutes?.HandOverTo(answers);
     }
 
     /// <summary>Opens the listener.</summary>
@@ -107,7 +109,7 @@ public sealed class HttpServer : IAsyncDisposable
     public async Task StartAsync(CancellationToken cancellationToken = default)
     {
         var listen = _options.Listen;
-        var port = new HttpPort(listen, _connections, _options.Loops ?? Machine.Current.SharedLoops, Limit, _loggers)
+        var port = new HttpPort(listen, _connections, _options.Loops ?? Machine.Current.SharedLoops, SetKestrelLimits, _loggers)
         {
             Tls = _options.Credentials is { } credentials
                 ? new TlsConnections(credentials, SslApplicationProtocol.Http11, _loggers.CreateLogger<HttpServer>())
@@ -169,7 +171,7 @@ public sealed class HttpServer : IAsyncDisposable
 
     private IEnumerable<ConnectionLimit> Listeners() => [_connections, .. _options.OtherConnections().OfType<ConnectionLimit>()];
 
-    /// <summary>The addresses of this cluster's pages, as far as this process knows them.</summary>
+    /// <summary>The addresses at which the console may be served: those of the known nodes and routers, and of this listener.</summary>
     private IEnumerable<HostPort> KnownAddresses()
     {
         if (_served?.Gateway.Status is { } status)
@@ -189,13 +191,13 @@ public sealed class HttpServer : IAsyncDisposable
         }
     }
 
-    private void Limit(KestrelServerLimits limits)
+    private void SetKestrelLimits(KestrelServerLimits limits)
     {
         // Each route limits its body while it reads. The server discards the rest of a refused body for a few seconds, so that
         // the client can read the answer.
         limits.MaxRequestBodySize = null;
-        limits.MinRequestBodyDataRate = new MinDataRate(240, _options.SlowBodyGrace);
-        limits.MinResponseDataRate = new MinDataRate(240, TimeSpan.FromSeconds(5));
+        limits.MinRequestBodyDataRate = new MinDataRate(bytesPerSecond: 240, _options.SlowBodyGrace);
+        limits.MinResponseDataRate = new MinDataRate(bytesPerSecond: 240, TimeSpan.FromSeconds(5));
 
         // The request line must fit a percent-encoded key, at three characters per byte, or a value in the path of a compatibility route.
         limits.MaxRequestLineSize = Math.Max(64 << 10, (3 * _options.MaxKeyBytes) + 4096);

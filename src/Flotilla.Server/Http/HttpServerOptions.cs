@@ -67,15 +67,15 @@ public sealed record HttpServerOptions : RequestLimits
     public TimeSpan SlowBodyGrace { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// How long a stopping listener still accepts requests, and closes each connection after its answer. Default 250 ms: a client
-    /// that sends less often checks its connection before it sends.
+    /// How long a stopping listener still accepts requests, and closes each connection after its answer. Default 250 ms. That is
+    /// enough, because a client that has been idle for longer checks whether its connection is still open before it sends.
     /// </summary>
     public TimeSpan Farewell { get; init; } = TimeSpan.FromMilliseconds(250);
 
     /// <summary>How often a watch gets a new cursor, even without changes. Default 5 s.</summary>
     public TimeSpan WatchHeartbeat { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>The lab of <c>flotilla dev</c>, or null.</summary>
+    /// <summary>How the console reaches the lab, the control server of <c>flotilla dev</c>. It has no address elsewhere.</summary>
     public LabLink Lab { get; init; } = new();
 
     /// <summary>The program's version, for <c>/metrics</c>. Default: the version of this assembly, with the commit.</summary>

@@ -11,8 +11,8 @@ namespace Flotilla.Server.Http;
 /// <summary>The routes that gather their answer from all processes or shards: the traffic, the sizes and the quotas.</summary>
 internal sealed class InsightRoutes(Served served, RequestLimits limits)
 {
-    private const int UsualRows = 20;
-    private const int UsualTimeoutMs = 600_000;
+    private const int DefaultRows = 20;
+    private const int DefaultTimeoutMs = 600_000;
 
     /// <summary>The maximum number of concurrent requests per route, because each request takes several megabytes.</summary>
     private const int MaxAtOnce = 4;
@@ -53,13 +53,17 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
     private Task Answer<T>(HttpExchange exchange, RequestTarget target, Func<Query, Task<T>> gather, JsonTypeInfo<T> type)
         where T : class
     {
-        if (!QueryParameters.TryParse(target.Query, Parameters.Prefix | Parameters.Limit, strict: true, out var query, out var problem)
-            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
+        if (!QueryParameters.TryParse(target.Query, Parameters.Prefix | Parameters.Limit, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        var limit = UsualRows;
+        if (CallParameters.TryParse(exchange, query, limits, out var call) is { } callProblem)
+        {
+            return exchange.Fail(Problems.BadRequest, callProblem);
+        }
+
+        var limit = DefaultRows;
         if (query.Has(Parameters.Limit)
             && !(int.TryParse(query.Limit, CultureInfo.InvariantCulture, out limit) && limit is > 0 and <= Traffic.MaxRows))
         {
@@ -76,6 +80,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             return exchange.Fail(Problems.BadRequest, $"\"prefix\" may have at most {Shown.KeyBytes} bytes here.");
         }
 
+        // A caller who may read nothing under the prefix gets the authorizer's refusal instead of an empty report.
         var visible = VisiblePrefixes.Of(served.Authorizer, exchange.Caller, prefix);
         if (visible.Readable is []
             && served.Authorizer!.Check(exchange.Caller, isWrite: false, prefix, $"GET {target.Path}") is { } refusal)
@@ -88,14 +93,14 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
 
     private async Task<SizesDocument> SizesAsync(HttpExchange exchange, Query query)
     {
-        var timeout = TimeSpan.FromMilliseconds(query.Call.TimeoutMs > 0 ? query.Call.TimeoutMs : UsualTimeoutMs);
-        using var time = new TimeLimit(timeout, Machine.Current, exchange.Gone);
-        return await _cluster.SizesAsync(query.Visible, query.Limit, time.Token);
+        var timeout = TimeSpan.FromMilliseconds(query.Call.TimeoutMs > 0 ? query.Call.TimeoutMs : DefaultTimeoutMs);
+        using var timeLimit = new TimeLimit(timeout, Machine.Current, exchange.Gone);
+        return await _cluster.SizesAsync(query.Visible, query.Limit, timeLimit.Token);
     }
 
     // A quarter of the caller's timeout is left for sending the response.
-    private static int WaitMsOf(CallOptions call, int usualMs) =>
-        call.TimeoutMs > 0 ? Math.Max(1, Math.Min(call.TimeoutMs, UsualTimeoutMs) * 3 / 4) : usualMs;
+    private static int WaitMsOf(CallOptions call, int defaultMs) =>
+        call.TimeoutMs > 0 ? Math.Max(1, Math.Min(call.TimeoutMs, DefaultTimeoutMs) * 3 / 4) : defaultMs;
 
     private static Task Reply<T>(HttpExchange exchange, T document, JsonTypeInfo<T> type)
     {
@@ -109,7 +114,8 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         where T : class
     {
         T? document;
-        var intake = visible.User is null ? _operators : _otherUsers;
+        var isOperator = visible.User is null;
+        var intake = isOperator ? _operators : _otherUsers;
         using (var permit = intake.Enter())
         {
             document = permit.IsFree ? await Machine.Current.Pool.Run(gather) : null;

@@ -17,7 +17,8 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
     public const string NoTtl = "\"ttlSeconds\" is missing. null removes the expiry.";
 
     private static readonly Shape Put = new(
-        "{\"value\": \"…\"}", ["value", "valueBase64", "ttlSeconds", "keepExpiry"], "One of \"value\" and \"valueBase64\" must be given.");
+        "{\"value\": \"…\"}", ["value", "valueBase64", "ttlSeconds", "keepExpiry"],
+        "One of \"value\" and \"valueBase64\" must be given.");
 
     private static readonly Shape Addition = new("{\"increment\": N}", ["increment", "ttlSeconds"], "\"increment\" is missing.");
     private static readonly Shape Expiry = new("{\"ttlSeconds\": N}", ["ttlSeconds"], NoTtl);
@@ -38,8 +39,8 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         detail = null;
         if (body.IsEmpty)
         {
-            var raw = kind == BodyKind.Json ? "; or send raw bytes with Content-Type: application/octet-stream" : "";
-            detail = $"The body is missing. It must be {ShapeOf(kind).Example}{raw}.";
+            var rawBytesHint = kind == BodyKind.Json ? "; or send raw bytes with Content-Type: application/octet-stream" : "";
+            detail = $"The body is missing. It must be {ShapeOf(kind).Example}{rawBytesHint}.";
             return Problems.BadRequest;
         }
 
@@ -88,8 +89,9 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         }
 
         ReadOnlyMemory<byte>? value = null;
-        long? ttlMs = null, delta = null;
-        var (keepsExpiry, hasTtlProperty) = (false, false);
+        long? ttlMs = null, increment = null;
+        var keepsExpiry = false;
+        var hasTtlProperty = false;
         while (reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
         {
             var name = NameAt(ref reader, ShapeOf(kind).Names);
@@ -106,7 +108,6 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
                 continue;
             }
 
-            ProblemKind? problem = null;
             if (name is "value" or "valueBase64")
             {
                 if (value is not null)
@@ -115,15 +116,16 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
                     return Problems.BadRequest;
                 }
 
-                problem = ReadBytes(ref reader, name, maxValueBytes, out var read, out detail);
-                value = read;
+                if (ReadBytes(ref reader, name, maxValueBytes, out var bytes, out detail) is { } problem)
+                {
+                    return problem;
+                }
+
+                value = bytes;
             }
             else if (name is "ttlSeconds")
             {
-                if (ttlMs is not null
-                    || reader.TokenType != JsonTokenType.Number
-                    || !reader.TryGetDouble(out var seconds)
-                    || !RecordRules.TryTtl(seconds, out var ms))
+                if (ttlMs is not null || TtlMsAt(ref reader) is not { } ms)
                 {
                     detail = RecordRules.BadTtl("one");
                     return Problems.BadRequest;
@@ -140,19 +142,16 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
                     return Problems.BadRequest;
                 }
             }
-            else if (delta is not null || reader.TokenType != JsonTokenType.Number || !reader.TryGetInt64(out var number))
-            {
-                detail = "\"increment\" must be one integer of at most 64 bits.";
-                return Problems.BadRequest;
-            }
             else
             {
-                delta = number;
-            }
+                // The only remaining name is "increment".
+                if (increment is not null || reader.TokenType != JsonTokenType.Number || !reader.TryGetInt64(out var number))
+                {
+                    detail = "\"increment\" must be one integer of at most 64 bits.";
+                    return Problems.BadRequest;
+                }
 
-            if (problem is not null)
-            {
-                return problem;
+                increment = number;
             }
         }
 
@@ -160,15 +159,26 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         reader.Read();
 
         // A change of the expiry needs only the property: its value may be null, which removes the expiry.
-        var isComplete = kind == BodyKind.Expiry ? hasTtlProperty : delta is not null || value is not null;
+        var isComplete = kind == BodyKind.Expiry ? hasTtlProperty : increment is not null || value is not null;
         if (!isComplete)
         {
             detail = ShapeOf(kind).Incomplete;
             return Problems.BadRequest;
         }
 
-        result = new JsonBody(value ?? default, ttlMs ?? 0, delta ?? 0, keepsExpiry);
+        result = new JsonBody(value ?? default, ttlMs ?? 0, increment ?? 0, keepsExpiry);
         return null;
+    }
+
+    // The current token, a time to live in seconds, converted to milliseconds. Null if it is not a valid one.
+    private static long? TtlMsAt(ref Utf8JsonReader reader)
+    {
+        if (reader.TokenType != JsonTokenType.Number || !reader.TryGetDouble(out var seconds))
+        {
+            return null;
+        }
+
+        return RecordRules.TryTtl(seconds, out var ttlMs) ? ttlMs : null;
     }
 
     private static Shape ShapeOf(BodyKind kind) => kind switch { BodyKind.Increment => Addition, BodyKind.Expiry => Expiry, _ => Put };
@@ -235,6 +245,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
             }
         }
 
+        // A text over the limit was not copied above, and is refused here. Batches read their keys with this method too.
         detail = name.StartsWith("key", StringComparison.Ordinal)
             ? RecordRules.KeyLengthRefusal(length, maxBytes)
             : RecordRules.ValueRefusal(length, maxBytes);

@@ -12,21 +12,26 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
     {
         const Parameters known = Parameters.Prefix | Parameters.Limit | Parameters.Cursor
             | Parameters.Forward | Parameters.Consistency | Parameters.KeyBase64;
-        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
-            || (problem = TryRequest(exchange, query, out var request, out var call)) is not null)
+        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        return RecordRules.ScanRefusal(request, out var kind) is { } wrong ? exchange.Fail(kind, wrong) : Read(exchange, request, call);
+        if (ParseRequest(exchange, query, out var request, out var call) is { } requestProblem)
+        {
+            return exchange.Fail(Problems.BadRequest, requestProblem);
+        }
+
+        return RecordRules.ScanRefusal(request, out var kind) is { } refusal ? exchange.Fail(kind, refusal) : Read(exchange, request, call);
     }
 
-    private string? TryRequest(HttpExchange exchange, in QueryParameters query, out ScanRequest request, out CallOptions call)
+    // Returns null, or the error for the client.
+    private string? ParseRequest(HttpExchange exchange, in QueryParameters query, out ScanRequest request, out CallOptions call)
     {
         request = default;
-        if (CallParameters.TryParse(exchange, query, limits, out call) is { } wrong)
+        if (CallParameters.TryParse(exchange, query, limits, out call) is { } refusal)
         {
-            return wrong;
+            return refusal;
         }
 
         if (query.Has(Parameters.KeyBase64))
@@ -41,12 +46,12 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
             _ = int.TryParse(query.Limit, NumberStyles.None, CultureInfo.InvariantCulture, out limit);
         }
 
-        if (!PercentEncoding.TryDecode(query.Prefix, plusIsSpace: true, out var given))
+        if (!PercentEncoding.TryDecode(query.Prefix, plusIsSpace: true, out var queryPrefix))
         {
             return "\"prefix\" is not percent-encoded as it should be: a % must be followed by two hex digits.";
         }
 
-        ReadOnlyMemory<byte> prefix = given, from = default;
+        ReadOnlyMemory<byte> prefix = queryPrefix, from = default;
         if (query.Has(Parameters.Cursor) && !query.Cursor.IsEmpty)
         {
             if (!ListCursor.TryDecode(query.Cursor, out prefix, out from))
@@ -54,7 +59,7 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
                 return "\"cursor\" must come from an earlier page of a listing.";
             }
 
-            if (query.Has(Parameters.Prefix) && !prefix.Span.SequenceEqual(given))
+            if (query.Has(Parameters.Prefix) && !prefix.Span.SequenceEqual(queryPrefix))
             {
                 return "\"cursor\" belongs to a listing of another prefix.";
             }
@@ -66,15 +71,16 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
 
     private async Task Read(HttpExchange exchange, ScanRequest request, CallOptions call)
     {
+        // Only a few pages may be read at once, so each read needs a permit.
         Task sent;
-        using (var page = await limits.Memory.BeginPageAsync())
+        using (var permit = await limits.Memory.BeginPageAsync())
         {
-            sent = page is null
+            sent = permit is null
                 ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)
                 : Reply(exchange, request, await gateway.ScanAsync(request, call));
         }
 
-        // Other pages can be read now, so a slow client delays only itself.
+        // The permit was released before this wait, so that a slow client does not keep other listings from running.
         await sent;
     }
 
@@ -85,10 +91,10 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
             return RecordAnswers.Failed(exchange, answer);
         }
 
-        RecordAnswers.Name(exchange, Guarantees.Of(answer));
+        RecordAnswers.SetGuaranteeHeaders(exchange, Guarantees.Of(answer));
         var json = RecordAnswers.BeginItems(exchange, answer.Records, out var writer);
 
-        // No key is empty, and a next key beyond the prefix means that this was the last page.
+        // This was the last page if the next key is missing or empty, or does not have the prefix.
         if (answer.Next is { IsEmpty: false } next && next.Span.StartsWith(request.Prefix.Span))
         {
             writer.WriteString("cursor"u8, ListCursor.Encode(request.Prefix.Length, next.Span));

@@ -17,6 +17,7 @@ internal sealed class LongRecord
     public const int HeldBytes = 128 << 10;
 
     private const int ChunkBytes = 64 << 10;
+    private const int MinSpanBytes = 64; // Enough for any escaped character or base64 group, so that each step makes progress.
 
     private readonly ReadOnlyMemory<byte> _value;
     private readonly Form _form;
@@ -71,16 +72,17 @@ internal sealed class LongRecord
     public async ValueTask<bool> WriteAsync(PipeWriter output)
     {
         output.Write(_head);
-        var rest = _value;
-        for (var unsent = 0; !rest.IsEmpty;)
+        var remaining = _value;
+        var unflushedBytes = 0;
+        while (!remaining.IsEmpty)
         {
-            Encode(_form, rest.Span, output.GetSpan(64), out var read, out var written);
+            Encode(_form, remaining.Span, output.GetSpan(MinSpanBytes), out var read, out var written);
             output.Advance(written);
-            rest = rest[read..];
-            unsent += written;
-            if (unsent >= ChunkBytes)
+            remaining = remaining[read..];
+            unflushedBytes += written;
+            if (unflushedBytes >= ChunkBytes)
             {
-                unsent = 0;
+                unflushedBytes = 0;
                 if ((await output.FlushAsync()).IsCompleted)
                 {
                     return false;

@@ -34,15 +34,22 @@ internal static class Negotiation
             return true;
         }
 
-        var (bytes, json) = (QualityOf(Bytes, accept), QualityOf(Json, accept));
-        return bytes.Value > json.Value || (bytes.Value == json.Value && bytes.Value > 0 && bytes.Index < json.Index);
+        var bytes = QualityOf(Bytes, accept);
+        var json = QualityOf(Json, accept);
+        if (bytes.Quality > json.Quality)
+        {
+            return true;
+        }
+
+        var areEquallyAccepted = bytes.Quality == json.Quality && bytes.Quality > 0;
+        return areEquallyAccepted && bytes.Position < json.Position;
     }
 
     /// <summary>
     /// Finds the entry of <c>Accept</c> that matches a media type most specifically. Returns the entry's quality (<c>q</c>), or 0 if no
     /// entry matches, and its position in the header, which breaks ties. An entry with a wildcard counts as being in the last position.
     /// </summary>
-    private static (double Value, int Index) QualityOf(string type, StringValues accept)
+    private static (double Quality, int Position) QualityOf(string type, StringValues accept)
     {
         var best = Specificity.NoMatch;
         var quality = 0.0;

@@ -14,7 +14,7 @@ namespace Flotilla.Server.Http;
 /// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
 internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
 {
-    private const int PartBytes = 64 << 10;
+    private const int ChunkBytes = 64 << 10;
 
     /// <summary>How long the node may send nothing, also in the middle of its answer.</summary>
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(10);
@@ -29,14 +29,17 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     /// <param name="target">The path and query to request from the node.</param>
     /// <param name="answered">Completes when the answer has been sent.</param>
     /// <param name="content">The body of a POST; null for a GET.</param>
-    public bool Passes(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered, byte[]? content = null)
+    public bool TryRelay(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered, byte[]? content = null)
     {
         answered = Task.CompletedTask;
-        if (exchange.Headers[ClusterHeader.Name] is [{ } requester]
-            && ClusterHeader.ValueFor(gateway.Status) is var own && requester != own)
+        if (exchange.Headers[ClusterHeader.Name] is [{ } requesterCluster])
         {
-            answered = exchange.Fail(Problems.OtherCluster, $"The process at this address belongs to another cluster, {own}.");
-            return true;
+            var ownCluster = ClusterHeader.ValueFor(gateway.Status);
+            if (requesterCluster != ownCluster)
+            {
+                answered = exchange.Fail(Problems.OtherCluster, $"The process at this address belongs to another cluster, {ownCluster}.");
+                return true;
+            }
         }
 
         if (node.IsEmpty)
@@ -45,13 +48,13 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         }
 
         var name = Uri.UnescapeDataString(node);
-        var current = gateway.Status;
-        if (name == current.Node.ToString() && !current.IsRouter)
+        var status = gateway.Status;
+        if (name == status.Node.ToString() && !status.IsRouter)
         {
             return false;
         }
 
-        var known = current.Nodes.FirstOrDefault(one => one.Node.ToString() == name);
+        var known = status.Nodes.FirstOrDefault(candidate => candidate.Node.ToString() == name);
         if (known is null)
         {
             answered = exchange.Fail(Problems.BadRequest, $"There is no node {name} in this cluster: /status lists them.");
@@ -62,19 +65,19 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         }
         else
         {
-            answered = PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
+            answered = RelayAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
         }
 
         return true;
     }
 
-    private static async Task<int> ReadAsync(Stream body, byte[] part, CancellationToken gone)
+    private static async Task<int> ReadAsync(Stream body, byte[] chunk, CancellationToken gone)
     {
         using var timeout = new TimeLimit(WaitTimeout, Machine.Current, gone);
-        return await body.ReadAsync(part, timeout.Token);
+        return await body.ReadAsync(chunk, timeout.Token);
     }
 
-    private async Task PassOnAsync(HttpExchange exchange, string node, Uri target, byte[]? content)
+    private async Task RelayAsync(HttpExchange exchange, string node, Uri target, byte[]? content)
     {
         using var request = new HttpRequestMessage(content is null ? HttpMethod.Get : HttpMethod.Post, target);
         request.Headers.Add(ClusterHeader.Name, ClusterHeader.ValueFor(gateway.Status));
@@ -83,7 +86,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         try
         {
             using var answer = await _nodes.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, timeout.Token);
-            timeout.Restart(Timeout.InfiniteTimeSpan);
+            timeout.Restart(Timeout.InfiniteTimeSpan); // The headers have arrived. Each read of the body has its own timeout.
             if (answer.Headers.RetryAfter is { } retryAfter)
             {
                 exchange.ResponseHeaders.RetryAfter = retryAfter.ToString();
@@ -94,11 +97,11 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
             if (exchange.Verb != Verbs.Head)
             {
                 await using var body = await answer.Content.ReadAsStreamAsync(exchange.Gone);
-                var part = new byte[PartBytes];
-                while (await ReadAsync(body, part, exchange.Gone) is > 0 and var count)
+                var chunk = new byte[ChunkBytes];
+                while (await ReadAsync(body, chunk, exchange.Gone) is > 0 and var count)
                 {
                     // Check the client's permissions here, because the other node sees only this process as its caller.
-                    if (exchange.HasLostPermissions() || (await output.WriteAsync(part.AsMemory(0, count), exchange.Gone)).IsCompleted)
+                    if (exchange.HasLostPermissions() || (await output.WriteAsync(chunk.AsMemory(0, count), exchange.Gone)).IsCompleted)
                     {
                         exchange.Abort();
                         return;

@@ -34,19 +34,21 @@ internal static class PercentEncoding
         }
 
         bytes = [];
+
+        // An escape has three characters, such as %2F, and becomes one byte.
         if (escapes * 3 > text.Length)
         {
             return false;
         }
 
         var decoded = new byte[text.Length - (2 * escapes)];
-        var at = 0;
+        var decodedBytes = 0;
         for (var i = 0; i < text.Length; i++)
         {
             var c = text[i];
-            if (at == decoded.Length)
+            if (decodedBytes == decoded.Length)
             {
-                // More characters than complete escapes would leave: the last escape is cut short.
+                // The output was sized for complete escapes. It is full before the text ends only if an escape is incomplete.
                 return false;
             }
 
@@ -57,16 +59,16 @@ internal static class PercentEncoding
                     return false;
                 }
 
-                decoded[at++] = (byte)((Hex(text[i + 1]) << 4) | Hex(text[i + 2]));
+                decoded[decodedBytes++] = (byte)((HexDigitValue(text[i + 1]) << 4) | HexDigitValue(text[i + 2]));
                 i += 2;
             }
-            else if (c > 0x7F)
+            else if (!char.IsAscii(c))
             {
                 return false;
             }
             else
             {
-                decoded[at++] = plusIsSpace && c == '+' ? (byte)' ' : (byte)c;
+                decoded[decodedBytes++] = plusIsSpace && c == '+' ? (byte)' ' : (byte)c;
             }
         }
 
@@ -94,5 +96,5 @@ internal static class PercentEncoding
         return Base64Url.TryDecodeFromUtf8(encoded, bytes, out var written) && written == length;
     }
 
-    private static int Hex(char c) => c <= '9' ? c - '0' : (c | 0x20) - 'a' + 10;
+    private static int HexDigitValue(char c) => char.IsAsciiDigit(c) ? c - '0' : char.ToLowerInvariant(c) - 'a' + 10;
 }

@@ -21,22 +21,24 @@ namespace Flotilla.Server.Http;
 /// </remarks>
 internal static class Readiness
 {
-    private static int SlotsOf(ClusterStatus status) =>
+    private static int CountSlotsWithKnownOwner(ClusterStatus status) =>
         status.Shards.Sum(static shard => shard.Ranges.Sum(static range => range.Last - range.First + 1));
 
     // Whether this process reaches no majority of the nodes, counting itself, and also knows no leader of any shard that it needs.
-    private static bool IsPartitioned(ClusterStatus status, ReplicaStatus[] members)
+    private static bool IsPartitioned(ClusterStatus status, ReplicaStatus[] activeReplicas)
     {
         var others = status.Nodes.Where(node => node.Node != status.Node).ToArray();
-        var leaders = members.Length > 0
-            ? members.Select(static replica => replica.Leader)
+        var leaders = activeReplicas.Length > 0
+            ? activeReplicas.Select(static replica => replica.Leader)
             : status.Shards.Select(static shard => shard.Leader);
-        var isMinority = 2 * (others.Count(static node => node.Alive) + 1) <= others.Length + 1;
+        var reachableNodes = others.Count(static node => node.Alive) + 1;
+        var allNodes = others.Length + 1;
+        var isMinority = 2 * reachableNodes <= allNodes;
         return others.Length > 0 && isMinority && leaders.All(static leader => leader.IsNone);
     }
 
     /// <summary>Returns why a shard's majority can't rely on this node yet; null if it can, or if the node does not vote there.</summary>
-    private static string? NotCaughtUp(ClusterStatus status, ShardStatus shard)
+    private static string? WhyNotCaughtUp(ClusterStatus status, ShardStatus shard)
     {
         if (status.Local.FirstOrDefault(local => local.Shard == shard.Shard) is not { } replica)
         {
@@ -48,7 +50,8 @@ internal static class Readiness
 
         // A replica that is behind may not know its own role yet, so the shard's newest known members count too.
         var votes = shard.Voters.Contains(status.Node) || (replica.Standing == Standing.Voter && !shard.Learners.Contains(status.Node));
-        if (!votes || !replica.IsCatchingUp || !replica.Admitted || replica.Standing == Standing.Removed)
+        var isActiveVoter = votes && replica.Admitted && replica.Standing != Standing.Removed;
+        if (!isActiveVoter || !replica.IsCatchingUp)
         {
             return null;
         }
@@ -58,7 +61,7 @@ internal static class Readiness
             : "the replica waits for the first committed entry of a leader";
     }
 
-    private static string NotAdmitted(ReplicaStatus replica, ClusterStatus status)
+    private static string WhyNotAdmitted(ReplicaStatus replica, ClusterStatus status)
     {
         if (replica.IsRolledBack)
         {
@@ -78,7 +81,8 @@ internal static class Readiness
             ? $"waiting for first contact with node {string.Join(", ", nodes)}"
             : "this replica may not vote yet";
 
-        // Nodes that joined can't tell a cluster that has not begun from one whose initial nodes were all wiped, so they start no shard.
+        // A shard with an old format level that has never had an election may be a new cluster whose initial nodes run different releases.
+        // Such a cluster does not start: nodes that joined can't tell it from a cluster whose initial nodes were all wiped.
         var isOfEarlierRelease = status.Shards.Any(shard => shard.Shard == replica.Shard && shard.Level < FormatLevel.BootstrapIds);
         var mixedReleases = isOfEarlierRelease && replica.Term == Term.Zero
             ? ". A new cluster does not start if some initial nodes run a release before 1.10.0 and others do not. "
@@ -103,11 +107,13 @@ internal static class Readiness
             AddCheck(false, "progress", stall);
         }
 
-        var members = status.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
+        var activeReplicas = status.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
 
-        // Automatic placement may take all replicas from a node with a zone, and give it others later.
+        // A node with a zone does not count as removed when it loses all its replicas: automatic placement may give it others later.
         var hasZone = status.Nodes.Any(node => node.Node == status.Node && node.Zone is not null);
-        if (members.Length == 0 && (status.IsDrained || (status.Local.Count > 0 && !hasZone)))
+        var hasOnlyRemovedReplicas = activeReplicas.Length == 0 && status.Local.Count > 0;
+        var wasRemoved = (activeReplicas.Length == 0 && status.IsDrained) || (hasOnlyRemovedReplicas && !hasZone);
+        if (wasRemoved)
         {
             var rpc = status.Nodes.FirstOrDefault(node => node.Node == status.Node)?.Rpc ?? "HOST:RPC";
             AddCheck(
@@ -115,48 +121,49 @@ internal static class Readiness
                 "this node was removed from every shard and only forwards requests. Stop it, or add it again: "
                 + ShellLine.Of("flotilla add-node", status.Node.Value, rpc));
         }
-        else if (members.Length == 0)
+        else if (activeReplicas.Length == 0)
         {
             // It only forwards requests: a router, or a node that has joined and has no replicas yet.
             AddCheck(
-                SlotsOf(status) >= Slot.Count, "topology",
+                CountSlotsWithKnownOwner(status) >= Slot.Count, "topology",
                 status.Shards.Count == 0
                     ? "no shard is known yet: no node has answered"
                     : "the owner of some slots is not known yet: the nodes that own them have not answered",
-                wasReady);
+                onlyWarns: wasReady);
             foreach (var shard in status.Shards)
             {
-                AddCheck(!shard.Leader.IsNone, $"shard-{shard.Shard}-leader", "no leader known", wasReady);
+                AddCheck(!shard.Leader.IsNone, $"shard-{shard.Shard}-leader", "no leader known", onlyWarns: wasReady);
             }
         }
         else
         {
-            foreach (var replica in members)
+            foreach (var replica in activeReplicas)
             {
                 var isUsable = !replica.IsRolledBack && !replica.MembershipIsTaken;
-                AddCheck(replica.Admitted, $"shard-{replica.Shard}-admitted", NotAdmitted(replica, status), wasReady && isUsable);
+                AddCheck(
+                    replica.Admitted, $"shard-{replica.Shard}-admitted", WhyNotAdmitted(replica, status), onlyWarns: wasReady && isUsable);
                 if (replica.AwaitedWitnesses is { Count: > 0 } witnesses)
                 {
                     AddCheck(
                         false, $"shard-{replica.Shard}-checked",
                         $"waiting for node {string.Join(", ", witnesses)} to confirm that this data directory is up to date. "
                         + "A starting node answers once it has loaded its data; stop it if it hangs",
-                        wasReady);
+                        onlyWarns: wasReady);
                 }
 
-                AddCheck(!replica.Leader.IsNone, $"shard-{replica.Shard}-leader", "no leader known", wasReady);
+                AddCheck(!replica.Leader.IsNone, $"shard-{replica.Shard}-leader", "no leader known", onlyWarns: wasReady);
             }
         }
 
         foreach (var shard in status.Shards)
         {
-            if (!wasReady && NotCaughtUp(status, shard) is { } lag)
+            if (!wasReady && WhyNotCaughtUp(status, shard) is { } lag)
             {
                 AddCheck(false, $"shard-{shard.Shard}-caught-up", lag);
             }
         }
 
-        if (wasReady && IsPartitioned(status, members))
+        if (wasReady && IsPartitioned(status, activeReplicas))
         {
             AddCheck(false, "cluster", "no majority of the nodes answers, and no shard has a leader");
         }

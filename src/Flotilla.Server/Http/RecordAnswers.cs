@@ -25,10 +25,10 @@ internal static class RecordAnswers
         + "again later.";
 
     /// <summary>Answers a get.</summary>
-    public static Task Got(HttpExchange exchange, byte[] key, in Answer answer)
+    public static Task SendRead(HttpExchange exchange, byte[] key, in Answer answer)
     {
         var result = answer.Result;
-        Name(exchange, Guarantees.Of(answer));
+        SetGuaranteeHeaders(exchange, Guarantees.Of(answer));
         if (result.Code != ResultCode.Ok)
         {
             return Failed(exchange, answer);
@@ -36,20 +36,20 @@ internal static class RecordAnswers
 
         var version = result.Version.ToString();
         var etag = string.Concat("\"", version, "\"");
-        var headers = exchange.ResponseHeaders;
-        headers.ETag = etag;
+        var responseHeaders = exchange.ResponseHeaders;
+        responseHeaders.ETag = etag;
 
         // A cached answer could be stale, which would break linearizability.
-        headers.CacheControl = "no-store";
+        responseHeaders.CacheControl = "no-store";
         exchange.VaryByAccept();
-        var request = exchange.Headers;
-        if (request.IfMatch.Count != 0 && !Condition.Lists(request.IfMatch, etag, weak: false))
+        var requestHeaders = exchange.Headers;
+        if (requestHeaders.IfMatch.Count != 0 && !Condition.HasTag(requestHeaders.IfMatch, etag, weak: false))
         {
             var mismatch = Problems.VersionMismatch;
-            return exchange.Fail(mismatch, Problems.Document(mismatch, Condition.Refusal(request), version: version));
+            return exchange.Fail(mismatch, Problems.Document(mismatch, Condition.WeakTagDetail(requestHeaders), version: version));
         }
 
-        if (request.IfNoneMatch.Count != 0 && Condition.Lists(request.IfNoneMatch, etag, weak: true))
+        if (requestHeaders.IfNoneMatch.Count != 0 && Condition.HasTag(requestHeaders.IfNoneMatch, etag, weak: true))
         {
             return exchange.SendNothing(304);
         }
@@ -57,9 +57,11 @@ internal static class RecordAnswers
         var value = ShownValue.Of(result.Value);
         var isLong = value.Bytes.Length > RequestMemory.Small;
 
-        // A large response needs memory for the copies that it keeps: the value if it is not shared with a record in memory, and its JSON
-        // form if it is not a string.
-        var copiedBytes = (answer.HoldsValue ? result.Value.Length : 0) + (value.Type is null ? 0 : value.Bytes.Length);
+        // A large response must reserve memory for the copies that it keeps until it is sent. The stored value is a copy unless it is
+        // shared with a record in memory. A value that is not a string has also been converted to JSON.
+        var storedCopyBytes = answer.HoldsValue ? result.Value.Length : 0;
+        var jsonCopyBytes = value.Type is null ? 0 : value.Bytes.Length;
+        var copiedBytes = storedCopyBytes + jsonCopyBytes;
         if (isLong && !exchange.Permit.TryHold(LongRecord.HeldBytes + copiedBytes))
         {
             return exchange.Fail(Problems.Overloaded, TooManyAnswers);
@@ -67,15 +69,15 @@ internal static class RecordAnswers
 
         if (value.Type is not null)
         {
-            headers["Flotilla-Type"] = value.Type;
+            responseHeaders["Flotilla-Type"] = value.Type;
         }
 
         if (result.ExpiresAtMs != 0)
         {
-            headers["Flotilla-Expires-At-Ms"] = result.ExpiresAtMs.ToString(CultureInfo.InvariantCulture);
+            responseHeaders["Flotilla-Expires-At-Ms"] = result.ExpiresAtMs.ToString(CultureInfo.InvariantCulture);
         }
 
-        if (Negotiation.PrefersBytes(request.Accept))
+        if (Negotiation.PrefersBytes(requestHeaders.Accept))
         {
             return isLong
                 ? exchange.Send("application/octet-stream", LongRecord.OfBytes(value.Bytes))
@@ -93,10 +95,12 @@ internal static class RecordAnswers
     }
 
     /// <summary>Answers a write.</summary>
-    public static Task Done(HttpExchange exchange, CommandKind kind, ReadOnlyMemory<byte> key, in Answer answer)
+    public static Task SendWritten(HttpExchange exchange, CommandKind kind, ReadOnlyMemory<byte> key, in Answer answer)
     {
         var result = answer.Result;
-        Name(exchange, Guarantees.Of(answer));
+        SetGuaranteeHeaders(exchange, Guarantees.Of(answer));
+
+        // A delete of a missing record is a success, with "deleted":false.
         var isDelete = kind is CommandKind.Delete or CommandKind.CompareAndDelete;
         if (result.Code != ResultCode.Ok && !(isDelete && result.Code == ResultCode.NotFound))
         {
@@ -127,9 +131,9 @@ internal static class RecordAnswers
     }
 
     /// <summary>Answers a request for an idempotency key: <c>{"key","idempotencyKey"}</c>.</summary>
-    public static Task Prepared(HttpExchange exchange, ReadOnlyMemory<byte> key, in Answer answer)
+    public static Task SendIdempotencyKey(HttpExchange exchange, ReadOnlyMemory<byte> key, in Answer answer)
     {
-        Name(exchange, Guarantees.Of(answer));
+        SetGuaranteeHeaders(exchange, Guarantees.Of(answer));
         if (answer.Result.Code != ResultCode.Ok)
         {
             return Failed(exchange, answer);
@@ -201,7 +205,7 @@ internal static class RecordAnswers
     /// <summary>Answers a read that failed.</summary>
     public static Task Failed(HttpExchange exchange, ScanAnswer answer)
     {
-        Name(exchange, Guarantees.Of(answer));
+        SetGuaranteeHeaders(exchange, Guarantees.Of(answer));
         return Failed(exchange, new Answer(CommandResult.Of(answer.Code), answer.Shard, answer.Leader, answer.LeaderHttp, answer.Detail));
     }
 
@@ -228,7 +232,7 @@ internal static class RecordAnswers
             : exchange.Fail(Problems.Overloaded, TooManyAnswers);
 
     /// <summary>Sets the headers for mode and consistency.</summary>
-    public static void Name(HttpExchange exchange, Guarantees guarantees)
+    public static void SetGuaranteeHeaders(HttpExchange exchange, Guarantees guarantees)
     {
         if (guarantees.Mode is not null)
         {
@@ -246,9 +250,9 @@ internal static class RecordAnswers
     {
         var kind = Problems.Of(answer.Result);
         var document = Problems.Document(kind, answer);
-        if (kind == Problems.VersionMismatch && Condition.Refusal(exchange.Headers) is { } why)
+        if (kind == Problems.VersionMismatch && Condition.WeakTagDetail(exchange.Headers) is { } weakTagDetail)
         {
-            document = document with { Detail = why };
+            document = document with { Detail = weakTagDetail };
         }
 
         return exchange.Fail(kind, document);

@@ -21,7 +21,7 @@ internal enum BodyKind
     /// <summary><c>{"ttlSeconds": N}</c>.</summary>
     Expiry,
 
-    /// <summary>Idempotency keys of a backup, for the key's slot.</summary>
+    /// <summary>The idempotency keys of one slot, which a restore copies from a backup. The request's key selects the slot.</summary>
     IdempotencyKeys,
 }
 
@@ -62,7 +62,7 @@ internal sealed partial class RecordRoutes
         }
 
         var length = headers.ContentLength;
-        if (length > MaxBody(write.Body))
+        if (length > MaxBodyBytes(write.Body))
         {
             return BodyTooLarge(exchange, write.Body);
         }
@@ -72,12 +72,13 @@ internal sealed partial class RecordRoutes
             return exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyBodies);
         }
 
+        // A short body has usually arrived with the headers. It is then handled without the cost of an async method.
         return exchange.Body.TryRead(out var read) && TryAnswer(exchange, write, read, out var answered)
             ? answered
-            : ReadBodySlowly(exchange, write);
+            : WaitForBodyAsync(exchange, write);
     }
 
-    private async Task ReadBodySlowly(HttpExchange exchange, PendingWrite write)
+    private async Task WaitForBodyAsync(HttpExchange exchange, PendingWrite write)
     {
         Task answered;
         while (!TryAnswer(exchange, write, await exchange.Body.ReadAsync(), out answered))
@@ -94,7 +95,7 @@ internal sealed partial class RecordRoutes
     /// </summary>
     private bool TryAnswer(HttpExchange exchange, in PendingWrite write, in ReadResult read, out Task answered)
     {
-        var isTooLarge = read.Buffer.Length > MaxBody(write.Body);
+        var isTooLarge = read.Buffer.Length > MaxBodyBytes(write.Body);
         if (isTooLarge || !exchange.Permit.TryHold(read.Buffer.Length))
         {
             exchange.Body.AdvanceTo(read.Buffer.End);
@@ -104,7 +105,7 @@ internal sealed partial class RecordRoutes
 
         if (read.IsCompleted)
         {
-            answered = OnBody(exchange, write, read.Buffer);
+            answered = ParseAndExecute(exchange, write, read.Buffer);
             return true;
         }
 
@@ -113,7 +114,7 @@ internal sealed partial class RecordRoutes
         return false;
     }
 
-    private Task OnBody(HttpExchange exchange, in PendingWrite write, in ReadOnlySequence<byte> body)
+    private Task ParseAndExecute(HttpExchange exchange, in PendingWrite write, in ReadOnlySequence<byte> body)
     {
         ProblemKind? problem = null;
         string? detail = null;
@@ -139,11 +140,12 @@ internal sealed partial class RecordRoutes
                     detail = "\"ttlSeconds\" is given both in the body and in the query.";
                 }
 
-                command = write.Condition.On(Command.Put(write.Key, put.Value, Math.Max(put.TtlMs, write.TtlMs)));
+                var ttlMs = Math.Max(put.TtlMs, write.TtlMs); // In a valid request, at least one of them is 0.
+                command = write.Condition.On(Command.Put(write.Key, put.Value, ttlMs));
                 command = command with { KeepsExpiry = put.KeepsExpiry || write.KeepsExpiry };
                 break;
-            default:
-                problem = JsonBody.TryParse(body, write.Body, 0, out var change, out detail);
+            default: // BodyKind.Increment or BodyKind.Expiry
+                problem = JsonBody.TryParse(body, write.Body, maxValueBytes: 0, out var change, out detail);
                 command = write.Body == BodyKind.Expiry
                     ? Command.Expire(write.Key, change.TtlMs)
                     : Command.Increment(write.Key, change.Increment, change.TtlMs);
@@ -156,7 +158,7 @@ internal sealed partial class RecordRoutes
             : exchange.Fail(problem, detail);
     }
 
-    private long MaxBody(BodyKind body) => body switch
+    private long MaxBodyBytes(BodyKind body) => body switch
     {
         BodyKind.Bytes => options.MaxValueBytes,
         BodyKind.IdempotencyKeys => MaxKeysBytes,

@@ -21,7 +21,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     /// <summary><c>/kv/{key}</c>: the key is the rest of the path.</summary>
     public Task Record(HttpExchange exchange, RequestTarget target)
     {
-        if (!QueryParameters.TryParse(target.Query, Known(exchange.Verb), strict: true, out var query, out var problem))
+        if (!QueryParameters.TryParse(target.Query, AllowedParameters(exchange.Verb), strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -35,7 +35,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     public Task RecordByBase64(HttpExchange exchange, RequestTarget target)
     {
         if (!QueryParameters.TryParse(
-            target.Query, Known(exchange.Verb) | Parameters.KeyBase64, strict: true, out var query, out var problem))
+            target.Query, AllowedParameters(exchange.Verb) | Parameters.KeyBase64, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -54,7 +54,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     public const string BadEncoding = "The request target is not percent-encoded as it should be: "
         + "a % must be followed by two hex digits. A literal % is written %25.";
 
-    private static Parameters Known(Verbs verb) => verb switch
+    private static Parameters AllowedParameters(Verbs verb) => verb switch
     {
         Verbs.Get or Verbs.Head => Parameters.Forward | Parameters.Consistency,
         Verbs.Put => Parameters.Forward | Parameters.TtlSeconds | Parameters.KeepExpiry | Parameters.Prepare,
@@ -71,15 +71,16 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     /// <param name="value">The value to put, if the target has it; null if the body has it.</param>
     public Task WithKey(HttpExchange exchange, byte[] key, in QueryParameters query, Verbs verb, byte[]? value = null)
     {
-        var isNew = verb is Verbs.Put or Verbs.Post;
-        if (RecordRules.KeyRefusal(key.Length, isNew ? CommandKind.Put : CommandKind.Get, options.MaxKeyBytes, out var kind) is { } problem)
+        // Only a request that may create a record is held to the configured key limit. Existing records may have longer keys.
+        var kindForKeyLimit = verb is Verbs.Put or Verbs.Post ? CommandKind.Put : CommandKind.Get;
+        if (RecordRules.KeyRefusal(key.Length, kindForKeyLimit, options.MaxKeyBytes, out var kind) is { } problem)
         {
             return exchange.Fail(kind, problem);
         }
 
-        if (CallParameters.TryParse(exchange, query, options, out var call) is { } wrong)
+        if (CallParameters.TryParse(exchange, query, options, out var call) is { } callProblem)
         {
-            return exchange.Fail(Problems.BadRequest, wrong);
+            return exchange.Fail(Problems.BadRequest, callProblem);
         }
 
         if (verb is Verbs.Get or Verbs.Head)
@@ -98,16 +99,23 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
             return exchange.Fail(Problems.BadRequest, JsonBody.BadKeepExpiry);
         }
 
-        if (!TryCondition(exchange, verb, out var condition, out var detail)
-            || !TryOnce(exchange, query.Has(Parameters.Prepare), ref call, out var once, out detail)
-            || IsNamedAndChecked(condition, once is not null, out detail))
+        if (!TryReadCondition(exchange, verb, out var condition, out var detail)
+            || !TryReadIdempotencyKey(exchange, query.Has(Parameters.Prepare), ref call, out var identity, out detail))
         {
             return exchange.Fail(Problems.BadRequest, detail);
         }
 
+        // A condition that must read the record first can't have an idempotency key: a retry would read the version that the first attempt
+        // wrote, and so become a different command under the same key.
+        if (identity is not null && condition.Kind == ConditionKind.NeedsRead)
+        {
+            return exchange.Fail(
+                Problems.BadRequest, "With an Idempotency-Key the condition is If-Match with one version, or If-None-Match: *.");
+        }
+
         if (verb == Verbs.Delete)
         {
-            return Execute(exchange, condition.On(Command.Delete(key)) with { WriteIdentity = once }, condition, call);
+            return Execute(exchange, condition.On(Command.Delete(key)) with { WriteIdentity = identity }, condition, call);
         }
 
         var ttlMs = 0L;
@@ -120,25 +128,31 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         {
             return RecordRules.ValueRefusal(value.Length, options.MaxValueBytes) is { } tooLong
                 ? exchange.Fail(Problems.TooLarge, tooLong)
-                : Execute(exchange, condition.On(Command.Put(key, value, ttlMs)) with { WriteIdentity = once }, condition, call);
+                : Execute(exchange, condition.On(Command.Put(key, value, ttlMs)) with { WriteIdentity = identity }, condition, call);
         }
 
-        var body = verb == Verbs.Post ? BodyKind.Increment
-            : verb == Verbs.Patch ? BodyKind.Expiry
-            : IsOfType(exchange, Bytes) ? BodyKind.Bytes
-            : IsOfType(exchange, IdempotencyKeys) ? BodyKind.IdempotencyKeys
-            : BodyKind.Json;
-        if (body == BodyKind.IdempotencyKeys
-            && (condition.Kind != ConditionKind.None || once is not null || keepsExpiry || query.Has(Parameters.TtlSeconds)))
+        var body = BodyKindOf(exchange, verb);
+        var hasExpiryOption = keepsExpiry || query.Has(Parameters.TtlSeconds);
+        var hasRecordOptions = condition.Kind != ConditionKind.None || identity is not null || hasExpiryOption;
+        if (body == BodyKind.IdempotencyKeys && hasRecordOptions)
         {
             return exchange.Fail(
                 Problems.BadRequest, "A put of idempotency keys can't have a condition, a time to live or an Idempotency-Key.");
         }
 
-        return ReadBody(exchange, new PendingWrite(key, condition, once, ttlMs, keepsExpiry, call, body));
+        return ReadBody(exchange, new PendingWrite(key, condition, identity, ttlMs, keepsExpiry, call, body));
     }
 
-    private static bool TryCondition(HttpExchange exchange, Verbs verb, out Condition condition, out string? detail)
+    private static BodyKind BodyKindOf(HttpExchange exchange, Verbs verb) => verb switch
+    {
+        Verbs.Post => BodyKind.Increment,
+        Verbs.Patch => BodyKind.Expiry,
+        _ when IsOfType(exchange, Bytes) => BodyKind.Bytes,
+        _ when IsOfType(exchange, IdempotencyKeys) => BodyKind.IdempotencyKeys,
+        _ => BodyKind.Json,
+    };
+
+    private static bool TryReadCondition(HttpExchange exchange, Verbs verb, out Condition condition, out string? detail)
     {
         if (!Condition.TryParse(exchange.Headers, out condition, out detail))
         {
@@ -153,30 +167,19 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         if (verb == Verbs.Delete && condition.Kind == ConditionKind.Absent)
         {
             // There is no command for "delete if absent", so the record is read first.
-            condition = condition with { Kind = ConditionKind.Checked };
+            condition = condition with { Kind = ConditionKind.NeedsRead };
         }
 
         return detail is null;
     }
 
-    /// <summary>
-    /// True if the request combines an idempotency key with a condition that must read the record first. That is refused, because a retry
-    /// would read the version that the first attempt wrote, and so become a different command under the same key.
-    /// </summary>
-    private static bool IsNamedAndChecked(in Condition condition, bool isNamed, out string? detail)
-    {
-        detail = isNamed && condition.Kind == ConditionKind.Checked
-            ? "With an Idempotency-Key the condition is If-Match with one version, or If-None-Match: *."
-            : null;
-        return detail is not null;
-    }
-
     /// <summary>Reads the headers for safe retries. False, with an error for the client, if they are invalid.</summary>
-    public static bool TryOnce(
-        HttpExchange exchange, bool prepares, ref CallOptions call, out WriteIdentity? once, out string? detail)
+    public static bool TryReadIdempotencyKey(
+        HttpExchange exchange, bool prepares, ref CallOptions call, out WriteIdentity? identity, out string? detail)
     {
         detail = IdempotencyHeader.TryParse(
-            Header(exchange, IdempotencyHeader.Name), Header(exchange, IdempotencyHeader.RetryName), prepares, out once, out var isRetry);
+            Header(exchange, IdempotencyHeader.Name), Header(exchange, IdempotencyHeader.RetryName), prepares, out identity,
+            out var isRetry);
         call = call with { IsRetry = isRetry };
         return detail is null;
     }
@@ -193,38 +196,46 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     private async Task Get(HttpExchange exchange, byte[] key, CallOptions call)
     {
         var answer = await gateway.GetAsync(key, call);
-        var bytes = LongRecord.HeldBytes + answer.Result.Value.Length;
-        if (answer is { HoldsValue: true, Result.Value.Length: > RequestMemory.Small } && !exchange.Permit.TryHold(bytes))
+        var neededBytes = LongRecord.HeldBytes + answer.Result.Value.Length;
+        var holdsLargeCopy = answer is { HoldsValue: true, Result.Value.Length: > RequestMemory.Small };
+        if (holdsLargeCopy && !exchange.Permit.TryHold(neededBytes))
         {
             // Drop the value while waiting for memory, and read it again afterwards.
             answer = default;
-            for (var ms = 0; ms < MemoryTimeoutMs && !exchange.ClientIsGone && !exchange.Permit.TryHold(bytes); ms += MemoryPauseMs)
+            for (var waitedMs = 0; waitedMs < MemoryTimeoutMs && !exchange.ClientIsGone; waitedMs += MemoryPauseMs)
             {
+                if (exchange.Permit.TryHold(neededBytes))
+                {
+                    break;
+                }
+
                 await Machine.Current.Delay(MemoryPauseMs);
             }
 
             answer = await gateway.GetAsync(key, call);
         }
 
-        await RecordAnswers.Got(exchange, key, answer);
+        await RecordAnswers.SendRead(exchange, key, answer);
     }
 
     private Task Execute(HttpExchange exchange, in Command command, in Condition condition, CallOptions call)
     {
-        var pending = condition.Kind == ConditionKind.Checked
+        var pending = condition.Kind == ConditionKind.NeedsRead
             ? ConditionalWrite.ExecuteAsync(gateway, command, condition.Holds, call)
             : gateway.ExecuteAsync(command, call);
+
+        // The response does not need the value, so the copy of the command that waits for the result drops it.
         return pending.IsCompletedSuccessfully
             ? Answer(exchange, command, pending.Result)
-            : ExecuteSlowly(exchange, command with { Value = default }, pending);
+            : AnswerWhenDoneAsync(exchange, command with { Value = default }, pending);
     }
 
     // Do not pass the connection's cancellation token: a write that was proposed continues when the client disconnects.
-    private static async Task ExecuteSlowly(HttpExchange exchange, Command command, ValueTask<Answer> pending) =>
+    private static async Task AnswerWhenDoneAsync(HttpExchange exchange, Command command, ValueTask<Answer> pending) =>
         await Answer(exchange, command, await pending);
 
     private static Task Answer(HttpExchange exchange, in Command command, in Answer answer) =>
         command.WriteIdentity is WriteIdentity.NameWanted
-            ? RecordAnswers.Prepared(exchange, command.Key, answer)
-            : RecordAnswers.Done(exchange, command.Kind, command.Key, answer);
+            ? RecordAnswers.SendIdempotencyKey(exchange, command.Key, answer)
+            : RecordAnswers.SendWritten(exchange, command.Kind, command.Key, answer);
 }

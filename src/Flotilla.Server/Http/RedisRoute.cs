@@ -31,7 +31,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         "xadd", "xdel", "xtrim", "xsetid", "xgroup", "xclaim", "xreadgroup",
     ];
 
-    private static readonly string Expected =
+    private static readonly string Usage =
         $"The body must be Redis commands: either one of {string.Join(", ", Reads)}, without MATCH and If-Match; or up to "
         + $"{RedisBatch.MaxCommands} of {string.Join(", ", Writes)}. Nothing was written.";
 
@@ -47,23 +47,33 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     /// <summary>Runs one read, or several writes as a transaction.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
-        if (!QueryParameters.TryParse(target.Query, Parameters.Forward, strict: true, out var query, out var problem)
-            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null
-            || !Condition.TryParse(exchange.Headers, out var condition, out problem))
+        if (!QueryParameters.TryParse(target.Query, Parameters.Forward, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        return condition.Kind is ConditionKind.None or ConditionKind.VersionIs && !exchange.Headers.ContainsKey(IdempotencyHeader.Name)
+        if (CallParameters.TryParse(exchange, query, limits, out var call) is { } callProblem)
+        {
+            return exchange.Fail(Problems.BadRequest, callProblem);
+        }
+
+        if (!Condition.TryParse(exchange.Headers, out var condition, out problem))
+        {
+            return exchange.Fail(Problems.BadRequest, problem);
+        }
+
+        var isConditionSupported = condition.Kind is ConditionKind.None or ConditionKind.VersionIs;
+        return isConditionSupported && !exchange.Headers.ContainsKey(IdempotencyHeader.Name)
             ? Run(exchange, condition, call)
             : exchange.Fail(Problems.BadRequest, "This route takes If-Match with one version, but no other condition or Idempotency-Key.");
     }
 
-    // An exceeded limit is returned as a RESP reply too, so that the client can retry with fewer elements.
+    // Puts the RESP replies into an answer as its value. If the shard has refused the commands because they exceed a limit, the value of
+    // its result is the message. That message is returned as a RESP error, so that the client can retry with fewer elements.
     private static Answer WithReplies(in Answer answer, ReadOnlyMemory<byte> replies) => answer.Result switch
     {
-        { Code: ResultCode.BadRequest, Value: { IsEmpty: false } limit } =>
-            answer with { Result = new(ResultCode.Ok, default, (byte[])[.. "-ERR "u8, .. limit.Span, .. "\r\n"u8]) },
+        { Code: ResultCode.BadRequest, Value: { IsEmpty: false } limitMessage } =>
+            answer with { Result = new(ResultCode.Ok, default, (byte[])[.. "-ERR "u8, .. limitMessage.Span, .. "\r\n"u8]) },
         { Code: ResultCode.UnsupportedInMode } => answer with { Detail = RedisErrors.NotInMode("a collection", in answer) },
         { Code: not ResultCode.Ok } => answer,
         _ when replies.IsEmpty =>
@@ -73,10 +83,17 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
 
     // Whether a command has one of these names and a valid number of arguments. A scan with a MATCH pattern is refused, because matching
     // could hold up the replica. Its options begin after the name, the key and the cursor.
-    private static bool IsAmong(string[] names, ReadOnlyMemory<byte>[] command) =>
-        DataCommand.Find(command[0].Span) is { } known && names.Contains(known.Name, StringComparer.Ordinal)
-        && known.Accepts(command.Length)
-        && !(known.Name is "sscan" or "hscan" && command.Skip(3).Any(static word => Ascii.EqualsIgnoreCase(word.Span, "match"u8)));
+    private static bool IsAmong(string[] names, ReadOnlyMemory<byte>[] command)
+    {
+        if (DataCommand.Find(command[0].Span) is not { } known || !names.Contains(known.Name, StringComparer.Ordinal))
+        {
+            return false;
+        }
+
+        var isScanWithPattern = known.Name is "sscan" or "hscan"
+            && command.Skip(3).Any(static word => Ascii.EqualsIgnoreCase(word.Span, "match"u8));
+        return known.Accepts(command.Length) && !isScanWithPattern;
+    }
 
     private static Task Send(HttpExchange exchange, in Answer answer)
     {
@@ -108,9 +125,14 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
             reader.Took(length);
             exchange.Body.AdvanceTo(read.Buffer.End);
             bytes += length;
-            if (bytes > MaxBodyBytes || !exchange.Permit.TryHold(2 * bytes))
+            if (bytes > MaxBodyBytes)
             {
-                return bytes > MaxBodyBytes ? Problems.TooLarge : Problems.Overloaded;
+                return Problems.TooLarge;
+            }
+
+            if (!exchange.Permit.TryHold(2 * bytes))
+            {
+                return Problems.Overloaded;
             }
 
             while (reader.TryRead(out var command))
@@ -124,7 +146,8 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
             }
         }
 
-        return reader is { Error: null, Waiting: 0 } && commands.Count > 0 ? null : Problems.BadRequest;
+        var isFullyParsed = reader is { Error: null, Waiting: 0 };
+        return isFullyParsed && commands.Count > 0 ? null : Problems.BadRequest;
     }
 
     private async Task Run(HttpExchange exchange, Condition condition, CallOptions call)
@@ -133,11 +156,11 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         var problem = await ReadBody(exchange, commands);
         if (problem is not null)
         {
-            await exchange.Fail(problem, problem == Problems.BadRequest ? Expected : null);
+            await exchange.Fail(problem, problem == Problems.BadRequest ? Usage : null);
         }
-        else if (commands is [var one] && condition.Kind == ConditionKind.None && IsAmong(Reads, one))
+        else if (commands is [var onlyCommand] && condition.Kind == ConditionKind.None && IsAmong(Reads, onlyCommand))
         {
-            await Read(exchange, one, call);
+            await Read(exchange, onlyCommand, call);
         }
         else if (commands.TrueForAll(static command => IsAmong(Writes, command)))
         {
@@ -145,16 +168,17 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         }
         else
         {
-            await exchange.Fail(Problems.BadRequest, Expected);
+            await exchange.Fail(Problems.BadRequest, Usage);
         }
     }
 
     private async Task Read(HttpExchange exchange, ReadOnlyMemory<byte>[] command, CallOptions call)
     {
+        // Only a few large reads may run at once. The permit is released before the wait for the client, which may be slow.
         Task sent;
-        using (var page = await limits.Memory.BeginPageAsync())
+        using (var permit = await limits.Memory.BeginPageAsync())
         {
-            sent = page is null
+            sent = permit is null
                 ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)
                 : Send(exchange, await ReadAsync(gateway, command, call));
         }
@@ -166,6 +190,8 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     {
         var key = DataCommand.Find(commands[0][0].Span)!.KeysOf(commands[0]).FirstOrDefault();
         var head = new BatchHead(BatchForm.Transaction, default, WriteReplyBytes, IsResp2: true);
+
+        // If-Match works like WATCH: the transaction runs only if the key still has that version.
         var batch = RedisBatch.Of(commands, condition.Kind == ConditionKind.None ? [] : [(key, condition.Version)], head);
         var answer = await gateway.ExecuteAsync(batch, call);
         var replies = new ArrayBufferWriter<byte>();

@@ -21,11 +21,11 @@ internal sealed class ReportRoutes(RouteServices services)
 
     private async Task ReportAsync(HttpExchange exchange)
     {
-        var requested = Machine.Current.GetTimestamp();
+        var requestedAt = Machine.Current.GetTimestamp();
         _reports.Request();
         while (true)
         {
-            var waitedMs = Machine.Current.GetElapsedTime(requested).TotalMilliseconds;
+            var waitedMs = Machine.Current.GetElapsedTime(requestedAt).TotalMilliseconds;
             if (waitedMs >= TimeoutMs || HaveAnswered(_reports.All, waitedMs))
             {
                 break;
@@ -34,18 +34,20 @@ internal sealed class ReportRoutes(RouteServices services)
             await Machine.Current.Delay(PollIntervalMs);
         }
 
-        var (status, all, now) = (services.Gateway.Status, _reports.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
+        var status = services.Gateway.Status;
+        var reports = _reports.All;
+        var nowMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
         exchange.ResponseHeaders.CacheControl = "no-store";
         var report = new ReportSection(
-            now,
-            ConsoleSections.Cluster(status, all),
-            status.HighestShard.Value + 1,
-            status.Shards.Any(static shard => shard.IsPaused),
+            nowMs,
+            ConsoleSections.Cluster(status, reports),
+            NextShard: status.HighestShard.Value + 1,
+            IsPaused: status.Shards.Any(static shard => shard.IsPaused),
             ConsoleSections.Ring(status),
-            ConsoleSections.Replicas(all),
-            ConsoleSections.Numbers(status, all, now),
-            ConsoleSections.Past(status, all, now),
-            ConsoleSections.Timeline(all));
+            ConsoleSections.Replicas(reports),
+            ConsoleSections.Numbers(status, reports, nowMs),
+            ConsoleSections.Past(status, reports, nowMs),
+            ConsoleSections.Timeline(reports));
         await exchange.Send(200, report, ConsoleJson.Default.ReportSection);
     }
 
@@ -67,7 +69,7 @@ internal sealed class ReportRoutes(RouteServices services)
     }
 
     // Whether each live node has a report that arrived within the last sinceMs, and so after the request.
-    private bool HaveAnswered(IReadOnlyList<ProcessReport> all, double sinceMs) =>
+    private bool HaveAnswered(IReadOnlyList<ProcessReport> reports, double sinceMs) =>
         services.Gateway.Status.Nodes.Where(static node => node.Alive)
-            .All(node => all.Any(process => process.Name == node.Node && process.AgeMs <= sinceMs));
+            .All(node => reports.Any(process => process.Name == node.Node && process.AgeMs <= sinceMs));
 }

@@ -21,23 +21,23 @@ internal readonly ref struct RequestTarget
     /// <summary>Splits a raw target. Removes scheme and host from the absolute form (<c>http://host/path</c>).</summary>
     public static RequestTarget Parse(string rawTarget)
     {
-        var rest = rawTarget.AsSpan();
-        if (rest.IsEmpty || rest[0] != '/')
+        var target = rawTarget.AsSpan();
+        if (target.IsEmpty || target[0] != '/')
         {
-            var scheme = rest.IndexOf("://", StringComparison.Ordinal);
-            if (scheme >= 0)
+            var schemeEnd = target.IndexOf("://", StringComparison.Ordinal);
+            if (schemeEnd >= 0)
             {
-                rest = rest[(scheme + 3)..];
-                var end = rest.IndexOfAny('/', '?');
-                rest = end < 0 ? "/" : rest[end..];
+                target = target[(schemeEnd + "://".Length)..];
+                var hostEnd = target.IndexOfAny('/', '?');
+                target = hostEnd < 0 ? "/" : target[hostEnd..];
             }
         }
 
         // A reverse proxy that strips a path prefix without its trailing slash sends two slashes.
-        rest = rest.StartsWith("//") ? rest[1..] : rest;
-        var question = rest.IndexOf('?');
+        target = target.StartsWith("//") ? target[1..] : target;
+        var question = target.IndexOf('?');
         return question < 0
-            ? new RequestTarget(rest, default)
-            : new RequestTarget(question == 0 ? "/" : rest[..question], rest[(question + 1)..]);
+            ? new RequestTarget(target, default)
+            : new RequestTarget(question == 0 ? "/" : target[..question], target[(question + 1)..]);
     }
 }

@@ -15,7 +15,9 @@ internal sealed class ServedRoutes(RouteServices services) : IAnswers
     /// <summary>The handler of <see cref="Routes.Unknown"/>.</summary>
     public static Task RefuseUnknownPath(HttpExchange exchange, RequestTarget target)
     {
-        var path = target.Path.Length <= MaxShownPathChars ? target.Path.ToString() : string.Concat(target.Path[..MaxShownPathChars], "…");
+        var path = target.Path.Length <= MaxShownPathChars
+            ? target.Path.ToString()
+            : string.Concat(target.Path[..MaxShownPathChars], "…");
         return exchange.Fail(Problems.UnknownRoute, $"There is no route {path}. /openapi/v1.json lists all routes.");
     }
 
@@ -28,6 +30,7 @@ internal sealed class ServedRoutes(RouteServices services) : IAnswers
             return exchange.Fail(kind, detail);
         }
 
+        // An extra connection is one that was accepted beyond the connection limit, so that probes and metrics still work.
         if (!route.IgnoresLimits && exchange.Connection?.IsExtra == true)
         {
             exchange.ResponseHeaders.Connection = "close";
@@ -51,18 +54,20 @@ internal sealed class ServedRoutes(RouteServices services) : IAnswers
         return _handlers[route.Number](exchange, target);
     }
 
-    /// <summary>Writes changes of the cluster and its users to the audit log. The authorizer logs its own refusals.</summary>
+    /// <summary>
+    /// Ends the request's trace, and writes a change of the cluster or its users to the audit log. The authorizer logs its own refusals.
+    /// </summary>
     public void End(HttpExchange exchange)
     {
         exchange.Trace?.End();
-        if (_served.Authorizer is { } authorizer && exchange.Act is { } act)
+        if (_served.Authorizer is { } authorizer && exchange.AuditSubject is { } subject)
         {
-            authorizer.Note(exchange.Caller, $"{exchange.Method} {exchange.Route.Template} {act}", exchange.Status);
+            authorizer.Note(exchange.Caller, $"{exchange.Method} {exchange.Route.Template} {subject}", exchange.Status);
         }
 
-        if (exchange.IsTooMuch)
+        if (exchange.WasRefusedAsOverloaded)
         {
-            _served.Cluster.Reports.Refuse();
+            _served.Cluster.Reports.Refuse(); // Counts the refusal in this process's report.
         }
     }
 

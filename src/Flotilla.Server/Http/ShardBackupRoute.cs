@@ -13,8 +13,8 @@ namespace Flotilla.Server.Http;
 /// <c>GET /backup?shard=N</c> streams the state of one shard as the frames of a backup (docs/internals/backups.md). With <c>salt</c>, each
 /// record has a fingerprint instead of its value. <c>POST</c> returns only the values of the keys in its body.
 /// <para><c>view</c> names a backup snapshot, a state that the shard has kept so that the backups of all shards are consistent with each
-/// other. With <c>view=none</c>, or without the parameter, the shard's current state is taken; only without it does the shard wait for
-/// transactions. <c>node</c> forwards the request to another node.</para>
+/// other. Without <c>view</c>, the shard waits for its open transactions, and its current state is taken. With <c>view=none</c>, the
+/// current state is taken without that wait. <c>node</c> forwards the request to another node.</para>
 /// </summary>
 internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
@@ -24,7 +24,7 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
     private const string ContentType = "application/vnd.flotilla.backup";
 
     private readonly NodeRelay _relay = new(gateway, credentials);
-    private int _underWay;
+    private int _backupsInProgress;
 
     /// <summary>Answers a request.</summary>
     public Task Stream(HttpExchange exchange, RequestTarget target)
@@ -52,9 +52,9 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
             return exchange.Fail(Problems.BadRequest, "\"salt\" must be 16 hexadecimal digits.");
         }
 
-        exchange.Act = $"shard {number}";
+        exchange.AuditSubject = $"shard {number}";
         var request = new Request(new ShardId(number), query.Node.ToString(), snapshotId, salt);
-        return exchange.Verb == Verbs.Get ? Answer(exchange, request) : AnswerValues(exchange, request);
+        return exchange.Verb == Verbs.Get ? RelayOrSend(exchange, request) : AnswerValues(exchange, request);
     }
 
     private async Task AnswerValues(HttpExchange exchange, Request request)
@@ -72,17 +72,17 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
             return;
         }
 
-        await Answer(exchange, request with { Keys = keys });
+        await RelayOrSend(exchange, request with { Keys = keys });
     }
 
-    private Task Answer(HttpExchange exchange, Request request)
+    private Task RelayOrSend(HttpExchange exchange, Request request)
     {
-        if (_relay.Passes(exchange, request.Node, request.Target, out var answered, request.Keys))
+        if (_relay.TryRelay(exchange, request.Node, request.Target, out var answered, request.Keys))
         {
             return answered;
         }
 
-        return backups is null ? RedirectToLeader(exchange, request.Shard) : Stream(exchange, backups, request);
+        return backups is null ? RedirectToLeader(exchange, request.Shard) : SendShardAsync(exchange, backups, request);
     }
 
     /// <summary>A router has no replicas, but it can name a node that has one.</summary>
@@ -103,12 +103,12 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
                 new LeaderHint(known.Leader.Value, leader?.Http)));
     }
 
-    private async Task Stream(HttpExchange exchange, IBackups from, Request request)
+    private async Task SendShardAsync(HttpExchange exchange, IBackups source, Request request)
     {
         var (shard, _, snapshotId, salt) = request;
-        if (Interlocked.Increment(ref _underWay) > MaxConcurrentBackups)
+        if (Interlocked.Increment(ref _backupsInProgress) > MaxConcurrentBackups)
         {
-            Interlocked.Decrement(ref _underWay);
+            Interlocked.Decrement(ref _backupsInProgress);
             await exchange.Fail(
                 Problems.Overloaded,
                 $"{MaxConcurrentBackups} shards are being backed up from here. Try again later, or ask another node.");
@@ -118,16 +118,14 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
         try
         {
             var answer = BackupSnapshotRoute.Parse(snapshotId) is { } id
-                ? from.Open(shard, id)
-                : await from.TakeAsync(shard, awaitsTransactions: snapshotId is null);
-            using var disk = answer.View;
+                ? source.Open(shard, id)
+                : await source.TakeAsync(shard, awaitsTransactions: snapshotId is null);
+            using var diskView = answer.View; // Released when the response has been sent.
             if (answer.Image is null)
             {
                 var kind = Problems.Of(answer.Code);
-                await exchange.Fail(
-                    kind,
-                    Problems.Document(
-                        kind, answer.Detail, kind == Problems.NotLeader ? new LeaderHint(answer.Leader.Value, answer.LeaderHttp) : null));
+                var leader = kind == Problems.NotLeader ? new LeaderHint(answer.Leader.Value, answer.LeaderHttp) : null;
+                await exchange.Fail(kind, Problems.Document(kind, answer.Detail, leader));
                 return;
             }
 
@@ -136,7 +134,7 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
                 LogWithoutSnapshot(logger, shard);
             }
 
-            using var writer = new BackupAnswerWriter(exchange, await exchange.Begin(200, ContentType), from, answer.Image);
+            using var writer = new BackupAnswerWriter(exchange, await exchange.Begin(200, ContentType), source, answer.Image);
             await (request.Keys is { } keys
                 ? writer.SendValuesAsync(new(ValueRequest.Parse(keys)!))
                 : writer.SendImageAsync(new BackupShard(answer.ClusterId, shard.Value), salt));
@@ -153,7 +151,7 @@ internal sealed partial class ShardBackupRoute(IGateway gateway, IBackups? backu
         }
         finally
         {
-            Interlocked.Decrement(ref _underWay);
+            Interlocked.Decrement(ref _backupsInProgress);
         }
     }
 

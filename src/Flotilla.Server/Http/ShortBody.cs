@@ -34,6 +34,7 @@ internal static class ShortBody
                 return answer;
             }
 
+            // Consume nothing, so that the next read returns the whole body so far.
             body.AdvanceTo(read.Buffer.Start, read.Buffer.End);
         }
     }

@@ -42,7 +42,7 @@ internal sealed class StatusRoutes(RouteServices services)
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        if (Relay.Passes(exchange, query.Node, RoutePaths.RaftStatus, out var relayed))
+        if (Relay.TryRelay(exchange, query.Node, RoutePaths.RaftStatus, out var relayed))
         {
             return relayed;
         }
@@ -57,13 +57,14 @@ internal sealed class StatusRoutes(RouteServices services)
     {
         // Without `verbose`, the checks are listed only if one has failed or this process has a problem of its own. Problems elsewhere in
         // the cluster are listed only with `verbose`.
-        var verbose = Verbose(target);
+        var verbose = IsVerbose(target);
         var status = Cluster;
         var problems = verbose ? ClusterDocuments.Problems(status) : status.Problems ?? [];
         var ready = Readiness.Check(status, problems, services.Stopping.IsCancellationRequested, _wasReady, out var report);
         _wasReady |= ready;
-        var isPlain = ready && !verbose && !report.Contains("[!]", StringComparison.Ordinal);
-        return Uncached(exchange).Send(ready ? 200 : 503, Text, isPlain ? "ok\n"u8 : Encoding.UTF8.GetBytes(report));
+        var hasWarnings = report.Contains("[!]", StringComparison.Ordinal);
+        var omitsReport = ready && !verbose && !hasWarnings;
+        return Uncached(exchange).Send(ready ? 200 : 503, Text, omitsReport ? "ok\n"u8 : Encoding.UTF8.GetBytes(report));
     }
 
     /// <summary>Answers <c>/openapi/v1.json</c>.</summary>
@@ -71,7 +72,7 @@ internal sealed class StatusRoutes(RouteServices services)
 
     /// <summary>Answers <c>/livez</c>.</summary>
     public static Task Alive(HttpExchange exchange, RequestTarget target) =>
-        Uncached(exchange).Send(200, Text, Verbose(target) ? "[+]ping ok\nlivez check passed\n"u8 : "ok\n"u8);
+        Uncached(exchange).Send(200, Text, IsVerbose(target) ? "[+]ping ok\nlivez check passed\n"u8 : "ok\n"u8);
 
     /// <summary>Answers <c>/readyz</c> of a process that belongs to no cluster yet.</summary>
     public static Task NotReady(HttpExchange exchange, string reason) => Uncached(exchange).Send(
@@ -91,11 +92,12 @@ internal sealed class StatusRoutes(RouteServices services)
         return exchange;
     }
 
-    private static bool Verbose(RequestTarget target) =>
+    private static bool IsVerbose(RequestTarget target) =>
         QueryParameters.TryParse(target.Query, Parameters.Verbose, strict: false, out var query, out _)
             && query.Has(Parameters.Verbose)
             && query.Verbose is not ("false" or "0");
 
+    // The prefixes that the caller may write. Null if the caller may write every key, or if permissions are not enforced.
     private static string[]? WritablePrefixesOf(HttpExchange exchange) =>
         exchange is { Authorizer.Mode: AuthMode.On, Caller.User: { } user } && !user.May(isWrite: true, [])
             ? [.. user.Permissions

@@ -11,7 +11,7 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
     /// <summary>Answers with the records that exist, and with the keys of the missing ones.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
-        if (TryRead(exchange, target.Query, out var keys, out var call) is { } problem)
+        if (ParseQuery(exchange, target.Query, out var keys, out var call) is { } problem)
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -26,9 +26,9 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
         // Only a few large reads may run at once. The permit is released as soon as the records are copied into the response, so that a
         // slow client does not keep it while the response is sent.
         Task sent;
-        using (var page = await limits.Memory.BeginPageAsync())
+        using (var permit = await limits.Memory.BeginPageAsync())
         {
-            sent = page is null
+            sent = permit is null
                 ? exchange.Fail(Problems.Overloaded, RecordAnswers.TooManyAnswers)
                 : Reply(exchange, keys, await gateway.GetManyAsync(keys, call));
         }
@@ -37,25 +37,29 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
     }
 
     // Parses the query. Returns null, or the error for the client.
-    private string? TryRead(HttpExchange exchange, ReadOnlySpan<char> text, out List<ReadOnlyMemory<byte>> keys, out CallOptions call)
+    private string? ParseQuery(HttpExchange exchange, ReadOnlySpan<char> text, out List<ReadOnlyMemory<byte>> keys, out CallOptions call)
     {
         const Parameters known = Parameters.Keys | Parameters.Forward | Parameters.Consistency;
         keys = [];
         call = default;
-        if (!QueryParameters.TryParse(text, known, strict: true, out var query, out var problem)
-            || (problem = CallParameters.TryParse(exchange, query, limits, out call)) is not null)
+        if (!QueryParameters.TryParse(text, known, strict: true, out var query, out var problem))
         {
             return problem;
         }
 
-        foreach (var part in query.Keys.Split(','))
+        if (CallParameters.TryParse(exchange, query, limits, out call) is { } callProblem)
+        {
+            return callProblem;
+        }
+
+        foreach (var keyRange in query.Keys.Split(','))
         {
             if (keys.Count == ScanRequest.MaxKeys)
             {
                 return $"At most {ScanRequest.MaxKeys} keys are read together.";
             }
 
-            if (!PercentEncoding.TryDecode(query.Keys[part], plusIsSpace: true, out var key))
+            if (!PercentEncoding.TryDecode(query.Keys[keyRange], plusIsSpace: true, out var key))
             {
                 return "\"keys\" is not percent-encoded as it should be: a % must be followed by two hex digits.";
             }
@@ -78,7 +82,7 @@ internal sealed class TogetherRoute(IGateway gateway, RequestLimits limits)
             return RecordAnswers.Failed(exchange, answer);
         }
 
-        RecordAnswers.Name(exchange, Guarantees.Of(answer));
+        RecordAnswers.SetGuaranteeHeaders(exchange, Guarantees.Of(answer));
         var json = RecordAnswers.BeginItems(exchange, answer.Records, out var writer);
         writer.WriteStartArray("missing"u8);
         var found = new RecordsByKey(answer.Records);

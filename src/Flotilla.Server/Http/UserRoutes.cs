@@ -17,7 +17,7 @@ namespace Flotilla.Server.Http;
 internal sealed class UserRoutes(RouteServices services)
 {
     private const string Root = "/users/";
-    private const string TokenEnd = "/token";
+    private const string TokenSuffix = "/token";
     private const int MaxBytes = 64 << 10;
     private const int MaxRestoredBytes = 256 << 10;
     private const double MaxTtlSeconds = 36_500 * 86_400.0;
@@ -31,7 +31,7 @@ internal sealed class UserRoutes(RouteServices services)
         exchange.ResponseHeaders.CacheControl = "no-store";
         if (exchange.Verb == Verbs.Put)
         {
-            exchange.Act = "";
+            exchange.AuditSubject = ""; // Not null, so that the attempt is audited even if its body is invalid.
             return SendAsync(exchange, RestoreAsync(exchange));
         }
 
@@ -51,21 +51,22 @@ internal sealed class UserRoutes(RouteServices services)
         var query = target.Query.ToString();
         return ChangeUser(
             exchange,
-            target.Path[Root.Length..^TokenEnd.Length],
+            target.Path[Root.Length..^TokenSuffix.Length],
             name => exchange.Verb == Verbs.Post ? AddTokenAsync(exchange, name) : RevokeAsync(exchange, name, query));
     }
 
     private UserDocument Document(AccessUser user)
     {
-        StoredToken[] valid = [.. _users.ValidTokens(user)];
-        return new UserDocument(user.Name, [.. user.Permissions.Select(static permission => permission.ToString())], valid.Length)
+        StoredToken[] validTokens = [.. _users.ValidTokens(user)];
+        var someTokenExpires = Array.Exists(validTokens, static token => token.Ends is not null);
+        return new UserDocument(user.Name, [.. user.Permissions.Select(static permission => permission.ToString())], validTokens.Length)
         {
-            Ends = Array.Exists(valid, static token => token.Ends is not null) ? [.. valid.Select(static token => Time(token.Ends))] : null,
+            Ends = someTokenExpires ? [.. validTokens.Select(static token => FormatTime(token.Ends))] : null,
             RedisDatabase = user.RedisDatabase?.Name,
         };
     }
 
-    private static string? Time(DateTimeOffset? time) =>
+    private static string? FormatTime(DateTimeOffset? time) =>
         time?.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
 
     private Task ChangeUser(
@@ -73,8 +74,13 @@ internal sealed class UserRoutes(RouteServices services)
     {
         var name = Uri.UnescapeDataString(rawName);
         exchange.ResponseHeaders.CacheControl = "no-store";
-        exchange.Act = name;
-        return Genesis.IsNodeId(name) ? SendAsync(exchange, change(name)) : exchange.Fail(
+        exchange.AuditSubject = name;
+        if (Genesis.IsNodeId(name)) // User names follow the same rules as node names.
+        {
+            return SendAsync(exchange, change(name));
+        }
+
+        return exchange.Fail(
             Problems.BadRequest, $"'{name}' is not a valid user name: use 1 to 64 visible ASCII characters other than , = / and quotes.");
     }
 
@@ -93,7 +99,7 @@ internal sealed class UserRoutes(RouteServices services)
 
         if (change.Token is { } token)
         {
-            var document = new TokenDocument(token) { Ends = Time(change.User!.Tokens[^1].Ends) };
+            var document = new TokenDocument(token) { Ends = FormatTime(change.User!.Tokens[^1].Ends) };
             return exchange.Send(200, document, UserDocumentsJson.Default.TokenDocument);
         }
 
@@ -120,17 +126,24 @@ internal sealed class UserRoutes(RouteServices services)
             return refusal;
         }
 
-        exchange.Act = $"{name}: {string.Join(", ", permissions)}" + (database is null ? "" : $"; Redis database {database}");
+        exchange.AuditSubject = $"{name}: {string.Join(", ", permissions)}" + (database is null ? "" : $"; Redis database {database}");
         return (await _users.SetAsync(name, permissions, Timeout, database), null);
     }
 
+    // Refuses a permission that earlier releases do not know, until the upgrade is finished. Null if nothing is refused.
     // One shard at the required format level is enough: from then on, no process of an earlier release can connect.
-    private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions) =>
-        permissions.Find(static permission => permission.NeedsUpgrade) is { } unknown
-            && services.Gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
-            ? (new UserChange(UserChanges.NeedsUpgrade($"the permission {unknown}"), null), null)
-            : null;
+    private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions)
+    {
+        if (permissions.Find(static permission => permission.NeedsUpgrade) is not { } newPermission)
+        {
+            return null;
+        }
 
+        var isUpgraded = services.Gateway.Status.Shards.Any(static shard => shard.Level >= FormatLevel.LimitedUsers);
+        return isUpgraded ? null : (new UserChange(UserChanges.NeedsUpgrade($"the permission {newPermission}"), null), null);
+    }
+
+    // Refuses an invalid name of a Redis database, or any name while the cluster does not support databases. Null if nothing is refused.
     private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name)
     {
         if (name is null or "0")
@@ -148,40 +161,42 @@ internal sealed class UserRoutes(RouteServices services)
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)
     {
-        const string Needed = "The body may be missing, or {\"ttlSeconds\": NUMBER}, 1 or more: the token expires after that time.";
-        var (wish, problem) = await ReadAsync(exchange, UserDocumentsJson.Default.TokenWishDocument, Needed, new TokenWishDocument(null));
-        if (wish is null || wish.TtlSeconds is < 1 or > MaxTtlSeconds or double.NaN)
+        const string Usage = "The body may be missing, or {\"ttlSeconds\": NUMBER}, 1 or more: the token expires after that time.";
+        var (request, problem) = await ReadAsync(
+            exchange, UserDocumentsJson.Default.TokenWishDocument, Usage, ifEmpty: new TokenWishDocument(null));
+        if (request is null || request.TtlSeconds is < 1 or > MaxTtlSeconds or double.NaN)
         {
-            return (null, problem ?? Needed);
+            return (null, problem ?? Usage);
         }
 
-        TimeSpan? life = wish.TtlSeconds is { } seconds ? TimeSpan.FromSeconds(seconds) : null;
-        return (await _users.AddTokenAsync(name, life, Timeout), null);
+        TimeSpan? lifetime = request.TtlSeconds is { } seconds ? TimeSpan.FromSeconds(seconds) : null;
+        return (await _users.AddTokenAsync(name, lifetime, Timeout), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RevokeAsync(HttpExchange exchange, string name, string query)
     {
         var (fields, problem) = await FormFields.ReadAsync(exchange, query);
-        var (newest, certificates) = (fields["keepNewest"], fields["certificates"]);
-        if (problem is not null || newest is not (null or "true" or "false") || certificates is not (null or "true" or "false"))
+        var keepNewest = fields["keepNewest"];
+        var certificates = fields["certificates"];
+        if (problem is not null || keepNewest is not (null or "true" or "false") || certificates is not (null or "true" or "false"))
         {
             return (null, problem ?? "\"keepNewest\" and \"certificates\" are true or false.");
         }
 
         if (certificates != "true")
         {
-            return (await _users.RevokeAsync(name, newest == "true", Timeout), null);
+            return (await _users.RevokeAsync(name, keepNewest == "true", Timeout), null);
         }
 
-        exchange.Act = $"{name} and certificates";
-        return (await _users.RevokeWithCertificatesAsync(name, newest == "true", Timeout), null);
+        exchange.AuditSubject = $"{name} and certificates";
+        return (await _users.RevokeWithCertificatesAsync(name, keepNewest == "true", Timeout), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RestoreAsync(HttpExchange exchange)
     {
-        const string Needed = "The body must be {\"users\": [{\"name\": …, \"rights\": […], \"tokens\": […]}]}, as in a backup.";
+        const string Usage = "The body must be {\"users\": [{\"name\": …, \"rights\": […], \"tokens\": […]}]}, as in a backup.";
         var (backup, problem) = await ReadAsync(
-            exchange, UserDocumentsJson.Default.StoredUsersDocument, Needed, maxBytes: MaxRestoredBytes);
+            exchange, UserDocumentsJson.Default.StoredUsersDocument, Usage, maxBytes: MaxRestoredBytes);
         if (backup is null)
         {
             return (null, problem);
@@ -191,7 +206,7 @@ internal sealed class UserRoutes(RouteServices services)
         {
             if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || PermissionsOf(user.Rights, out problem) is not { } permissions)
             {
-                return (null, problem ?? Needed);
+                return (null, problem ?? Usage);
             }
 
             if ((LevelRefusal(permissions) ?? DatabaseRefusal(user.RedisDatabase)) is { } refusal)
@@ -200,7 +215,7 @@ internal sealed class UserRoutes(RouteServices services)
             }
         }
 
-        exchange.Act = $"restored {string.Join(", ", (backup.Users ?? []).Select(static user => user.Name))}";
+        exchange.AuditSubject = $"restored {string.Join(", ", (backup.Users ?? []).Select(static user => user.Name))}";
         return (new UserChange(await _users.RestoreAsync(backup, Timeout), null), null);
     }
 

@@ -16,7 +16,7 @@ internal sealed class WaitingRoutes(
     Func<string?> reason, Func<WaitingDocument?> node, PrometheusExporter? exporter, Credentials? credentials)
     : IAnswers
 {
-    private readonly TaskCompletionSource<IAnswers> _next = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource<IAnswers> _successor = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <inheritdoc cref="HttpServerOptions.PendingBootstrap"/>
     public required Func<PendingBootstrap?> PendingBootstrap { get; init; }
@@ -25,7 +25,7 @@ internal sealed class WaitingRoutes(
     public string? NodeId { get; init; }
 
     /// <summary>Called when the node starts serving. The requests that have been waiting are answered by <paramref name="next"/>.</summary>
-    public void End(IAnswers next) => _next.TrySetResult(next);
+    public void HandOverTo(IAnswers next) => _successor.TrySetResult(next);
 
     /// <inheritdoc/>
     public Task Answer(HttpExchange exchange, RequestTarget target)
@@ -38,9 +38,8 @@ internal sealed class WaitingRoutes(
 
         if (path is RoutePaths.Metrics && exporter is not null)
         {
-            return exchange.Security.IsTls || credentials is not { AlsoPlain: false }
-                ? StatusRoutes.Scrape(exchange, exporter)
-                : exchange.Fail(Problems.TlsRequired);
+            var lacksRequiredTls = !exchange.Security.IsTls && credentials is { AlsoPlain: false };
+            return lacksRequiredTls ? exchange.Fail(Problems.TlsRequired) : StatusRoutes.Scrape(exchange, exporter);
         }
 
         if (path is not RoutePaths.Readyz && PendingBootstrap() is { } pending)
@@ -59,9 +58,9 @@ internal sealed class WaitingRoutes(
     /// <inheritdoc/>
     public void End(HttpExchange exchange)
     {
-        if (_next.Task.IsCompletedSuccessfully)
+        if (_successor.Task.IsCompletedSuccessfully)
         {
-            _next.Task.Result.End(exchange);
+            _successor.Task.Result.End(exchange);
         }
     }
 
@@ -73,7 +72,7 @@ internal sealed class WaitingRoutes(
 
     private async Task AnswerLaterAsync(HttpExchange exchange)
     {
-        var next = await _next.Task.Until(exchange.Gone);
+        var next = await _successor.Task.Until(exchange.Gone);
         await next.Answer(exchange, RequestTarget.Parse(exchange.RawTarget));
     }
 }

@@ -22,7 +22,9 @@ internal sealed class ClusterInsight
     public const int QuotasMs = 750;
 
     private const int RetryMs = 250;
-    private const int PageMs = 15_000;
+    private const int PageTimeoutMs = 15_000;
+
+    private static readonly InquiryResponse NoResponse = new();
 
     private readonly IGateway _gateway;
     private readonly Traffic _traffic;
@@ -51,13 +53,17 @@ internal sealed class ClusterInsight
     {
         // A router is not connected to the other routers, so it lets a node gather the whole report. That node gets three quarters of the
         // time, so that its answer arrives before this process gives up.
-        var (status, question) = (Status, new TrafficQuestion(visible, limit, IsOfAll: false));
-        foreach (var helper in status.Nodes.Where(node => status.IsRouter && node.Alive))
+        var status = Status;
+        var question = new TrafficQuestion(visible, limit, IsOfAll: false);
+        if (status.IsRouter)
         {
-            var ofAll = question with { IsOfAll = true, WaitMs = waitMs * 3 / 4 };
-            if (await QueryAsync(helper.Node, new(ofAll), waitMs) is { Traffic: { } all })
+            var clusterQuestion = question with { IsOfAll = true, WaitMs = waitMs * 3 / 4 };
+            foreach (var gatherer in status.Nodes.Where(static node => node.Alive))
             {
-                return all;
+                if (await QueryAsync(gatherer.Node, new(clusterQuestion), waitMs) is { Traffic: { } clusterTraffic })
+                {
+                    return clusterTraffic;
+                }
             }
         }
 
@@ -66,9 +72,10 @@ internal sealed class ClusterInsight
 
         // ToList starts all queries before the first is awaited. A process that does not answer is listed as missing.
         var queries = processes.Select(process => (process, QueryWithRetriesAsync(process, new(question), waitMs))).ToList();
-        foreach (var (process, requested) in queries)
+        foreach (var (process, query) in queries)
         {
-            parts.Add((await requested).Traffic ?? new(0, false, [], [], [], [process.Value]));
+            var response = await query;
+            parts.Add(response.Traffic ?? new(Requests: 0, IsEstimate: false, Keys: [], Clients: [], Slow: [], Missing: [process.Value]));
         }
 
         return Traffic.Merge(parts, limit);
@@ -77,20 +84,22 @@ internal sealed class ClusterInsight
     /// <summary>Reads the shards one after the other, page by page. When it is cancelled, it returns what it has counted.</summary>
     public async Task<SizesDocument> SizesAsync(VisiblePrefixes visible, int limit, CancellationToken cancellation)
     {
-        var (sum, shards) = (new SizesDocument(0, 0, [], [], []), Status.Shards.Where(static shard => shard.Ranges.Count > 0).ToList());
+        var sum = new SizesDocument(0, 0, [], [], []);
+        var shards = Status.Shards.Where(static shard => shard.Ranges.Count > 0).ToList();
         var warnings = new List<string>();
-        foreach (var (done, shard) in shards.Index())
+        foreach (var (finishedShards, shard) in shards.Index())
         {
             try
             {
-                if (!await AddAsync(shard))
+                if (!await AddShardAsync(shard))
                 {
                     warnings.Add($"Records of shard {shard.Shard} are missing: no answer from {string.Join(", ", shard.Voters)}.");
                 }
             }
             catch (OperationCanceledException) when (cancellation.IsCancellationRequested)
             {
-                warnings.Add($"Time ran out after {done} of {shards.Count} shards, so the numbers are too low. Allow more time.");
+                warnings.Add(
+                    $"Time ran out after {finishedShards} of {shards.Count} shards, so the numbers are too low. Allow more time.");
                 break;
             }
         }
@@ -105,12 +114,13 @@ internal sealed class ClusterInsight
         };
 
         // Adds all pages of a shard to `sum`, and asks the leader first. False if no voter answers.
-        async Task<bool> AddAsync(ShardStatus shard)
+        async Task<bool> AddShardAsync(ShardStatus shard)
         {
             var voters = new Queue<NodeId>(shard.Voters.OrderByDescending(voter => voter == shard.Leader));
             foreach (var prefix in visible.Readable)
             {
-                for (var from = prefix; from is not null;)
+                var from = prefix;
+                while (from is not null)
                 {
                     cancellation.ThrowIfCancellationRequested();
                     var question = new SizeQuestion(shard.Shard.Value, prefix, from, visible.Prefix.Length, limit);
@@ -139,14 +149,14 @@ internal sealed class ClusterInsight
         return QuotaSums.Of(quotas, shards, [.. responses.SelectMany(static response => response.Quotas ?? [])]);
     }
 
-    private IEnumerable<string> WarningsAboutAccuracy(List<ShardStatus> before)
+    private IEnumerable<string> WarningsAboutAccuracy(List<ShardStatus> shardsAtStart)
     {
-        if (before.Exists(static shard => shard.IsOpen))
+        if (shardsAtStart.Exists(static shard => shard.IsOpen))
         {
             yield return "Shards in the modes quorum and async are counted without the writes that are not in their log yet.";
         }
 
-        var ranges = before.SelectMany(static shard => shard.Ranges).ToList();
+        var ranges = shardsAtStart.SelectMany(static shard => shard.Ranges).ToList();
         if (ranges.Sum(static range => range.Last - range.First + 1) != Slot.Count
             || !ranges.SequenceEqual(Status.Shards.SelectMany(static shard => shard.Ranges)))
         {
@@ -157,19 +167,21 @@ internal sealed class ClusterInsight
     // Asks the first voter in the queue. A voter that does not answer is removed from the queue, so that later pages skip it.
     private async Task<SizePage?> ReadPageAsync(Queue<NodeId> voters, SizeQuestion question)
     {
-        for (; voters.TryPeek(out var voter); voters.Dequeue())
+        while (voters.TryPeek(out var voter))
         {
-            if (await QueryAsync(voter, new(Sizes: question), PageMs) is { Sizes: { } page })
+            if (await QueryAsync(voter, new(Sizes: question), PageTimeoutMs) is { Sizes: { } page })
             {
                 return page;
             }
+
+            voters.Dequeue();
         }
 
         return null;
     }
 
     /// <summary>
-    /// Like <see cref="QueryAsync"/>, but retries on the next stream if the process is so slow that the current stream breaks.
+    /// Like <see cref="QueryAsync"/>, but retries if the process is so slow that the connection to it breaks before it answers.
     /// </summary>
     private async Task<InquiryResponse> QueryWithRetriesAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
@@ -177,9 +189,9 @@ internal sealed class ClusterInsight
         var endMs = beganMs + timeoutMs;
         var response = await QueryAsync(process, inquiry, timeoutMs);
 
-        // A process that is down, or whose release does not support the query, fails at once.
+        // A process that is down, or whose release does not support the query, fails at once. A retry would not help in those cases.
         var isSlow = Machine.Current.NowMs - beganMs > RetryMs;
-        while (isSlow && response == new InquiryResponse() && endMs - Machine.Current.NowMs > RetryMs)
+        while (isSlow && response == NoResponse && endMs - Machine.Current.NowMs > RetryMs)
         {
             await Machine.Current.Delay(RetryMs);
             response = await QueryAsync(process, inquiry, (int)Math.Max(1, endMs - Machine.Current.NowMs));
@@ -206,7 +218,8 @@ internal sealed class ClusterInsight
         { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Visible, all.Limit, all.WaitMs ?? UsualWaitMs)),
         { Traffic: { } own } => new(_traffic.Report(Status.Node.Value, own.Visible, own.Limit)),
         { Sizes: { } page } when _bulkReads is { } reads =>
-            new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
+            new(Sizes: await reads.ReadAsync(
+                new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageTimeoutMs)),
         { Quotas: true } => new(Quotas: QuotaSums.LedIn(Status)),
         _ => new(),
     };

@@ -20,10 +20,12 @@ internal static class QuotaSums
     /// <summary>The shares of the shards that a node leads.</summary>
     public static List<QuotaShare> LedIn(ClusterStatus status) =>
     [
-        .. status.Local.Where(static replica => replica.Role == Role.Leader).SelectMany(static replica => replica.Quotas.Select(one =>
-            new QuotaShare(
-                replica.Shard.Value, one.Quota.Prefix, one.Use?.Keys ?? 0, one.Use?.Bytes ?? 0, one.ShareBytes, one.LimitBytes,
-                one.IsCounting, one.Refused, one.Evicted))),
+        .. from replica in status.Local
+           where replica.Role == Role.Leader
+           from share in replica.Quotas
+           select new QuotaShare(
+               replica.Shard.Value, share.Quota.Prefix, share.Use?.Keys ?? 0, share.Use?.Bytes ?? 0, share.ShareBytes, share.LimitBytes,
+               share.IsCounting, share.Refused, share.Evicted),
     ];
 
     /// <summary>
@@ -82,6 +84,8 @@ internal static class QuotaSums
             Evicted = shares.Sum(static share => share.Evicted),
             FullestShard = fullest?.Shard,
             FullestPercent = fullest is null ? null : (int)Math.Min(int.MaxValue, fullest.Bytes * 100.0 / fullest.ShareBytes),
+
+            // Set only if the disks of some shard are too small for its share, so that a lower limit applies.
             DiskLimitBytes = shares.Exists(static share => share.LimitBytes < share.ShareBytes)
                 ? shares.Sum(static share => share.LimitBytes)
                 : null,

@@ -26,15 +26,15 @@ internal sealed class RequestSamples
     /// <summary>The most samples of one second.</summary>
     public const int PerSecond = 128;
 
-    private const int Seconds = 60;
+    private const int KeptSeconds = 60;
     private const long SecondNs = 1_000_000_000;
 
     // 2^64 divided by the golden ratio. Multiplying by it spreads consecutive numbers over all 64 bits.
     private const ulong GoldenRatio = 0x9E3779B97F4A7C15;
 
     private readonly Lock _gate = new();
-    private readonly Queue<Second> _seconds = [];
-    private volatile Second _present = new(long.MinValue);
+    private readonly Queue<Bucket> _buckets = [];
+    private volatile Bucket _currentBucket = new(long.MinValue);
 
     /// <summary>Whether a request should be added to the sample.</summary>
     /// <param name="now">The timestamp of the request's arrival.</param>
@@ -42,9 +42,11 @@ internal sealed class RequestSamples
     /// <param name="lot">The lot to store in the request's <see cref="Sample"/>.</param>
     public bool Wants(long now, uint number, out ulong lot)
     {
-        var present = _present;
+        var bucket = _currentBucket;
         lot = StableHash.Mix((ulong)now + (number * GoldenRatio));
-        return present.Keeps(lot) || now >= present.Ends;
+
+        // The first request of a new second is always wanted, because Add must begin that second's bucket.
+        return bucket.Keeps(lot) || now >= bucket.Ends;
     }
 
     /// <summary>Adds a request for which <c>Wants</c> returned true.</summary>
@@ -52,14 +54,14 @@ internal sealed class RequestSamples
     {
         lock (_gate)
         {
-            if (now >= _present.Ends)
+            if (now >= _currentBucket.Ends)
             {
-                Forget(now);
-                _present = new Second(now + SecondNs);
-                _seconds.Enqueue(_present);
+                DropOldBuckets(now);
+                _currentBucket = new Bucket(now + SecondNs);
+                _buckets.Enqueue(_currentBucket);
             }
 
-            _present.Add(sample);
+            _currentBucket.Add(sample);
         }
     }
 
@@ -68,20 +70,20 @@ internal sealed class RequestSamples
     {
         lock (_gate)
         {
-            Forget(now);
-            return [.. _seconds.SelectMany(static second => second.Weighted)];
+            DropOldBuckets(now);
+            return [.. _buckets.SelectMany(static bucket => bucket.Weighted)];
         }
     }
 
-    private void Forget(long now)
+    private void DropOldBuckets(long now)
     {
-        while (_seconds.TryPeek(out var oldest) && oldest.Ends <= now - (Seconds * SecondNs))
+        while (_buckets.TryPeek(out var oldest) && oldest.Ends <= now - (KeptSeconds * SecondNs))
         {
-            _seconds.Dequeue();
+            _buckets.Dequeue();
         }
     }
 
-    private sealed class Second(long ends)
+    private sealed class Bucket(long ends)
     {
         // Requests with equal lots can't be thinned out, so the stride needs an upper bound.
         private const uint MaxStride = 1 << 24;

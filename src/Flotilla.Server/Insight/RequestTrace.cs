@@ -49,12 +49,13 @@ internal abstract class RequestTrace(Traffic traffic) : IRequestTrace
     /// <summary>Called when the request has been answered. The trace can then be reused for another request.</summary>
     public void End()
     {
-        var micros = (Machine.Current.GetTimestamp() - Began) / 1000;
+        var micros = (Machine.Current.GetTimestamp() - Began) / 1000; // Timestamps are in nanoseconds.
         if (_keyCount > 0 && traffic.Slow.IsSlow(micros) && traffic.Slow.Wants(Command, script: null, micros))
         {
             traffic.Slow.Add(new SlowRequest(Command, micros, Client, Port) { Batch = _keyCount }, _firstKey.Span);
         }
 
-        (_firstKey, _keyCount) = (default, 0);
+        _firstKey = default;
+        _keyCount = 0;
     }
 }

@@ -59,10 +59,10 @@ internal static class Shown
     public static string? Base64(ReadOnlySpan<byte> key) => Utf8.IsValid(key) ? null : Convert.ToBase64String(key);
 
     /// <summary>The sender of a request.</summary>
-    public static ClientDocument Client(string protocol, IPAddress? address, Caller? caller, string? name, string? forwardedFor) => new(
-        protocol,
-        (address is { IsIPv4MappedToIPv6: true } ? address.MapToIPv4() : address ?? IPAddress.Any).ToString(),
-        caller?.User?.Name ?? caller?.Identity?.ToString(),
-        Name(name),
-        Name(forwardedFor));
+    public static ClientDocument Client(string protocol, IPAddress? address, Caller? caller, string? name, string? forwardedFor)
+    {
+        var shownAddress = address is { IsIPv4MappedToIPv6: true } ? address.MapToIPv4() : address ?? IPAddress.Any;
+        var user = caller?.User?.Name ?? caller?.Identity?.ToString();
+        return new(protocol, shownAddress.ToString(), user, Name(name), Name(forwardedFor));
+    }
 }

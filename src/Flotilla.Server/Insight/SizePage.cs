@@ -38,15 +38,13 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
     /// <summary>Adds up the sizes of two ranges, and keeps the <c>limit</c> largest records.</summary>
     public static SizesDocument Sum(SizesDocument a, SizesDocument b, int limit)
     {
-        var prefixes = a.Prefixes.Concat(b.Prefixes).GroupBy(static one => (one.Prefix, one.PrefixBase64))
+        var prefixes = a.Prefixes.Concat(b.Prefixes).GroupBy(static row => (row.Prefix, row.PrefixBase64))
             .Select(static same => same.Aggregate(static (x, y) => x with { Keys = x.Keys + y.Keys, Bytes = x.Bytes + y.Bytes }))
-            .OrderByDescending(static one => one.Bytes).ToList();
-        return new(
-            a.Keys + b.Keys,
-            a.Bytes + b.Bytes,
-            [.. prefixes.Take(MaxPrefixes)],
-            [.. a.Largest.Concat(b.Largest).OrderByDescending(static one => one.Bytes).Take(limit)],
-            [.. a.Warnings.Concat(b.Warnings).Union(prefixes.Count > MaxPrefixes ? [TooMany] : [], StringComparer.Ordinal)]);
+            .OrderByDescending(static row => row.Bytes).ToList();
+        var largest = a.Largest.Concat(b.Largest).OrderByDescending(static record => record.Bytes).Take(limit);
+        string[] newWarnings = prefixes.Count > MaxPrefixes ? [TooMany] : [];
+        var warnings = a.Warnings.Concat(b.Warnings).Union(newWarnings, StringComparer.Ordinal);
+        return new(a.Keys + b.Keys, a.Bytes + b.Bytes, [.. prefixes.Take(MaxPrefixes)], [.. largest], [.. warnings]);
     }
 
     /// <summary>Counts the records of a page. Keys arrive in order, so only one prefix is counted at a time.</summary>
@@ -70,7 +68,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
             _readBytes += RecordCost + key.Length + value.Length;
             if (slots.Contains(Slot.Of(key)))
             {
-                // The root page of a collection stores the total size, so the other pages are not read.
+                // The record of a collection stores the total size of its elements, so the elements are not read.
                 Count(key, RecordTypes.Of(value), key.Length + Root.SizeOf(value, value.Length));
             }
 
@@ -79,7 +77,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 
         public SizePage Finish()
         {
-            BeginGroup([]);
+            BeginGroup([]); // Adds the last group to the totals.
             string[] warnings = _total.Prefixes > MaxPrefixes ? [TooMany] : [];
             return new(new(_total.Keys, _total.Bytes, RowsOf(_prefixes), RowsOf(_largest), warnings), _next);
         }
@@ -88,7 +86,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 
         // Each queue is a min-heap of the largest rows so far. Returns whether a row of this size belongs in the queue, and in that case
         // removes the smallest row if the queue is full.
-        private static bool MakeRoom<T>(PriorityQueue<T, long> largest, int capacity, long bytes)
+        private static bool TryMakeSpace<T>(PriorityQueue<T, long> largest, int capacity, long bytes)
         {
             if (largest.Count < capacity)
             {
@@ -114,10 +112,10 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 
             _group.Keys++;
             _group.Bytes += bytes;
-            if (MakeRoom(_largest, question.Limit, bytes))
+            if (TryMakeSpace(_largest, question.Limit, bytes))
             {
-                var cut = Shown.Cut(key);
-                _largest.Enqueue(new KeySize(Shown.Text(cut), Shown.Base64(cut), RecordTypes.NameOf(type), bytes), bytes);
+                var shownKey = Shown.Cut(key);
+                _largest.Enqueue(new KeySize(Shown.Text(shownKey), Shown.Base64(shownKey), RecordTypes.NameOf(type), bytes), bytes);
             }
         }
 
@@ -143,10 +141,10 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
             _total.Bytes += bytes;
             _total.Prefixes += prefix.Length > 0 ? 1 : 0;
             _group = (next.ToArray(), 0, 0);
-            if (prefix.Length > 0 && MakeRoom(_prefixes, MaxPrefixes, bytes))
+            if (prefix.Length > 0 && TryMakeSpace(_prefixes, MaxPrefixes, bytes))
             {
-                var cut = Shown.Cut(prefix);
-                _prefixes.Enqueue(new PrefixSize(Shown.Text(cut), Shown.Base64(cut), keys, bytes), bytes);
+                var shownKey = Shown.Cut(prefix);
+                _prefixes.Enqueue(new PrefixSize(Shown.Text(shownKey), Shown.Base64(shownKey), keys, bytes), bytes);
             }
         }
     }

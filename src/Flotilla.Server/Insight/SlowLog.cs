@@ -37,7 +37,7 @@ internal sealed class SlowLog
         }
     } = 512;
 
-    private static long Second => Machine.Current.NowMs / 1000;
+    private static long CurrentSecond => Machine.Current.NowMs / 1000;
 
     /// <summary>Whether a request that took so long is slow. As an unsigned number, the threshold -1 is larger than any duration.</summary>
     public bool IsSlow(long micros) => (ulong)micros >= (ulong)ThresholdMicros;
@@ -54,7 +54,8 @@ internal sealed class SlowLog
     /// <summary>Adds a request for which <c>Wants</c> returned true, with its first key, if it has one.</summary>
     public void Add(SlowRequest request, ReadOnlySpan<byte> key)
     {
-        var (cut, timeMs) = (Shown.Cut(key), Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
+        var shownKey = Shown.Cut(key);
+        var timeMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
         lock (_gate)
         {
             if (EntryToReplace(request.Command, request.Script) is { } replaced)
@@ -62,7 +63,7 @@ internal sealed class SlowLog
                 _entries.Remove(replaced);
             }
 
-            _entries.AddFirst(new Entry(request with { Id = _nextId++, TimeMs = timeMs }, cut, Second));
+            _entries.AddFirst(new Entry(request with { Id = _nextId++, TimeMs = timeMs }, shownKey, CurrentSecond));
             Trim();
         }
     }
@@ -91,29 +92,35 @@ internal sealed class SlowLog
         FastestOf(MaxPerSecondOfScript, command, script, anyScript: false)
         ?? FastestOf(MaxPerSecondOfCommand, command, script, anyScript: true);
 
-    // The fastest matching entry of this second; null while there are fewer than `most` of them.
-    private LinkedListNode<Entry>? FastestOf(int most, string command, string? script, bool anyScript)
+    // The fastest matching entry of this second; null while there are fewer than `maxPerSecond` of them.
+    private LinkedListNode<Entry>? FastestOf(int maxPerSecond, string command, string? script, bool anyScript)
     {
+        // A threshold of 0 asks for every request, so no entry is replaced.
+        if (ThresholdMicros == 0)
+        {
+            return null;
+        }
+
         LinkedListNode<Entry>? fastest = null;
         var count = 0;
-        var second = Second;
+        var second = CurrentSecond;
 
-        // The entries of this second are at the head of the list. A threshold of 0 asks for every request, so then none is replaced.
-        for (var at = _entries.First; ThresholdMicros != 0 && at?.Value.Second == second; at = at.Next)
+        // The entries of this second are at the head of the list.
+        for (var node = _entries.First; node?.Value.Second == second; node = node.Next)
         {
-            var request = at.Value.Request;
+            var request = node.Value.Request;
             if (request.Command == command && (anyScript || request.Script == script))
             {
                 if (fastest is null || request.Micros <= fastest.Value.Request.Micros)
                 {
-                    fastest = at;
+                    fastest = node;
                 }
 
                 count++;
             }
         }
 
-        return count < most ? null : fastest;
+        return count < maxPerSecond ? null : fastest;
     }
 
     private void Trim()

@@ -12,7 +12,7 @@ internal sealed class Traffic
     public const int MaxRows = 500;
 
     /// <summary>The minimum number of samples of a hot key. Among many cold keys, some are sampled a few times by chance.</summary>
-    private const int LeastSamples = 8;
+    private const int MinHotKeySamples = 8;
 
     public RequestSamples Samples { get; } = new();
 
@@ -34,29 +34,33 @@ internal sealed class Traffic
     public TrafficDocument Report(string node, VisiblePrefixes visible, int limit)
     {
         // The weight of a sample is the number of requests that it stands for.
-        var seen = Samples.Read(Machine.Current.GetTimestamp()).FindAll(one => visible.Counts(one.Sample.Key, one.Sample.Client));
-        var keys = seen.Where(static one => one.Sample.Key.Length > 0).Select(static one =>
-            new HotKey(Shown.Text(one.Sample.Key), Shown.Base64(one.Sample.Key), one.Weight, one.Sample.IsWrite ? one.Weight : 0, 1));
-        var clients = seen.Where(one => visible.Shows(one.Sample.Client))
-            .Select(static one => new BusyClient(one.Sample.Client, one.Weight, one.Sample.IsWrite ? one.Weight : 0));
+        var samples = Samples.Read(Machine.Current.GetTimestamp())
+            .FindAll(entry => visible.Counts(entry.Sample.Key, entry.Sample.Client));
+        var keys = samples.Where(static entry => entry.Sample.Key.Length > 0).Select(static entry => new HotKey(
+            Shown.Text(entry.Sample.Key), Shown.Base64(entry.Sample.Key),
+            Requests: entry.Weight, Writes: entry.Sample.IsWrite ? entry.Weight : 0, Samples: 1));
+        var clients = samples.Where(entry => visible.Shows(entry.Sample.Client))
+            .Select(static entry => new BusyClient(entry.Sample.Client, entry.Weight, entry.Sample.IsWrite ? entry.Weight : 0));
         var slow = Slow.Read(visible).Take(limit)
             .Select(entry => entry.Request with { Node = node, Key = Shown.Text(entry.Key), KeyBase64 = Shown.Base64(entry.Key) });
-        var (hottest, busiest) = (Rank(keys).Take(MaxRows).ToList(), Rank(clients).Take(MaxRows).ToList());
-        var isEstimate = seen.Exists(static one => one.Weight > 1) || Math.Max(hottest.Count, busiest.Count) == MaxRows;
-        return new(seen.Sum(static one => one.Weight), isEstimate, hottest, busiest, [.. slow], []);
+        var hottest = Rank(keys).Take(MaxRows).ToList();
+        var busiest = Rank(clients).Take(MaxRows).ToList();
+        var mayBeTruncated = hottest.Count == MaxRows || busiest.Count == MaxRows;
+        var isEstimate = samples.Exists(static entry => entry.Weight > 1) || mayBeTruncated;
+        return new(samples.Sum(static entry => entry.Weight), isEstimate, hottest, busiest, [.. slow], []);
     }
 
     // A key is listed if it was sampled often enough, or if its count is exact because each sample stands for one request.
-    private static bool IsSignificant(HotKey key) => key.Samples >= LeastSamples || key.Samples == key.Requests;
+    private static bool IsSignificant(HotKey key) => key.Samples >= MinHotKeySamples || key.Samples == key.Requests;
 
     private static IEnumerable<HotKey> Rank(IEnumerable<HotKey> keys) => keys
         .GroupBy(static key => (key.Key, key.KeyBase64))
-        .Select(static same => same.Aggregate(
+        .Select(static group => group.Aggregate(
             static (a, b) => a with { Requests = a.Requests + b.Requests, Writes = a.Writes + b.Writes, Samples = a.Samples + b.Samples }))
         .OrderByDescending(static key => key.Requests);
 
     private static IEnumerable<BusyClient> Rank(IEnumerable<BusyClient> clients) => clients
         .GroupBy(static busy => busy.Client)
-        .Select(static same => new BusyClient(same.Key, same.Sum(static one => one.Requests), same.Sum(static one => one.Writes)))
+        .Select(static group => new BusyClient(group.Key, group.Sum(static row => row.Requests), group.Sum(static row => row.Writes)))
         .OrderByDescending(static busy => busy.Requests);
 }

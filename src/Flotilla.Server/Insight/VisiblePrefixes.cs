@@ -21,8 +21,8 @@ internal sealed record VisiblePrefixes(byte[] Prefix, byte[][] Readable, string?
         }
 
         var readable = authorizer.PrefixesFor(caller, isWrite: false, prefix)
-            .Where(one => authorizer.HasPermission(caller, isWrite: false, one.Span));
-        return new(prefix, [.. readable.Select(static one => one.ToArray())], caller.User?.Name ?? "");
+            .Where(candidate => authorizer.HasPermission(caller, isWrite: false, candidate.Span));
+        return new(prefix, [.. readable.Select(static candidate => candidate.ToArray())], caller.User?.Name ?? "");
     }
 
     /// <summary>Whether the caller may see that this client has sent a request.</summary>
@@ -31,10 +31,10 @@ internal sealed record VisiblePrefixes(byte[] Prefix, byte[][] Readable, string?
     /// <summary>
     /// Whether a request is included in the caller's report. A request without a key is included only if its client is visible.
     /// </summary>
-    public bool Counts(byte[] key, ClientDocument client) => key.Length == 0 ? Prefix.Length == 0 && Shows(client) : Reads(key);
+    public bool Counts(byte[] key, ClientDocument client) => key.Length == 0 ? Prefix.Length == 0 && Shows(client) : IsReadable(key);
 
     /// <summary>Whether everything that is visible through <c>other</c> is also visible through this instance.</summary>
-    public bool Includes(VisiblePrefixes other) => (User is null || User == other.User) && Array.TrueForAll(other.Readable, Reads);
+    public bool Includes(VisiblePrefixes other) => (User is null || User == other.User) && Array.TrueForAll(other.Readable, IsReadable);
 
-    private bool Reads(byte[] key) => Array.Exists(Readable, prefix => key.AsSpan().StartsWith(prefix));
+    private bool IsReadable(byte[] key) => Array.Exists(Readable, prefix => key.AsSpan().StartsWith(prefix));
 }

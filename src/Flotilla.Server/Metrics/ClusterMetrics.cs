@@ -22,17 +22,18 @@ internal sealed class ClusterMetrics : IDisposable
     {
         _gateway = gateway;
         _meter = new Meter(new MeterOptions("Flotilla.Process") { Scope = scope });
-        Process(version);
-        Replicas();
-        Transactions();
-        Quotas();
-        Placement();
+        AddProcessMetrics(version);
+        AddReplicaMetrics();
+        AddTransactionMetrics();
+        AddQuotaMetrics();
+        AddPlacementMetrics();
         _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 if the node responds, as far as this process knows.");
         _meter.CreateObservableGauge(
             "flotilla_node_stalled", () => gateway.Status.StalledBecause is null ? 0 : 1, null,
             "1 while this node is stalled (makes no progress), and therefore not ready.");
         _meter.CreateObservableGauge(
-            "flotilla_shard_replicas_differ", Differing, null, "1 while the shard refuses writes because its replicas have diverged.");
+            "flotilla_shard_replicas_differ", DivergenceOfEach, null,
+            "1 while the shard refuses writes because its replicas have diverged.");
         _meter.CreateObservableGauge(
             "flotilla_problems", Problems, null,
             "Problems that this process knows of, by level: bad for an outage, and warning for a problem that may cause one.");
@@ -63,7 +64,7 @@ internal sealed class ClusterMetrics : IDisposable
     /// <inheritdoc/>
     public void Dispose() => _meter.Dispose();
 
-    private void Process(string version)
+    private void AddProcessMetrics(string version)
     {
         _meter.CreateObservableGauge(
             "flotilla_build_info",
@@ -80,12 +81,12 @@ internal sealed class ClusterMetrics : IDisposable
             "flotilla_process_resident_memory_bytes", () => Machine.Current.ResidentBytes, "By", "Resident memory (RSS) of the process.");
         _meter.CreateObservableGauge(
             "flotilla_process_uptime_seconds", () => (Machine.Current.NowMs - _startedAt) / 1000.0, "s",
-                "Time since this node or router started.");
+            "Time since this node or router started.");
         _meter.CreateObservableGauge(
             "flotilla_process_gc_heap_bytes", () => GC.GetTotalMemory(forceFullCollection: false), "By", "Managed memory in use.");
         _meter.CreateObservableCounter(
             "flotilla_process_gc_allocated_bytes_total", () => GC.GetTotalAllocatedBytes(), "By",
-                "Total managed memory allocated since the process started.");
+            "Total managed memory allocated since the process started.");
         _meter.CreateObservableCounter(
             "flotilla_process_gc_pause_seconds_total", () => GC.GetTotalPauseDuration().TotalSeconds, "s",
             "Total time for which garbage collections paused the process.");
@@ -97,28 +98,30 @@ internal sealed class ClusterMetrics : IDisposable
             "Work items queued in the .NET thread pool.");
     }
 
-    private void Replicas()
+    private void AddReplicaMetrics()
     {
         _meter.CreateObservableGauge(
             "flotilla_shard_role", RoleOfEach, null, "1 for the current role of this node's replica, 0 for the other roles.");
         Gauge("flotilla_shard_term", null, "The replica's current Raft term.", r => (long)r.Term.Value);
         Gauge(
             "flotilla_shard_commit_index", null,
-                "Index of the last log entry that the replica knows to be committed.", r => (long)r.CommitIndex.Value);
+            "Index of the last log entry that the replica knows to be committed.", r => (long)r.CommitIndex.Value);
         Gauge(
             "flotilla_shard_applied_index", null, "Index of the last entry that the replica has applied.", r => (long)r.LastApplied.Value);
         Gauge("flotilla_shard_last_log_index", null, "Index of the last entry in the replica's log.", r => (long)r.LastLogIndex.Value);
         Gauge(
             "flotilla_shard_snapshot_index", null,
-                "Index of the last log entry in the replica's checkpoint or snapshot.", r => (long)r.SnapshotIndex.Value);
+            "Index of the last log entry in the replica's checkpoint or snapshot.", r => (long)r.SnapshotIndex.Value);
         Gauge("flotilla_shard_has_leader", null, "1 if the replica knows the shard's leader.", r => r.Leader.IsNone ? 0 : 1);
         Gauge("flotilla_shard_admitted", null, "1 if the replica may vote and acknowledge writes.", r => r.Admitted ? 1 : 0);
         Gauge("flotilla_shard_keys", null, "Records that the replica holds.", r => r.Keys);
         Gauge(
             "flotilla_shard_slots", null, "Slots that the shard owns, as of the last entry that the replica has applied.", r => r.Slots);
-        _meter.CreateObservableGauge("flotilla_shard_voters", () => Voters(static (_, _) => true), null, "Voting members of the shard.");
         _meter.CreateObservableGauge(
-            "flotilla_shard_voters_alive", () => Voters(IsAlive), null, "Voting members of the shard whose nodes respond to this process.");
+            "flotilla_shard_voters", () => CountVoters(static (_, _) => true), null, "Voting members of the shard.");
+        _meter.CreateObservableGauge(
+            "flotilla_shard_voters_alive", () => CountVoters(IsAlive), null,
+            "Voting members of the shard whose nodes respond to this process.");
         _meter.CreateObservableGauge(
             "flotilla_shard_moves", MovesOfEach, null,
             "Unfinished slot moves out of or into the shards that this node leads, by direction and stage.");
@@ -127,7 +130,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Working memory in use. Excludes the cache, changes that await a checkpoint, garbage and estimated buffers.");
         _meter.CreateObservableGauge(
             "flotilla_memory_account_bytes", MemoryAccounts, "By",
-                "Memory that each part of the node may currently use. The parts add up to the node's total memory.");
+            "Memory that each part of the node may currently use. The parts add up to the node's total memory.");
         _meter.CreateObservableGauge(
             "flotilla_cache_bytes", () => Memory(static memory => memory.Cache), "By", "Memory that caches records from the disk.");
         _meter.CreateObservableCounter(
@@ -141,7 +144,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Memory used by changes that are in the log, but not yet in a checkpoint.");
         _meter.CreateObservableGauge(
             "flotilla_records_disk_bytes", () => Memory(static memory => memory.OnDisk), "By",
-                "Size on disk of the files that store the records.");
+            "Size on disk of the files that store the records.");
         _meter.CreateObservableGauge(
             "flotilla_memory_budget_bytes", () => Memory(static memory => memory.Budget), "By",
             "Limit of the node's working memory. At 95 % of this limit, the node refuses new records.");
@@ -150,7 +153,7 @@ internal sealed class ClusterMetrics : IDisposable
             "flotilla_requests_waiting", WaitingRequests, null, "Requests that are waiting at this node's replicas, by reason.");
     }
 
-    private void Placement()
+    private void AddPlacementMetrics()
     {
         _meter.CreateObservableGauge(
             "flotilla_shards_under_replicated", () => Measure(static redundancy => redundancy.UnderReplicated), null,
@@ -174,7 +177,7 @@ internal sealed class ClusterMetrics : IDisposable
             new KeyValuePair<string, object?>("reason", reason.ToString().ToLowerInvariant())));
     }
 
-    private void Transactions()
+    private void AddTransactionMetrics()
     {
         _meter.CreateObservableCounter(
             "flotilla_transactions_committed_total", () => OfEach(static t => t.Committed), "{transaction}",
@@ -195,7 +198,7 @@ internal sealed class ClusterMetrics : IDisposable
             _gateway.Status.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
     }
 
-    private void Quotas()
+    private void AddQuotaMetrics()
     {
         _meter.CreateObservableGauge(
             "flotilla_quota_used_bytes", () => OfEach(static quota => quota.Use?.Bytes), "By",
@@ -237,20 +240,22 @@ internal sealed class ClusterMetrics : IDisposable
 
     private IEnumerable<Measurement<int>> Upgrade() => _gateway.Status.Upgrade is { } upgrade ? [new(upgrade.IsFinished ? 0 : 1)] : [];
 
-    private IEnumerable<Measurement<int>> Voters(Func<ClusterStatus, NodeId, bool> counts)
+    private IEnumerable<Measurement<int>> CountVoters(Func<ClusterStatus, NodeId, bool> isCounted)
     {
         var status = _gateway.Status;
 
         // No replica can report a shard whose voters are all down, so the other processes do.
-        var silent = status.Shards.Where(shard => shard.State == "active" && !shard.Voters.Any(voter => IsAlive(status, voter)));
+        var shardsWithoutLiveVoter = status.Shards
+            .Where(shard => shard.State == "active" && !shard.Voters.Any(voter => IsAlive(status, voter)));
         return status.Local.Select(static replica => (replica.Shard, replica.Voters))
-            .UnionBy(silent.Select(static shard => (shard.Shard, shard.Voters)), static one => one.Shard)
-            .Select(one => new Measurement<int>(
-                one.Voters.Count(voter => counts(status, voter)), new KeyValuePair<string, object?>("shard", one.Shard.Value)));
+            .UnionBy(shardsWithoutLiveVoter.Select(static shard => (shard.Shard, shard.Voters)), static entry => entry.Shard)
+            .Select(entry => new Measurement<int>(
+                entry.Voters.Count(voter => isCounted(status, voter)), new KeyValuePair<string, object?>("shard", entry.Shard.Value)));
     }
 
     private static bool IsAlive(ClusterStatus status, NodeId node) => status.Nodes.Any(known => known.Node == node && known.Alive);
 
+    // Adds a gauge with one value for each replica of this node.
     private void Gauge(string name, string? unit, string description, Func<ReplicaStatus, long> value) =>
         _meter.CreateObservableGauge(
             name, () => _gateway.Status.Local.Select(r => new Measurement<long>(value(r), Shard(r))), unit, description);
@@ -267,7 +272,7 @@ internal sealed class ClusterMetrics : IDisposable
         }
     }
 
-    // Report all stages, so that the end of a stage is visible. Followers have none.
+    // Every stage is reported, also with 0 moves, so that a graph shows when a stage ends. Only leaders know their moves.
     private IEnumerable<Measurement<int>> MovesOfEach()
     {
         foreach (var replica in _gateway.Status.Local)
@@ -291,7 +296,7 @@ internal sealed class ClusterMetrics : IDisposable
         }
     }
 
-    private IEnumerable<Measurement<int>> Differing() =>
+    private IEnumerable<Measurement<int>> DivergenceOfEach() =>
         _gateway.Status.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
 
     private IEnumerable<Measurement<int>> Nodes() => _gateway.Status.Nodes

@@ -17,26 +17,28 @@ internal sealed class MetricInstrument
     private static readonly double[] DefaultBounds =
         [0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
-    // The size of _cached, which has the first sets of tags that were recorded, and finds their series without formatting the labels. The
-    // array is copied when it grows, and read without a lock.
+    // _cached remembers the series of the first sets of tags, so that recording them need not format the labels. That array is copied when
+    // it grows, so it can be read without a lock. This is its maximum length.
     private const int MaxCached = 32;
 
     private readonly ConcurrentDictionary<string, MetricSeries> _series = new(StringComparer.Ordinal);
     private readonly MetricSeries _untagged;
     private readonly Instrument _instrument;
     private readonly double[]? _bounds;
-    private readonly bool _adds;
+    private readonly bool _adds; // True if a measurement is added to the value of its series, false if it replaces the value.
     private volatile (KeyValuePair<string, object?>[] Tags, MetricSeries Series)[] _cached = [];
 
     public MetricInstrument(Instrument instrument)
     {
         _instrument = instrument;
         var kind = instrument is BatchHistogram ? typeof(Histogram<>) : instrument.GetType().GetGenericTypeDefinition();
-        Type = kind == typeof(Histogram<>) ? "histogram"
-            : kind == typeof(Counter<>) || kind == typeof(ObservableCounter<>) ? "counter"
-            : "gauge";
+        Type = PrometheusTypeOf(kind);
         _adds = kind == typeof(Counter<>) || kind == typeof(UpDownCounter<>);
-        _bounds = Type != "histogram" ? null : Bounds(instrument) ?? DefaultBounds;
+        if (Type == "histogram")
+        {
+            _bounds = Bounds(instrument) ?? DefaultBounds;
+        }
+
         Name = PrometheusNameOf(instrument.Name);
         Help = instrument.Description ?? instrument.Name;
         _untagged = new MetricSeries(Labels([]), _bounds, _adds);
@@ -60,10 +62,12 @@ internal sealed class MetricInstrument
     public long Generation { get; set; }
 
     /// <summary>Records a measurement.</summary>
-    public void Record(long value, ReadOnlySpan<KeyValuePair<string, object?>> tags) => Find(tags)?.Record(value, Generation);
+    public void Record(long value, ReadOnlySpan<KeyValuePair<string, object?>> tags) =>
+        FindOrAddSeries(tags)?.Record(value, Generation);
 
     /// <summary>Records a measurement.</summary>
-    public void Record(double value, ReadOnlySpan<KeyValuePair<string, object?>> tags) => Find(tags)?.Record(value, Generation);
+    public void Record(double value, ReadOnlySpan<KeyValuePair<string, object?>> tags) =>
+        FindOrAddSeries(tags)?.Record(value, Generation);
 
     /// <summary>
     /// The series to show, ordered by labels. Forgets the series of an observable instrument that were not reported in this scrape.
@@ -72,7 +76,8 @@ internal sealed class MetricInstrument
     {
         // A counter can be made visible by recording 0, but a histogram can't. So a histogram without labels is shown even before its first
         // value.
-        if (IsShown(_untagged) || (_bounds is not null && _instrument.Tags is null && _series.IsEmpty))
+        var isHistogramWithoutLabels = _bounds is not null && _instrument.Tags is null && _series.IsEmpty;
+        if (IsShown(_untagged) || isHistogramWithoutLabels)
         {
             yield return _untagged;
         }
@@ -92,7 +97,7 @@ internal sealed class MetricInstrument
 
     private bool IsShown(MetricSeries series) => series.Touched && (!_instrument.IsObservable || series.Generation == Generation);
 
-    private MetricSeries? Find(ReadOnlySpan<KeyValuePair<string, object?>> tags)
+    private MetricSeries? FindOrAddSeries(ReadOnlySpan<KeyValuePair<string, object?>> tags)
     {
         if (tags.IsEmpty)
         {
@@ -118,13 +123,23 @@ internal sealed class MetricInstrument
             series = _series.GetOrAdd(labels, key => new MetricSeries(key, _bounds, _adds));
         }
 
-        // If two threads add at once, one entry is lost. It is then found by its text, and added again.
-        if (!_instrument.IsObservable && _cached is { Length: < MaxCached } before)
+        // If two threads extend the cache at once, one entry is lost. That is harmless: its next use finds it in _series, and caches it.
+        if (!_instrument.IsObservable && _cached is { Length: < MaxCached } cached)
         {
-            _cached = [.. before, (tags.ToArray(), series)];
+            _cached = [.. cached, (tags.ToArray(), series)];
         }
 
         return series;
+    }
+
+    private static string PrometheusTypeOf(Type kind)
+    {
+        if (kind == typeof(Histogram<>))
+        {
+            return "histogram";
+        }
+
+        return kind == typeof(Counter<>) || kind == typeof(ObservableCounter<>) ? "counter" : "gauge";
     }
 
     private static bool AreSame(KeyValuePair<string, object?>[] known, ReadOnlySpan<KeyValuePair<string, object?>> tags)

@@ -54,7 +54,7 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         }
         else if (adds)
         {
-            Add(value);
+            AddDouble(value);
         }
         else
         {
@@ -67,14 +67,14 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
     /// <summary>Records a histogram value the given number of times.</summary>
     public void RecordMany(double value, int times)
     {
-        var at = 0;
-        while (at < bounds!.Length && value > bounds[at])
+        var bucket = 0;
+        while (bucket < bounds!.Length && value > bounds[bucket])
         {
-            at++;
+            bucket++;
         }
 
-        Interlocked.Add(ref _buckets[at], times);
-        Add(value * times);
+        Interlocked.Add(ref _buckets[bucket], times);
+        AddDouble(value * times);
         Touch(Generation);
     }
 
@@ -83,12 +83,10 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
     {
         if (bounds is null)
         {
-            Line(text, name, "", null)
-                .Append(' ')
-                .Append(_doubleValue == 0
-                    ? Interlocked.Read(ref _integerValue).ToString()
-                    : PrometheusExporter.Number(Volatile.Read(ref _doubleValue) + Interlocked.Read(ref _integerValue)))
-                .Append('\n');
+            var shownValue = _doubleValue == 0
+                ? Interlocked.Read(ref _integerValue).ToString()
+                : PrometheusExporter.Number(Volatile.Read(ref _doubleValue) + Interlocked.Read(ref _integerValue));
+            BeginLine(text, name, "", null).Append(' ').Append(shownValue).Append('\n');
             return;
         }
 
@@ -97,16 +95,15 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         for (var i = 0; i < _buckets.Length; i++)
         {
             count += Interlocked.Read(ref _buckets[i]);
-            Line(text, name, "_bucket", i < bounds.Length ? PrometheusExporter.Number(bounds[i]) : "+Inf").Append(' ')
-                .Append(count)
-                .Append('\n');
+            var upperBound = i < bounds.Length ? PrometheusExporter.Number(bounds[i]) : "+Inf";
+            BeginLine(text, name, "_bucket", upperBound).Append(' ').Append(count).Append('\n');
         }
 
-        Line(text, name, "_sum", null).Append(' ').Append(PrometheusExporter.Number(Volatile.Read(ref _doubleValue))).Append('\n');
-        Line(text, name, "_count", null).Append(' ').Append(count).Append('\n');
+        BeginLine(text, name, "_sum", null).Append(' ').Append(PrometheusExporter.Number(Volatile.Read(ref _doubleValue))).Append('\n');
+        BeginLine(text, name, "_count", null).Append(' ').Append(count).Append('\n');
     }
 
-    private StringBuilder Line(StringBuilder text, string name, string suffix, string? bound)
+    private StringBuilder BeginLine(StringBuilder text, string name, string suffix, string? bound)
     {
         text.Append(name).Append(suffix);
         if (labels.Length == 0 && bound is null)
@@ -123,7 +120,8 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         return text.Append('}');
     }
 
-    private void Add(double value)
+    // Adds to _doubleValue atomically. Interlocked has no Add for doubles, so this is a compare-and-swap loop.
+    private void AddDouble(double value)
     {
         var seen = Volatile.Read(ref _doubleValue);
         while (true)

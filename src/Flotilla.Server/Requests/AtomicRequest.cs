@@ -8,13 +8,14 @@ internal static class AtomicRequest
 {
     /// <summary>Combines the commands of a batch into one. Returns null, or the error for the client; then nothing was done.</summary>
     /// <param name="commands">The commands.</param>
-    /// <param name="count">The number of items in the batch. An item without a command is refused.</param>
-    /// <param name="once">The idempotency key of the whole batch.</param>
+    /// <param name="itemCount">The number of items in the batch. An item without a command is refused.</param>
+    /// <param name="idempotencyKey">The idempotency key of the whole batch.</param>
     /// <param name="atomic">The combined command.</param>
-    public static Answer? Refusal(IReadOnlyList<Command> commands, int count, WriteIdentity? once, out Command atomic)
+    public static Answer? Refusal(IReadOnlyList<Command> commands, int itemCount, WriteIdentity? idempotencyKey, out Command atomic)
     {
         atomic = default;
-        if (count > AtomicBatch.MaxCommands || commands.Sum(static c => (long)c.Key.Length + c.Value.Length) > AtomicBatch.MaxBytes)
+        if (itemCount > AtomicBatch.MaxCommands
+            || commands.Sum(static c => (long)c.Key.Length + c.Value.Length) > AtomicBatch.MaxBytes)
         {
             return Refused(
                 ResultCode.TooLarge,
@@ -22,14 +23,16 @@ internal static class AtomicRequest
                 + "Nothing was written.");
         }
 
-        if (commands.Count < Math.Max(count, 1) || commands.Any(static c => c.Kind is CommandKind.Get or CommandKind.Expire))
+        var hasNullItems = commands.Count < itemCount;
+        var hasUnsupportedCommand = commands.Any(static c => c.Kind is CommandKind.Get or CommandKind.Expire);
+        if (commands.Count == 0 || hasNullItems || hasUnsupportedCommand)
         {
             return Refused(ResultCode.BadRequest,
                 "An atomic batch needs at least one command, and allows only puts, deletes, increments and checks: no gets, expires or "
                     + "null entries. Nothing was written.");
         }
 
-        atomic = Command.Atomic(commands) with { WriteIdentity = once };
+        atomic = Command.Atomic(commands) with { WriteIdentity = idempotencyKey };
         return null;
     }
 

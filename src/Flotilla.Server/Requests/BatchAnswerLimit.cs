@@ -11,11 +11,11 @@ internal static class BatchAnswerLimit
 
     // Values up to this length are always sent. The result of an increment must be sent: an error would tell the client that
     // nothing was added.
-    private const int LongestNumber = 20;
+    private const int LongestNumberBytes = 20;
 
     /// <summary>
-    /// Replaces each value by its <see cref="ShownValue"/>, and the results of gets that do not fit by the error <c>overloaded</c>,
-    /// so that the others fit.
+    /// Shares the space of the response among the values, in order. A hash or collection is converted to JSON (<see cref="ShownValue"/>).
+    /// The result of a get whose value does not fit is replaced by the error <c>overloaded</c>.
     /// </summary>
     /// <param name="answers">The results of the batch, which are changed.</param>
     /// <param name="maxBytes">
@@ -26,23 +26,24 @@ internal static class BatchAnswerLimit
     public static string?[]? Share(Answer[] answers, int maxBytes, Func<Answer, bool> tryHold)
     {
         string?[]? types = null;
-        var bytes = 0L;
+        var usedBytes = 0L;
         var convertsToJson = true;
-        for (var at = 0; at < answers.Length; at++)
+        for (var i = 0; i < answers.Length; i++)
         {
-            ref var answer = ref answers[at];
+            ref var answer = ref answers[i];
             var isString = RecordTypes.Of(answer.Result.Value.Span) == RecordType.String;
             if (!isString && convertsToJson)
             {
                 var shown = ShownValue.Of(answer.Result.Value);
                 answer = answer with { Result = answer.Result with { Value = shown.Bytes }, HoldsValue = true };
-                (types ??= new string?[answers.Length])[at] = shown.Type;
+                types ??= new string?[answers.Length];
+                types[i] = shown.Type;
             }
 
             var length = answer.Result.Value.Length;
             var isUnconverted = !isString && !convertsToJson;
-            var isAlwaysSent = length <= LongestNumber;
-            var exceedsLimit = bytes > 0 && bytes + length > maxBytes;
+            var isAlwaysSent = length <= LongestNumberBytes;
+            var exceedsLimit = usedBytes > 0 && usedBytes + length > maxBytes;
             var fits = !isUnconverted && (isAlwaysSent || (!exceedsLimit && tryHold(answer)));
             if (!fits)
             {
@@ -54,7 +55,7 @@ internal static class BatchAnswerLimit
             }
             else
             {
-                bytes += length;
+                usedBytes += length;
             }
         }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Server.Requests;
 internal static class ConditionalWrite
 {
     // Equals the gateway's default timeout for one call.
-    private const int DefaultMs = 5000;
+    private const int DefaultTimeoutMs = 5000;
 
     private const string TooBusy = "Other clients keep changing the record, so the condition could not be checked. Nothing was written.";
 
@@ -34,7 +34,7 @@ internal static class ConditionalWrite
     public static async ValueTask<Answer> ExecuteAsync(IGateway gateway, Command command, Func<Version, bool> holds, CallOptions call)
     {
         var began = Machine.Current.GetTimestamp();
-        var timeoutMs = call.TimeoutMs > 0 ? call.TimeoutMs : DefaultMs;
+        var timeoutMs = call.TimeoutMs > 0 ? call.TimeoutMs : DefaultTimeoutMs;
         while (true)
         {
             var read = await gateway.GetAsync(command.Key, call with { Stale = false });
@@ -43,8 +43,8 @@ internal static class ConditionalWrite
                 return read;
             }
 
-            // Only mode async answers this read with a stale record. That mode refuses the conditional write below, so the client gets that
-            // refusal instead of a mismatch that may be wrong.
+            // Only mode async answers this read with a stale record, and a stale version could make the condition fail wrongly. So the
+            // condition is not checked then. That mode refuses the conditional write below, and the client gets that refusal.
             var version = read.Result.Version;
             if (!read.IsStale && !holds(version))
             {
@@ -53,7 +53,7 @@ internal static class ConditionalWrite
 
             if (command.Kind == CommandKind.Delete && version.IsNone)
             {
-                return read;
+                return read; // The condition holds, and there is nothing to delete.
             }
 
             var answer = await gateway.ExecuteAsync(Over(command, version.IsNone ? null : version), call);

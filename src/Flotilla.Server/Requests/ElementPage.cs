@@ -27,7 +27,7 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     /// <summary>The most elements to ask for.</summary>
     public const int MaxCount = 1000;
 
-    /// <summary>A command: words, a key, and further words.</summary>
+    /// <summary>Builds a command from its name, a key, and further arguments that are separated by spaces.</summary>
     public static ReadOnlyMemory<byte>[] Command(string name, ReadOnlyMemory<byte> key, string rest = "") =>
         [.. Words(name), key, .. Words(rest)];
 
@@ -69,11 +69,12 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     /// <summary>Reads about <c>count</c> elements, or fewer if they are too large for one reply.</summary>
     public static async Task<ElementPage> ReadAsync(RedisCall send, RecordType type, ReadOnlyMemory<byte> key, string cursor, int count)
     {
-        var end = NumberOf(cursor) + (ulong)count;
+        // The rank after the page. It is used only for lists and sorted sets.
+        var endRank = NumberOf(cursor) + (ulong)count;
         var reply = await send(type switch
         {
-            RecordType.List => Command("LRANGE", key, $"{cursor} {end - 1}"),
-            RecordType.SortedSet => Command("ZRANGE", key, $"{cursor} {end - 1} WITHSCORES"),
+            RecordType.List => Command("LRANGE", key, $"{cursor} {endRank - 1}"),
+            RecordType.SortedSet => Command("ZRANGE", key, $"{cursor} {endRank - 1} WITHSCORES"),
             RecordType.Stream => Command("XRANGE", key, $"{cursor} + COUNT {count}"),
             _ => Command(type == RecordType.Set ? "SSCAN" : "HSCAN", key, $"{cursor} COUNT {count}"),
         });
@@ -83,6 +84,8 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
             return count > 1 ? await ReadAsync(send, type, key, cursor, Math.Max(1, count / 8)) : new([], null, reply);
         }
 
+        // ZRANGE replies with each member followed by its score. XRANGE replies with entries, each an ID and an array of fields. SSCAN and
+        // HSCAN reply with the next cursor and an array of the elements.
         var items = reply.Items;
         var elements = (type switch
         {
@@ -93,11 +96,11 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
         }).ToList();
         var nextCursor = type switch
         {
-            // SSCAN and HSCAN reply with the next cursor and the elements. After the last page, the cursor is that of the first page.
+            // After the last page of a scan, Redis returns the cursor of the first page.
             RecordType.Set or RecordType.Hash => items[0].Text is First ? null : items[0].Text,
             _ when elements.Count < count => null,
             RecordType.Stream => IdAfter(items[^1].Items[0].Text),
-            _ => $"{end}",
+            _ => $"{endRank}",
         };
         return new(elements, nextCursor);
     }
@@ -105,7 +108,7 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     private static ulong? NumberOf(string text) =>
         ulong.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) ? number : null;
 
-    private static ReadOnlyMemory<byte>[] BytesOf(RespReply[] strings) => Array.ConvertAll(strings, static one => one.Bytes);
+    private static ReadOnlyMemory<byte>[] BytesOf(RespReply[] strings) => Array.ConvertAll(strings, static reply => reply.Bytes);
 
     // Normalizes a score, so that equal scores have equal bytes. Releases of Redis print the same number with different digits, and only
     // some keep the sign of a zero.

@@ -17,11 +17,14 @@ internal readonly record struct Guarantees(string? Mode, string? Consistency)
     /// <summary>For the answers to a batch: all modes, and <c>stale</c> if one of them is.</summary>
     public static Guarantees Of(Answer[] answers)
     {
-        var modes = 0; // A set of modes, with one bit for each.
+        var modeBits = 0; // A set of modes, with one bit for each.
         string? consistency = null;
         foreach (ref readonly var answer in answers.AsSpan())
         {
-            modes |= answer.Mode is { } mode ? 1 << (int)mode : 0;
+            if (answer.Mode is { } mode)
+            {
+                modeBits |= 1 << (int)mode;
+            }
 
             // The first answer with a consistency sets it, and a stale answer overrides it. Errors have none.
             if (answer.IsStale || consistency is null)
@@ -30,9 +33,10 @@ internal readonly record struct Guarantees(string? Mode, string? Consistency)
             }
         }
 
-        var names = Enumerable.Range(0, 32).Where(mode => (modes & (1 << mode)) != 0).Select(
-            static mode => ShardModes.NameOf((ShardMode)mode));
-        return new Guarantees(modes == 0 ? null : string.Join(", ", names), consistency);
+        var names = Enumerable.Range(0, 32)
+            .Where(mode => (modeBits & (1 << mode)) != 0)
+            .Select(static mode => ShardModes.NameOf((ShardMode)mode));
+        return new Guarantees(modeBits == 0 ? null : string.Join(", ", names), consistency);
     }
 
     /// <summary>For an answer about several records.</summary>

@@ -69,18 +69,21 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
                 return await ExecuteAllowedAsync(commands, options);
             }
 
-            for (var i = 0; options.Trace is not null && i < commands.Count; i++)
+            if (options.Trace is not null)
             {
-                _ = TraceAndCheck(commands[i], options); // Without an authorizer, TraceAndCheck refuses nothing.
+                for (var i = 0; i < commands.Count; i++)
+                {
+                    _ = TraceAndCheck(commands[i], options); // Without an authorizer, TraceAndCheck refuses nothing.
+                }
             }
 
             return await gateway.ExecuteManyAsync(commands, options);
         }
         catch (Exception e)
         {
-            var write = Defects.After(CommandKind.Put, e, log);
-            var read = write with { Result = CommandResult.Of(ResultCode.Internal) };
-            return [.. commands.Select(command => command.IsRead ? read : write)];
+            var writeFailure = Defects.After(CommandKind.Put, e, log);
+            var readFailure = writeFailure with { Result = CommandResult.Of(ResultCode.Internal) };
+            return [.. commands.Select(command => command.IsRead ? readFailure : writeFailure)];
         }
     }
 
@@ -116,10 +119,11 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
             }
         }
 
+        // A command without keys needs a permission for some key. Commands of the script cache are exempt: only nodes send them.
         return hasKeys || StoredScripts.Owns(command) ? null : authorizer.CheckAnyKey(caller, command.Name);
     }
 
-    private static void Note(in Command command, IRequestTrace? trace) =>
+    private static void AddToTrace(in Command command, IRequestTrace? trace) =>
         trace?.Note(command.Key, isWrite: !command.IsRead && command.Kind != CommandKind.Check);
 
     private async ValueTask<ScanAnswer> ReadAsync(
@@ -143,10 +147,12 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         }
     }
 
+    // Executes the commands that the caller has permission for. Each other command gets its refusal as its answer.
     private async Task<Answer[]> ExecuteAllowedAsync(IReadOnlyList<Command> commands, CallOptions options)
     {
         var answers = new Answer[commands.Count];
-        var (allowed, indexes) = (new List<Command>(commands.Count), new List<int>(commands.Count));
+        var allowed = new List<Command>(commands.Count);
+        var indexes = new List<int>(commands.Count); // The position in `commands` of each allowed command.
         for (var i = 0; i < commands.Count; i++)
         {
             var command = commands[i];
@@ -166,15 +172,16 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
             return await gateway.ExecuteManyAsync(commands, options);
         }
 
-        var done = allowed.Count == 0 ? [] : await gateway.ExecuteManyAsync(allowed, options);
-        for (var i = 0; i < done.Length; i++)
+        var executed = allowed.Count == 0 ? [] : await gateway.ExecuteManyAsync(allowed, options);
+        for (var i = 0; i < executed.Length; i++)
         {
-            answers[indexes[i]] = done[i];
+            answers[indexes[i]] = executed[i];
         }
 
         return answers;
     }
 
+    // Unknown means that this process could not find out the permissions. That is reported as an outage, so that the client retries.
     private static ResultCode CodeOf(AuthRefusal refusal) =>
         refusal.Code == AuthCode.Unknown ? ResultCode.NoQuorum : ResultCode.Forbidden;
 
@@ -188,7 +195,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         var tracesEachCommand = command.Kind == CommandKind.Atomic && options.Trace is not null;
         if (!tracesEachCommand)
         {
-            Note(in command, options.Trace);
+            AddToTrace(in command, options.Trace);
         }
 
         if (authorizer is null && !tracesEachCommand)
@@ -199,13 +206,22 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         try
         {
             var parsed = ParsedCommand.Of(in command);
-            for (var i = 0; tracesEachCommand && i < parsed.Atomic!.Count; i++)
+            if (tracesEachCommand)
             {
-                Note(parsed.Atomic[i], options.Trace);
+                foreach (var member in parsed.Atomic!)
+                {
+                    AddToTrace(in member, options.Trace);
+                }
+            }
+
+            if (authorizer is null)
+            {
+                return null;
             }
 
             // A client can take any time to send its body, and may have lost its permissions in the meantime.
-            return authorizer is null ? null : Check(authorizer, in parsed, options.Caller is { } caller ? authorizer.Renew(caller) : null);
+            var currentCaller = options.Caller is { } caller ? authorizer.Renew(caller) : null;
+            return Check(authorizer, in parsed, currentCaller);
         }
         catch (MalformedPayloadException)
         {
@@ -221,6 +237,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
             return CheckRedisBatch(authorizer, batch, caller);
         }
 
+        // A blocking Redis command carries its batch inside a wait message. Leaving the wait needs no permission.
         if (parsed.Kind == CommandKind.RedisWait)
         {
             return WaitMessage.Decode(parsed.Command.Value) is { Step: not WaitStep.Leave } wait
@@ -228,15 +245,15 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
                 : null;
         }
 
-        return parsed.Atomic is { } parts ? CheckAtomic(authorizer, parts, caller) : CheckPlain(authorizer, parsed.Command, caller);
+        return parsed.Atomic is { } commands ? CheckAtomic(authorizer, commands, caller) : CheckPlain(authorizer, parsed.Command, caller);
     }
 
-    private static Answer? CheckAtomic(Authorizer authorizer, List<Command> parts, Caller? caller) =>
-        parts.Select(part => CheckPlain(authorizer, in part, caller)).FirstOrDefault(static refusal => refusal is not null);
+    private static Answer? CheckAtomic(Authorizer authorizer, List<Command> commands, Caller? caller) =>
+        commands.Select(command => CheckPlain(authorizer, in command, caller)).FirstOrDefault(static refusal => refusal is not null);
 
     private static Answer? CheckPlain(Authorizer authorizer, in Command command, Caller? caller)
     {
-        // Idempotency keys of a backup belong to all keys of a slot.
+        // Restored idempotency keys affect writes to any key of a slot, so they need the permission to write all keys (the empty prefix).
         var refusal = command.Kind == CommandKind.LearnKeys
             ? authorizer.Check(caller, isWrite: true, [], "restore idempotency keys")
             : authorizer.Check(caller, command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span, Names[command.Kind]);

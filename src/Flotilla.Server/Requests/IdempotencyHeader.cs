@@ -8,8 +8,9 @@ namespace Flotilla.Server.Requests;
 
 /// <summary>
 /// Reads the header <c>Idempotency-Key</c> (draft-ietf-httpapi-idempotency-key-header), or the gRPC metadata of that name. The
-/// key is a quoted string as in the draft, or a bare token as most clients send it; both name the same key. It may have the
-/// parameters <c>life</c> and <c>until</c>. A second header says that the client repeats a request.
+/// key is a quoted string as in the draft, or a bare token as most clients send it; both name the same key. It may have two
+/// parameters: <c>life</c>, the seconds for which the cluster remembers the key, and <c>until</c>, the time after which the write is no
+/// longer accepted. A second header, <c>Idempotency-Retry</c>, says that the client repeats a request.
 /// </summary>
 internal static class IdempotencyHeader
 {
@@ -26,14 +27,14 @@ internal static class IdempotencyHeader
         "!#$%&'*+-.^_`|~:/0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz");
 
     /// <summary>Reads both headers; a missing one is null. Returns null, or the error for the client.</summary>
-    /// <param name="key">The value of the first header. Several values are joined by a comma.</param>
-    /// <param name="retry">The value of the second header.</param>
+    /// <param name="key">The value of <c>Idempotency-Key</c>. Several values are joined by a comma.</param>
+    /// <param name="retry">The value of <c>Idempotency-Retry</c>.</param>
     /// <param name="prepares">The request only asks for a key (<c>prepare</c>).</param>
-    /// <param name="once">The identity for the command; null if there is none.</param>
+    /// <param name="identity">The identity for the command; null if there is none.</param>
     /// <param name="isRetry">True if the client has sent the request before.</param>
-    public static string? TryParse(string? key, string? retry, bool prepares, out WriteIdentity? once, out bool isRetry)
+    public static string? TryParse(string? key, string? retry, bool prepares, out WriteIdentity? identity, out bool isRetry)
     {
-        once = prepares ? new WriteIdentity.NameWanted() : null;
+        identity = prepares ? new WriteIdentity.NameWanted() : null;
         isRetry = retry is not null;
         if (key is null)
         {
@@ -50,23 +51,23 @@ internal static class IdempotencyHeader
             return $"{RetryName} must be true, or be left out.";
         }
 
-        var rest = key.AsSpan().Trim();
-        if (TakeKey(ref rest) is not { Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes } bytes)
+        var unparsed = key.AsSpan().Trim();
+        if (TakeKey(ref unparsed) is not { Length: > 0 and <= WriteIdentity.ByKey.MaxKeyBytes } bytes)
         {
             return $"{Name} must be one key of 1 to {WriteIdentity.ByKey.MaxKeyBytes} characters: in quotes, {Name}: "
                 + "\"8e03978e-40d5\" "
                 + "(ASCII, with \\\" and \\\\ for a quote and a backslash), or bare, of letters, digits and !#$%&'*+-.^_`|~:/.";
         }
 
-        if (!TryTake(ref rest, "life", MaxLifeSeconds, out var lifeSeconds)
-            || !TryTake(ref rest, "until", MaxUntilMs, out var untilMs)
-            || !rest.IsEmpty)
+        if (!TryTakeParameter(ref unparsed, "life", MaxLifeSeconds, out var lifeSeconds)
+            || !TryTakeParameter(ref unparsed, "until", MaxUntilMs, out var untilMs)
+            || !unparsed.IsEmpty)
         {
             return $"{Name} may be followed by ;life=SECONDS, a whole number from 1 to {MaxLifeSeconds}, "
                 + "then by ;until=MILLISECONDS since 1970, and by nothing else.";
         }
 
-        once = new WriteIdentity.ByKey(bytes, new KeyTerms(lifeSeconds * 1000, 0), untilMs);
+        identity = new WriteIdentity.ByKey(bytes, new KeyTerms(lifeSeconds * 1000, 0), untilMs);
         return null;
     }
 
@@ -74,12 +75,12 @@ internal static class IdempotencyHeader
     /// Gives each write of a batch its own key: the batch's key, a slash, and the index of the write. So a single write can also
     /// be repeated. Returns null, or the error for the client.
     /// </summary>
-    /// <param name="once">The key from <see cref="TryParse"/>.</param>
+    /// <param name="identity">The key from <see cref="TryParse"/>.</param>
     /// <param name="commands">The commands; gets need no key.</param>
     /// <param name="indexes">The index of each command.</param>
-    public static string? NameAll(WriteIdentity? once, Span<Command> commands, ReadOnlySpan<int> indexes)
+    public static string? NameAll(WriteIdentity? identity, Span<Command> commands, ReadOnlySpan<int> indexes)
     {
-        if (once is not WriteIdentity.ByKey batch)
+        if (identity is not WriteIdentity.ByKey batch)
         {
             return null;
         }
@@ -92,12 +93,13 @@ internal static class IdempotencyHeader
         Span<byte> key = stackalloc byte[WriteIdentity.ByKey.MaxKeyBytes];
         batch.Key.Span.CopyTo(key);
         key[batch.Key.Length] = (byte)'/';
+        var indexStart = batch.Key.Length + 1;
         for (var i = 0; i < commands.Length; i++)
         {
             if (commands[i].Kind != CommandKind.Get)
             {
-                _ = Utf8Formatter.TryFormat(indexes[i], key[(batch.Key.Length + 1)..], out var digits);
-                commands[i] = commands[i] with { WriteIdentity = batch with { Key = key[..(batch.Key.Length + 1 + digits)].ToArray() } };
+                _ = Utf8Formatter.TryFormat(indexes[i], key[indexStart..], out var digits);
+                commands[i] = commands[i] with { WriteIdentity = batch with { Key = key[..(indexStart + digits)].ToArray() } };
             }
         }
 
@@ -106,31 +108,32 @@ internal static class IdempotencyHeader
 
     // Leaves space for a slash and the highest index, 9999.
     private const int MaxBatchKeyBytes = WriteIdentity.ByKey.MaxKeyBytes - 5;
-    private const long MaxLifeSeconds = 3_153_600_000;
+    private const long MaxLifeSeconds = 3_153_600_000; // 100 years.
     private const long MaxUntilMs = long.MaxValue / 2;
 
     // Removes the key, bare or in quotes, from the start of the text, and returns it without escapes. Null if a quoted key is malformed.
-    private static byte[]? TakeKey(ref ReadOnlySpan<char> rest)
+    private static byte[]? TakeKey(ref ReadOnlySpan<char> unparsed)
     {
-        if (!rest.StartsWith("\""))
+        if (!unparsed.StartsWith("\""))
         {
-            var end = rest.IndexOfAnyExcept(TokenChars);
-            var token = end < 0 ? rest : rest[..end];
-            rest = rest[token.Length..];
+            var end = unparsed.IndexOfAnyExcept(TokenChars);
+            var token = end < 0 ? unparsed : unparsed[..end];
+            unparsed = unparsed[token.Length..];
             return Encoding.ASCII.GetBytes(token.ToArray());
         }
 
         var key = new List<byte>();
-        for (var i = 1; i < rest.Length; i++)
+        for (var i = 1; i < unparsed.Length; i++)
         {
-            var c = rest[i];
+            var c = unparsed[i];
             switch (c)
             {
                 case '"':
-                    rest = rest[(i + 1)..];
+                    unparsed = unparsed[(i + 1)..];
                     return [.. key];
-                case '\\' when i + 1 < rest.Length && rest[i + 1] is '"' or '\\':
-                    c = rest[++i];
+                case '\\' when i + 1 < unparsed.Length && unparsed[i + 1] is '"' or '\\':
+                    i++; // Skip the backslash, and take the escaped character.
+                    c = unparsed[i];
                     break;
                 case '\\' or < ' ' or > '~':
                     return null;
@@ -148,25 +151,25 @@ internal static class IdempotencyHeader
     /// Parses the optional parameter <c>;name=NUMBER</c> at the start of the text, and removes it. If the parameter is absent, the number
     /// is 0 and the result is true. False if the number is not between 1 and <paramref name="max"/>.
     /// </summary>
-    private static bool TryTake(ref ReadOnlySpan<char> rest, string name, long max, out long number)
+    private static bool TryTakeParameter(ref ReadOnlySpan<char> unparsed, string name, long max, out long number)
     {
         number = 0;
-        rest = rest.TrimStart();
-        if (rest.IsEmpty || rest[0] != ';')
+        unparsed = unparsed.TrimStart();
+        if (unparsed.IsEmpty || unparsed[0] != ';')
         {
             return true;
         }
 
-        var named = rest[1..].TrimStart();
-        if (!named.StartsWith(name, StringComparison.Ordinal) || !named[name.Length..].StartsWith("="))
+        var parameter = unparsed[1..].TrimStart();
+        if (!parameter.StartsWith(name, StringComparison.Ordinal) || !parameter[name.Length..].StartsWith("="))
         {
             return true;
         }
 
-        var digits = named[(name.Length + 1)..];
+        var digits = parameter[(name.Length + 1)..];
         var end = digits.IndexOfAnyExceptInRange('0', '9');
         end = end < 0 ? digits.Length : end;
-        rest = digits[end..].TrimStart();
+        unparsed = digits[end..].TrimStart();
         return long.TryParse(digits[..end], NumberStyles.None, CultureInfo.InvariantCulture, out number) && number > 0 && number <= max;
     }
 }

@@ -39,23 +39,28 @@ internal sealed class Intake(RequestLimits limits)
         public long Bytes { get; private set; }
 
         /// <summary>
-        /// Reserves a total number of bytes, for the request or its answer. False, and without effect, if there is no memory.
+        /// Raises the memory that is reserved for the request or its answer to a total. False, and without effect, if there is no memory.
         /// </summary>
         /// <param name="bytes">The total.</param>
-        /// <param name="isForAnswer">Without memory the client is disconnected, not refused.</param>
+        /// <param name="isForAnswer">True for an answer that can no longer be refused. On failure, its client must be disconnected.</param>
         public bool TryHold(long bytes, bool isForAnswer = false)
         {
             var memory = intake.Limits.Memory;
-            if (bytes > Bytes && !(isForAnswer ? memory.TryTakeForAnswer(bytes - Bytes) : memory.TryTake(bytes - Bytes)))
+            if (bytes <= Bytes)
             {
-                return false;
+                return true;
             }
 
-            Bytes = Math.Max(bytes, Bytes);
-            return true;
+            var isReserved = isForAnswer ? memory.TryTakeForAnswer(bytes - Bytes) : memory.TryTake(bytes - Bytes);
+            if (isReserved)
+            {
+                Bytes = bytes;
+            }
+
+            return isReserved;
         }
 
-        /// <summary>Raises the reserved bytes to a number, unless all clients together would then hold more than a limit.</summary>
+        /// <summary>Like <see cref="TryHold"/>, but fails if all clients together would then hold more than <c>limit</c> bytes.</summary>
         public bool TryHoldWithin(long bytes, long limit)
         {
             if (bytes > Bytes && !intake.Limits.Memory.TryTake(bytes - Bytes, limit))

@@ -6,7 +6,7 @@ namespace Flotilla.Server.Requests;
 /// <summary>Validates node names and addresses, and provides the error messages for clients.</summary>
 internal static class NodeRules
 {
-    private const int MaxAddress = 250;
+    private const int MaxAddressChars = 250;
 
     /// <summary>What is wrong with a node's name; null if nothing is.</summary>
     public static string? NameRefusal(string name) =>
@@ -19,8 +19,13 @@ internal static class NodeRules
     /// <param name="address">The address.</param>
     public static string? ReadAddress(string text, string field, out HostPort address)
     {
-        var isAddress = HostPort.TryParse(text, out address, out var why);
-        return isAddress && text.Length <= MaxAddress ? null
-            : $"\"{field}\" must be HOST:PORT, the RPC address of the node: {(isAddress ? "it is too long" : why)}.";
+        var isAddress = HostPort.TryParse(text, out address, out var parseError);
+        if (isAddress && text.Length <= MaxAddressChars)
+        {
+            return null;
+        }
+
+        var reason = isAddress ? "it is too long" : parseError;
+        return $"\"{field}\" must be HOST:PORT, the RPC address of the node: {reason}.";
     }
 }

@@ -162,6 +162,8 @@ internal static class Problems
         500, RpcCode.Internal, "internal", "Internal error", "The node failed while it handled the request; its log has the details. "
             + "A write may or may not have happened.");
 
+    // Only the RPC layer sends this code, for an unknown method or a compressed message. It is listed here because this class is the list
+    // of all codes, which a test compares with the OpenAPI document.
     public static ProblemKind NotImplemented { get; } = new(
         501, RpcCode.Unimplemented, "not_implemented", "Not in this build",
         "This build does not support the request yet. Nothing was changed.");
@@ -238,7 +240,7 @@ internal static class Problems
     public static ProblemKind Of(ChangeCode code) => code switch
     {
         ChangeCode.NotLeader or ChangeCode.NotReady => NoQuorum,
-        ChangeCode.UnderWay => Indeterminate, // For routes that can't answer that a change has begun.
+        ChangeCode.UnderWay => Indeterminate, // Only for routes that have no 202 response for a change that has begun.
         ChangeCode.Busy => ChangeUnderWay,
         ChangeCode.MembershipIsTaken => SeatTaken,
         ChangeCode.WrongNode => WrongNode,
@@ -287,9 +289,14 @@ internal static class Problems
             document = document with { Forgotten = true };
         }
 
-        // An idempotency key is valid until a time, or within one stretch of the shard's log. If it has expired, add the shard's current
-        // time or stretch, from which the client can make a valid key.
-        return kind != KeyExpired ? document : answer.Result.Reason switch
+        if (kind != KeyExpired)
+        {
+            return document;
+        }
+
+        // An idempotency key is valid until a time, or within one stretch (a range of entries) of the shard's log. The key has expired, so
+        // add the shard's current time or stretch, from which the client can make a valid key.
+        return answer.Result.Reason switch
         {
             Reason.KeyEnded ended => document with { LogTimeMs = ended.LogTimeMs },
             Reason.StretchEnded ended => document with { Stretch = LogKeys.NameOf(ended.Present) },

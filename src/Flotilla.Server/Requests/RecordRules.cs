@@ -43,9 +43,12 @@ internal static class RecordRules
         // The key to continue from may be one byte longer than any key: the longest key with a zero byte behind it (PageMerger).
         var isTooLong = request.Prefix.Length > ReplicaOptions.LongestKeyBytes || request.From.Length > ReplicaOptions.LongestKeyBytes + 1;
         kind = isTooLong ? Problems.TooLarge : Problems.BadRequest;
-        return isTooLong ? "The prefix is longer than any key may be."
-            : request.Limit is < 1 or > MaxPage ? $"\"limit\" must be a number from 1 to {MaxPage}."
-            : null;
+        if (isTooLong)
+        {
+            return "The prefix is longer than any key may be.";
+        }
+
+        return request.Limit is < 1 or > MaxPage ? $"\"limit\" must be a number from 1 to {MaxPage}." : null;
     }
 
     /// <summary>The message if a key has more than <paramref name="max"/> bytes; otherwise null.</summary>
@@ -56,6 +59,7 @@ internal static class RecordRules
     public static string? TtlMsRefusal(ulong ttlMs) => ttlMs > MaxTtlMs ? $"ttl_ms must be at most {MaxTtlMs}." : null;
 
     /// <summary>The message for a time to live in seconds that <see cref="TryTtl"/> refuses, or that is no number.</summary>
+    /// <param name="howMany">The article in the message: "one" if the field may also have been given twice.</param>
     public static string BadTtl(string howMany = "a") =>
         $"\"ttlSeconds\" must be {howMany} number of seconds, above 0 and at most {MaxTtlSeconds}.";
 

@@ -44,8 +44,8 @@ internal readonly partial record struct ShownValue(ReadOnlyMemory<byte> Bytes, s
         bytes.StartsWith("{\"redisType\""u8) && Summary().IsMatch(Encoding.Latin1.GetString(bytes));
 
     /// <summary>
-    /// The reverse of <see cref="Of"/>: a put of these bytes makes a record of the same type and content. Bytes that <see cref="Of"/> can't
-    /// have made stay a string, because the <c>type</c> in a user's file may mean something else.
+    /// The reverse of <see cref="Of"/>: returns the bytes whose put makes a record of the same type and content. If the type says hash
+    /// but the bytes are not the JSON of one, they stay a string, because the <c>type</c> in an imported file may mean something else.
     /// </summary>
     public ReadOnlyMemory<byte> ToStored() => Type is Hash or HashBase64 ? ToHash() : Bytes;
 
@@ -96,7 +96,7 @@ internal readonly partial record struct ShownValue(ReadOnlyMemory<byte> Bytes, s
                 .ToList();
             return fields.Count > 0 ? HashValue.Encode(fields) : Bytes;
         }
-        catch (Exception wrong) when (wrong is JsonException or InvalidOperationException or FormatException)
+        catch (Exception e) when (e is JsonException or InvalidOperationException or FormatException)
         {
             return Bytes;
         }

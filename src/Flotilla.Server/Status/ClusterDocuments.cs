@@ -69,7 +69,7 @@ internal static class ClusterDocuments
 
     /// <summary>Redis databases as shown to clients.</summary>
     public static DatabaseDocument[] Databases(IReadOnlyList<DatabaseSize> databases) =>
-        Map(databases, static one => new DatabaseDocument(one.Name, one.Count.Keys, one.Count.Bytes));
+        Map(databases, static database => new DatabaseDocument(database.Name, database.Count.Keys, database.Count.Bytes));
 
     private static MemoryDocument? Memory(ClusterStatus status) =>
         status.Memory is not { } memory ? null : new MemoryDocument(memory.Used, memory.Budget)
@@ -77,7 +77,7 @@ internal static class ClusterDocuments
             Storage = new(memory.OnDisk, memory.UsableSpace, memory.Cache, memory.Unwritten, memory.Lookups.Hits, memory.Lookups.Misses),
         };
 
-    // Earlier releases of `flotilla status` read these, and find the problems of the cluster by themselves.
+    // This process's own problems as plain strings. Earlier releases of `flotilla status` read this field instead of the list of problems.
     private static IReadOnlyList<string>? Warnings(ClusterStatus status) =>
         status.Problems is { Count: > 0 } problems ? Map(problems, static problem => problem.ToString()) : null;
 
@@ -119,11 +119,11 @@ internal static class ClusterDocuments
         move.Stage,
         move.Slots,
         move.Records,
-        Known(move.RecordsTotal),
+        NullIfZero(move.RecordsTotal),
         move.IsIncoming ? null : move.Bytes,
-        Known(move.BeganMs));
+        NullIfZero(move.BeganMs));
 
-    private static long? Known(long number) => number == 0 ? null : number;
+    private static long? NullIfZero(long number) => number == 0 ? null : number;
 
     private static ReplicaDocument Replica(ReplicaStatus replica) => new(
         replica.Shard.Value,

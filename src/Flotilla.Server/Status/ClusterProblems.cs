@@ -22,22 +22,25 @@ internal static class ClusterProblems
         var reportedByBadness = reported.Select(EarlierProblems.Recognize)
             .Select(static problem => problem with { Text = Sentence(problem.Text) })
             .ToLookup(IsBad);
-        var (reportedOutages, reportedWarnings) = (reportedByBadness[true], reportedByBadness[false]);
+        var reportedOutages = reportedByBadness[true];
+        var reportedWarnings = reportedByBadness[false];
 
-        // An outage that a process knows of itself, such as an expired certificate, is the cause of those that follow.
+        var blockedInAsync = replicas.Where(static replica => replica.Epoch is { Phase: "sealing", Missing.Count: > 0 });
+
+        // Outages that processes report about themselves, such as an expired certificate, come first: they tend to cause the others.
         var all = reportedOutages
-            .Concat(Nodes(status))
+            .Concat(SilentNodeProblems(status))
             .Concat(Partitions(status, unheard))
-            .Concat(Shards(status, replicas.Where(static replica => replica.Epoch is { Phase: "sealing", Missing.Count: > 0 })))
-            .Concat(Disks(status, reportedWarnings))
-            .Concat(Copies(status))
+            .Concat(ShardProblems(status, blockedInAsync))
+            .Concat(FullDiskProblems(status, reportedWarnings))
+            .Concat(ReplicaCountProblems(status))
             .Concat(Placement(status.Placement))
-            .Concat(ClockComparison.Of(Clocks(status)).Select(static wrong => wrong.Problem))
+            .Concat(ClockComparison.Of(Clocks(status)).Select(static skew => skew.Problem))
             .Concat(reportedWarnings)
-            .Concat(Releases(status));
+            .Concat(MixedReleaseProblems(status));
 
-        // During an upgrade, nodes report the same problem with and without its kind.
-        return [.. all.DistinctBy(static one => (one.Level, one.Text, one.Command, one.Check)).OrderByDescending(IsBad)];
+        // Duplicates are found without comparing Kind, because during an upgrade, nodes of an earlier release report problems without it.
+        return [.. all.DistinctBy(static item => (item.Level, item.Text, item.Command, item.Check)).OrderByDescending(IsBad)];
 
         static bool IsBad(StatusProblem problem) => problem.Level == StatusProblem.Bad;
     }
@@ -58,43 +61,47 @@ internal static class ClusterProblems
         return all.Length < 2 ? string.Concat(all) : $"{string.Join(", ", all[..^1])} and {all[^1]}";
     }
 
-    private static IEnumerable<StatusProblem> Nodes(StatusDocument status)
+    private static IEnumerable<StatusProblem> SilentNodeProblems(StatusDocument status)
     {
         var silent = Silent(status);
-        var served = status.Shards.Where(shard => HasMajority(shard, silent)).ToHashSet();
+        var shardsWithMajority = status.Shards.Where(shard => HasMajority(shard, silent)).ToHashSet();
 
         // A silent node can be removed only if each of its shards still has a majority.
         var removable = silent
-            .Where(node => served.Count > 0 && status.Shards.All(shard => served.Contains(shard) || !HasReplicaOn(shard, node)))
+            .Where(node => shardsWithMajority.Count > 0
+                && status.Shards.All(shard => shardsWithMajority.Contains(shard) || !HasReplicaOn(shard, node)))
             .ToArray();
 
         // A node without replicas leaves nothing to repair, and remove-node would change nothing.
         foreach (var node in removable.Where(node => status.Shards.Any(shard => HasReplicaOn(shard, node))))
         {
             var isAsync = status.Shards.Any(shard => shard.Mode == "async" && HasReplicaOn(shard, node));
+            var asyncHint = isAsync
+                ? " In mode async the removal waits for the node, unless you first discard the writes that only it has, "
+                    + "with flotilla mode raft --force."
+                : "";
             yield return new(
                 StatusProblem.Bad,
                 $"{node} does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas."
-                    + (isAsync ? " In mode async the removal waits for the node, unless you first discard the writes that only it has, "
-                    + "with flotilla mode raft --force." : ""),
+                    + asyncHint,
                 ShellLine.Flotilla("remove-node", node))
             { Kind = StatusKinds.NodeDown, Node = node, Check = ProbeOf(status, node) };
         }
 
         // This process may itself be the partitioned one. Without a majority, no node can be removed, and none should be.
-        if (silent.Except(removable, StringComparer.Ordinal).ToArray() is { Length: > 0 } others)
+        if (silent.Except(removable, StringComparer.Ordinal).ToArray() is { Length: > 0 } unremovable)
         {
             yield return new(
                 StatusProblem.Bad,
-                $"{Names(others)} {(others.Length == 1 ? "does" : "do")} not answer {status.Node}. Start any node that is down, "
+                $"{Names(unremovable)} {(unremovable.Length == 1 ? "does" : "do")} not answer {status.Node}. Start any node that is down, "
                     + "or repair the network between them. Use flotilla recover only if a majority is lost for good.")
-            { Kind = StatusKinds.NodeDown, Node = others is [var only] ? only : null };
+            { Kind = StatusKinds.NodeDown, Node = unremovable is [var only] ? only : null };
         }
     }
 
-    /// <summary>Shows whether a node's process runs, and why it does not serve. Probes need neither TLS nor a user.</summary>
+    /// <summary>A command that shows whether a node's process runs, and why it does not serve. It needs neither TLS nor a user.</summary>
     private static string? ProbeOf(StatusDocument status, string node) =>
-        HostPort.TryParse(status.Nodes.FirstOrDefault(one => one.Id == node)?.Http, out var address, out _)
+        HostPort.TryParse(status.Nodes.FirstOrDefault(item => item.Id == node)?.Http, out var address, out _)
             ? ShellLine.Of("curl", $"http://{address}/readyz?verbose")
             : null;
 
@@ -102,6 +109,8 @@ internal static class ClusterProblems
     private static IEnumerable<StatusProblem> Partitions(StatusDocument status, IEnumerable<(string Node, string Silent)> unheard)
     {
         var silent = Silent(status);
+
+        // The names of each pair are sorted, so that a partition that both nodes report is listed once.
         return unheard.Where(pair => !silent.Contains(pair.Node) && !silent.Contains(pair.Silent))
             .Select(static pair => string.CompareOrdinal(pair.Node, pair.Silent) < 0 ? pair : (Node: pair.Silent, Silent: pair.Node))
             .Distinct()
@@ -112,21 +121,27 @@ internal static class ClusterProblems
     }
 
     // `waiting` has the replicas whose switch out of mode async waits for nodes that do not answer.
-    private static IEnumerable<StatusProblem> Shards(StatusDocument status, IEnumerable<ReplicaDocument> waiting)
+    private static IEnumerable<StatusProblem> ShardProblems(StatusDocument status, IEnumerable<ReplicaDocument> waiting)
     {
         var silent = Silent(status);
 
         // Shards with the same problem share one entry, as in "Shards 1 and 2: no leader is known".
         return status.Shards.SelectMany(shard => ProblemsOf(shard).Select(problem => (shard.Id, Problem: problem)))
-            .Concat(waiting.Select(replica => (Id: replica.Shard, Problem: new StatusProblem(
-                StatusProblem.Warning,
-                $"leaving async waits for {Names(replica.Epoch!.Missing!)}, which may hold writes that no other node has. "
-                    + "Start the missing nodes, or discard these writes.",
-                ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}"))
-            { Kind = StatusKinds.ModeChangeBlocked, Check = ProbeOf(status, replica.Epoch!.Missing![0]) })))
+            .Concat(waiting.Select(replica => (Id: replica.Shard, Problem: BlockedModeChange(replica))))
             .GroupBy(static found => found.Problem, static found => found.Id)
             .Select(static found => found.Key with { Text = $"{NameShards(found)}: {found.Key.Text}", Shard = SingleShardOf(found) });
 
+        StatusProblem BlockedModeChange(ReplicaDocument replica) => new(
+            StatusProblem.Warning,
+            $"leaving async waits for {Names(replica.Epoch!.Missing!)}, which may hold writes that no other node has. "
+                + "Start the missing nodes, or discard these writes.",
+            ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}"))
+        {
+            Kind = StatusKinds.ModeChangeBlocked,
+            Check = ProbeOf(status, replica.Epoch!.Missing![0]),
+        };
+
+        // A shard is open while it serves in mode quorum or async, which need no leader for reads and writes.
         IEnumerable<StatusProblem> ProblemsOf(ShardDocument shard)
         {
             var hasMajority = HasMajority(shard, silent);
@@ -173,19 +188,21 @@ internal static class ClusterProblems
     /// <summary>
     /// Combines the disk warnings of all nodes. Each node warns only about its own disk, but together they may mean an outage.
     /// </summary>
-    private static IEnumerable<StatusProblem> Disks(StatusDocument status, IEnumerable<StatusProblem> warnings)
+    private static IEnumerable<StatusProblem> FullDiskProblems(StatusDocument status, IEnumerable<StatusProblem> warnings)
     {
-        var low = status.Nodes.Select(static node => node.Id)
-            .Where(node => warnings.Any(one => one.Kind == StatusKinds.DiskNearlyFull && one.Node == node))
+        var nearlyFullNodes = status.Nodes.Select(static node => node.Id)
+            .Where(node => warnings.Any(item => item.Kind == StatusKinds.DiskNearlyFull && item.Node == node))
             .ToHashSet(StringComparer.Ordinal);
-        var stuck = status.Shards.Where(shard => shard is { State: "active", Mode: not "async" } && !HasMajority(shard, low)).ToList();
+        var stuck = status.Shards
+            .Where(shard => shard is { State: "active", Mode: not "async" } && !HasMajority(shard, nearlyFullNodes))
+            .ToList();
         var stuckIds = stuck.Select(static shard => shard.Id);
-        return low.Count == 0 || stuck.Count == 0 ? [] :
+        return nearlyFullNodes.Count == 0 || stuck.Count == 0 ? [] :
         [
             new(
                 StatusProblem.Bad,
                 $"{NameShards(stuckIds)}: new records are refused, since no majority of the voters has enough "
-                    + $"disk space. Reads still work. Free up space on {Names(low.Order(StringComparer.Ordinal))}.")
+                    + $"disk space. Reads still work. Free up space on {Names(nearlyFullNodes.Order(StringComparer.Ordinal))}.")
             { Kind = StatusKinds.MajorityDisksFull, Shard = SingleShardOf(stuckIds) },
         ];
     }
@@ -194,7 +211,7 @@ internal static class ClusterProblems
     /// Shards with fewer voters than the cluster was begun with. Their leaders add nodes by themselves, but not one that was removed, and
     /// with TLS only one that an operator has added.
     /// </summary>
-    private static IEnumerable<StatusProblem> Copies(StatusDocument status)
+    private static IEnumerable<StatusProblem> ReplicaCountProblems(StatusDocument status)
     {
         var active = status.Shards.Where(static shard => shard.State == "active").ToArray();
         var lacking = active.Where(shard => shard.Voters.Count < status.Replicas).ToArray();
@@ -205,31 +222,33 @@ internal static class ClusterProblems
 
         var names = NameShards(lacking.Select(static shard => shard.Id));
         var (has, survives) = lacking.Length == 1 ? ("has", "survives") : ("have", "survive");
-        var what = $"{names} {has} fewer than {status.Replicas} replicas (--replicas), and so {survives} fewer failures.";
+        var shortage = $"{names} {has} fewer than {status.Replicas} replicas (--replicas), and so {survives} fewer failures.";
         var living = status.Nodes.Where(static node => node.Alive).ToArray();
         if (Array.Exists(lacking, shard => Array.Exists(living, node => shard.Learners.Contains(node.Id, StringComparer.Ordinal))))
         {
-            return [Warning($"{what} A new replica is being created.")];
+            return [Warning($"{shortage} A new replica is being created.")];
         }
 
+        // If all nodes have zones, placement is automatic. The operator must act only if it has neither a plan nor a listed obstacle.
         if (living.All(static node => node.Zone is not null) && status.Placement is { } placement)
         {
             var remedy = placement is { Next.Count: > 0 } or { Obstacles.Count: > 0 } ? "" : " Start another node with --join and --zone.";
-            return [Warning(what + remedy)];
+            return [Warning(shortage + remedy)];
         }
 
         // Suggest the node with the fewest replicas among those that could take one. The command names a shard, unless all shards need that
         // node.
-        var free = living.Where(node => node.Rpc is { Length: > 0 } && Array.Exists(lacking, shard => !HasReplicaOn(shard, node.Id)))
+        var candidate = living.Where(node => node.Rpc is { Length: > 0 } && Array.Exists(lacking, shard => !HasReplicaOn(shard, node.Id)))
             .MinBy(node => active.Count(shard => HasReplicaOn(shard, node.Id)));
-        if (free is null)
+        if (candidate is null)
         {
-            return [Warning($"{what} Start another node with --join, and add it.")];
+            return [Warning($"{shortage} Start another node with --join, and add it.")];
         }
 
-        var target = Array.TrueForAll(active, shard => lacking.Contains(shard) && !HasReplicaOn(shard, free.Id)) ? ""
-            : $" --shard {Array.Find(lacking, shard => !HasReplicaOn(shard, free.Id))!.Id}";
-        return [Warning($"{what} {free.Id} can host another replica.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
+        var allShardsNeedNode = Array.TrueForAll(active, shard => lacking.Contains(shard) && !HasReplicaOn(shard, candidate.Id));
+        var shardFlag = allShardsNeedNode ? "" : $" --shard {Array.Find(lacking, shard => !HasReplicaOn(shard, candidate.Id))!.Id}";
+        var addCommand = ShellLine.Flotilla($"add-node{shardFlag}", candidate.Id, candidate.Rpc!);
+        return [Warning($"{shortage} {candidate.Id} can host another replica.", addCommand)];
 
         StatusProblem Warning(string text, string? command = null) => new(StatusProblem.Warning, text, command)
         {
@@ -262,7 +281,7 @@ internal static class ClusterProblems
         .Concat(status.Router ? [(status.Node, 0L)] : []);
 
     // Do not warn if all nodes have the same release: the operator decides when to finish the upgrade.
-    private static IEnumerable<StatusProblem> Releases(StatusDocument status) =>
+    private static IEnumerable<StatusProblem> MixedReleaseProblems(StatusDocument status) =>
         status.Nodes.Select(static node => node.Release).OfType<string>().Distinct(StringComparer.Ordinal).Count() < 2 ? []
             : [new StatusProblem(
                 StatusProblem.Warning,

@@ -37,7 +37,8 @@ internal static partial class LocalStopCheck
         var status = gateway.Status;
         if (status.Nodes.Count > 1 && await RunAsync(gateway, credentials, [status.Node.Value]) is { OkToStop: false } result)
         {
-            var examples = string.Join(' ', result.Shards.Take(ShardsInWarning).Select(static one => $"Shard {one.Shard}: {one.Reason}."));
+            var firstShards = result.Shards.Take(ShardsInWarning);
+            var examples = string.Join(' ', firstShards.Select(static risk => $"Shard {risk.Shard}: {risk.Reason}."));
             loggers.CreateLogger("Flotilla.Node").StopCostsMajority(status.Node, result.Shards.Count, examples);
         }
     }

@@ -54,9 +54,11 @@ internal sealed class StopCheck(Func<NodeDocument, Task<RaftStatusDocument?>> re
     private async Task<Dictionary<string, RaftStatusDocument>> ReadAllAsync(IEnumerable<NodeDocument> nodes)
     {
         var answers = new Dictionary<string, RaftStatusDocument>(StringComparer.Ordinal);
+
+        // ToList starts all requests before the first is awaited.
         foreach (var (node, request) in nodes.Select(node => (node.Id, readStatus(node))).ToList())
         {
-            // Another process may have taken the node's address.
+            // Check the name in the answer, because another process may have taken the node's address.
             if (await request is { } status && status.Node == node)
             {
                 answers[node] = status;

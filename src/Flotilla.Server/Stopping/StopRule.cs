@@ -8,16 +8,17 @@ namespace Flotilla.Server.Stopping;
 /// <c>/raft/status</c>, so it also judges nodes of earlier releases during an upgrade.
 /// </summary>
 /// <remarks>
-/// The rule is the same in all modes. Mode async could serve with one replica, but a node without a majority fails its readiness probe.
+/// The rule is the same in all modes. Mode async could serve with one replica, but a node that reaches no majority fails its
+/// readiness probe, so load balancers would stop sending requests to it.
 /// </remarks>
 /// <param name="stopping">The nodes that would stop.</param>
-/// <param name="first">The first answers of the nodes, by name. Their commit indexes are what a voter must reach.</param>
-internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictionary<string, RaftStatusDocument> first)
+/// <param name="firstAnswers">The first answers of the nodes, by name. Their commit indexes are what a voter must reach.</param>
+internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictionary<string, RaftStatusDocument> firstAnswers)
 {
     /// <summary>Warnings about shards that keep their majority, but refuse writes for a while.</summary>
     public IEnumerable<string> WarningsAbout(IEnumerable<ShardDocument> shards)
     {
-        var waiting = shards.Where(shard => NeedsAllInSync(shard) && shard.InSync.Any(Stops)).Select(static shard => shard.Id).ToList();
+        var waiting = shards.Where(shard => NeedsAllInSync(shard) && shard.InSync.Any(WouldStop)).Select(static shard => shard.Id).ToList();
         if (waiting.Count > 0)
         {
             yield return $"In the modes sync and chain (shard {string.Join(", ", waiting)}), writes fail until the node is back, "
@@ -45,7 +46,7 @@ internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictiona
             return new(shard.Id, "it is changing its voters", TooFewVoters: false);
         }
 
-        var committed = first.Values.Select(node => ReplicaOf(node, shard)?.CommitIndex ?? 0).DefaultIfEmpty().Max();
+        var committed = firstAnswers.Values.Select(node => ReplicaOf(node, shard)?.CommitIndex ?? 0).DefaultIfEmpty().Max();
         var usable = new List<RaftStatusDocument>();
         var reasons = new List<string>();
         foreach (var voter in others)
@@ -105,7 +106,7 @@ internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictiona
     private static bool Hears(RaftStatusDocument listener, RaftStatusDocument speaker) =>
         !(listener.Silent ?? []).Contains(speaker.Node, StringComparer.Ordinal);
 
-    private List<string> OtherVoters(ShardDocument shard) => [.. shard.Voters.Where(voter => !Stops(voter))];
+    private List<string> OtherVoters(ShardDocument shard) => [.. shard.Voters.Where(voter => !WouldStop(voter))];
 
-    private bool Stops(string node) => stopping.Contains(node, StringComparer.Ordinal);
+    private bool WouldStop(string node) => stopping.Contains(node, StringComparer.Ordinal);
 }

@@ -17,16 +17,17 @@ internal static class AddNodeRoute
     /// <summary><c>/AddVoter/{address}/{id}</c> of the compatibility command <c>kvserver</c>, which has the fields in its path.</summary>
     public static AdminCommand? ParsePath(AdminForm form)
     {
-        var rest = form.Path["/AddVoter/".Length..];
-        var slash = rest.LastIndexOf('/');
-        if (slash <= 0 || slash == rest.Length - 1)
+        var addressAndId = form.Path["/AddVoter/".Length..];
+        var slash = addressAndId.LastIndexOf('/');
+        var hasAddressAndId = slash > 0 && slash < addressAndId.Length - 1;
+        if (!hasAddressAndId)
         {
             return form.Refuse("The path is /AddVoter/HOST:RPC/ID.");
         }
 
         var shards = form.Shards();
-        var node = form.NodeNamed(Uri.UnescapeDataString(rest[(slash + 1)..]), shards);
-        return CommandFor(form, node, Uri.UnescapeDataString(rest[..slash]), shards);
+        var node = form.NodeNamed(Uri.UnescapeDataString(addressAndId[(slash + 1)..]), shards);
+        return CommandFor(form, node, Uri.UnescapeDataString(addressAndId[..slash]), shards);
     }
 
     private static AdminCommand? CommandFor(AdminForm form, NodeId node, string? addressText, ShardChoice shards)

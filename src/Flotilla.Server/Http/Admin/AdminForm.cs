@@ -40,8 +40,8 @@ internal sealed class AdminForm(RouteServices services, HttpExchange exchange, s
     }
 
     /// <summary>
-    /// Refuses an invalid value in a field that several routes have, even if this route does not use the field. Such a request was meant
-    /// for something else, and some changes can't be undone.
+    /// Refuses an invalid value in a field that several routes have, even if this route does not use the field. The invalid value shows
+    /// that the client made a mistake, and some changes of the cluster can't be undone.
     /// </summary>
     public void ValidateSharedFields()
     {
@@ -56,7 +56,9 @@ internal sealed class AdminForm(RouteServices services, HttpExchange exchange, s
         }
 
         var shards = Shards();
-        if (fields["revoke"] is not (null or "false") && (fields["revoke"] is not "true" || shards.Only is not null))
+        var keepsCertificates = fields["revoke"] is null or "false";
+        var revokesForAllShards = fields["revoke"] is "true" && shards.Only is null;
+        if (!keepsCertificates && !revokesForAllShards)
         {
             Refuse("\"revoke\" is true or false, and only for the removal from all shards.");
         }
@@ -91,7 +93,7 @@ internal sealed class AdminForm(RouteServices services, HttpExchange exchange, s
         return NodeNamed(name, shards);
     }
 
-    /// <summary>Parses the name of a node. A process for one shard also accepts the node's number in the chosen shard.</summary>
+    /// <summary>Parses the name of a node. A process that was started for a single shard also accepts a node's number.</summary>
     public NodeId NodeNamed(string name, ShardChoice shards)
     {
         if (NodeRules.NameRefusal(name) is { } refusal)

@@ -48,7 +48,7 @@ internal static class AdminRoute
             return;
         }
 
-        exchange.Act = command.Audit;
+        exchange.AuditSubject = command.Audit;
         await SendAsync(exchange, command.Node, await command.RunAsync(services.Served.Cluster.Changes, timeout));
     }
 

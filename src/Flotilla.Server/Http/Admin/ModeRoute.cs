@@ -27,11 +27,11 @@ internal static class ModeRoute
 /// <summary>The body of <c>PUT /config/mode</c>: <c>{"mode":"sync","shards":"all"}</c>, or a list of shard numbers.</summary>
 /// <param name="Mode">The new mode.</param>
 /// <param name="Shards">The shards; null for all.</param>
-/// <param name="Force">True to leave async without the voters that do not answer. Writes that only they hold are lost.</param>
+/// <param name="Force">True to leave mode async without waiting for unresponsive voters. Writes that only they hold are lost.</param>
 internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>? Shards, bool Force)
 {
     private const int MaxShards = 1000;
-    private const string Needed = "The body must be {\"mode\": \"raft\", \"sync\", \"chain\", \"quorum\" or \"async\", \"shards\": "
+    private const string Usage = "The body must be {\"mode\": \"raft\", \"sync\", \"chain\", \"quorum\" or \"async\", \"shards\": "
         + "\"all\" or a list of numbers, \"force\": true or false}";
 
     /// <summary>For the audit log.</summary>
@@ -46,10 +46,10 @@ internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>?
             using var document = JsonDocument.Parse(body, new JsonDocumentOptions { AllowDuplicateProperties = false });
             var root = document.RootElement;
             if (root.ValueKind != JsonValueKind.Object
-                || !root.TryGetProperty("mode", out var named)
-                || named.ValueKind != JsonValueKind.String)
+                || !root.TryGetProperty("mode", out var modeName)
+                || modeName.ValueKind != JsonValueKind.String)
             {
-                return (null, $"{Needed}.");
+                return (null, $"{Usage}.");
             }
 
             // Refuse unknown members: "shard" instead of "shards" would switch every shard.
@@ -57,47 +57,49 @@ internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>?
             {
                 if (property.Name is not ("mode" or "shards" or "force"))
                 {
-                    return (null, $"\"{property.Name}\" is not known here. {Needed}.");
+                    return (null, $"\"{property.Name}\" is not known here. {Usage}.");
                 }
             }
 
-            if (!ShardModes.TryParse(named.GetString(), out var mode))
+            if (!ShardModes.TryParse(modeName.GetString(), out var mode))
             {
-                return (null, $"'{named.GetString()}' is not a mode: use raft, sync, chain, quorum or async.");
+                return (null, $"'{modeName.GetString()}' is not a mode: use raft, sync, chain, quorum or async.");
             }
 
-            if (!TryShards(root, out var shards))
+            if (!TryParseShards(root, out var shards))
             {
-                return (null, $"\"shards\" must be \"all\" or a list of shard numbers. {Needed}.");
+                return (null, $"\"shards\" must be \"all\" or a list of shard numbers. {Usage}.");
             }
 
-            var force = root.TryGetProperty("force", out var forced) ? forced.ValueKind : JsonValueKind.False;
+            var force = root.TryGetProperty("force", out var forceJson) ? forceJson.ValueKind : JsonValueKind.False;
             return force is JsonValueKind.True or JsonValueKind.False
                 ? (new ModeRequest(mode, shards, force == JsonValueKind.True), null)
-                : (null, $"\"force\" must be true or false. {Needed}.");
+                : (null, $"\"force\" must be true or false. {Usage}.");
         }
-        catch (Exception wrong) when (wrong is JsonException or InvalidOperationException)
+        catch (Exception e) when (e is JsonException or InvalidOperationException)
         {
             // InvalidOperationException: the text was cut inside a character.
-            return (null, $"The body is not valid JSON. {Needed}.");
+            return (null, $"The body is not valid JSON. {Usage}.");
         }
     }
 
-    private static bool TryShards(JsonElement root, out List<ShardId>? shards)
+    // `shards` is null for all shards, which is also the default. False if the member is neither "all" nor a list of shard numbers.
+    private static bool TryParseShards(JsonElement root, out List<ShardId>? shards)
     {
         shards = null;
-        if (!root.TryGetProperty("shards", out var given) || (given.ValueKind == JsonValueKind.String && given.GetString() == "all"))
+        if (!root.TryGetProperty("shards", out var shardsJson)
+            || (shardsJson.ValueKind == JsonValueKind.String && shardsJson.GetString() == "all"))
         {
             return true;
         }
 
-        if (given.ValueKind != JsonValueKind.Array || given.GetArrayLength() is 0 or > MaxShards)
+        if (shardsJson.ValueKind != JsonValueKind.Array || shardsJson.GetArrayLength() is 0 or > MaxShards)
         {
             return false;
         }
 
         shards = [];
-        foreach (var item in given.EnumerateArray())
+        foreach (var item in shardsJson.EnumerateArray())
         {
             if (item.ValueKind != JsonValueKind.Number || !item.TryGetInt32(out var number) || number < 1)
             {

@@ -10,8 +10,8 @@ namespace Flotilla.Server.Http.Admin;
 /// <summary>Removes a node whose machine or private key may be compromised, and revokes its certificates.</summary>
 /// <remarks>
 /// The certificates are revoked as soon as every shard has a majority without the node, even if a shard can't remove it yet. Revoking them
-/// earlier would cost a shard a vote that it needs, and stop it, perhaps permanently: for instance, while the node hands over one of two
-/// votes.
+/// earlier would take away a vote that a shard still needs, and could stop that shard permanently. An example is a shard with two voters,
+/// which needs both votes to commit the removal of one of them.
 /// </remarks>
 internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IGateway gateway)
 {
@@ -28,35 +28,40 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
         }
 
         var removal = await changes.RemoveNodeAsync(node, ShardChoice.All, timeout, atOnce: true);
-        if (removal.Code != ChangeCode.Done && IsNeeded(gateway.Status, node))
+        if (removal.Code != ChangeCode.Done && IsNeededForMajority(gateway.Status, node))
         {
-            return removal.Code == ChangeCode.UnderWay ? removal : removal with
+            if (removal.Code == ChangeCode.UnderWay)
+            {
+                return removal;
+            }
+
+            return removal with
             {
                 Detail = $"{removal.Detail} The certificates of {node} are still accepted, since a shard would lack a majority without it. "
                     + "To revoke them anyway, stop the node, and run the same command again.",
             };
         }
 
-        var revoked = await users.RevokeCertificatesAsync(
+        var revocation = await users.RevokeCertificatesAsync(
             [new Identity(IdentityKind.Node, node.Value), new Identity(IdentityKind.Router, node.Value)], RevokeTimeout);
-        return (removal.Code, revoked.Code) switch
+        return (removal.Code, revocation.Code) switch
         {
-            // A router, or a node that was forgotten since. There is nothing to remove, which is as good as done.
+            // No shard knows the name: it is a router, or a node that was removed earlier. Only the certificates had to be revoked.
             (ChangeCode.Unknown, ChangeCode.Done) => new(ChangeCode.Done, [], null) { IsRevoked = true },
             (ChangeCode.Done or ChangeCode.UnderWay, ChangeCode.Done) => removal with { IsRevoked = true },
             (_, ChangeCode.Done) => removal with { Detail = $"{removal.Detail} The certificates of {node} are refused from now on." },
-            _ => revoked with
+            _ => revocation with
             {
                 Shards = removal.Shards,
-                Detail = $"The certificates of {node} are still accepted: {revoked.Detail} Run the same command again.",
+                Detail = $"The certificates of {node} are still accepted: {revocation.Detail} Run the same command again.",
             },
         };
     }
 
     /// <summary>Whether a shard has a majority only with this node.</summary>
-    private static bool IsNeeded(ClusterStatus status, NodeId node)
+    private static bool IsNeededForMajority(ClusterStatus status, NodeId node)
     {
-        var othersAlive = status.Nodes.Where(static one => one.Alive).Select(static one => one.Node).ToHashSet();
+        var othersAlive = status.Nodes.Where(static known => known.Alive).Select(static known => known.Node).ToHashSet();
         if (!othersAlive.Remove(node))
         {
             return false; // The node is down, so no majority depends on it.

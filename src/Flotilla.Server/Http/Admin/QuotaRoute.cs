@@ -8,7 +8,7 @@ namespace Flotilla.Server.Http.Admin;
 /// <summary><c>/config/quota</c> sets or removes the quota of a prefix.</summary>
 internal static class QuotaRoute
 {
-    private const string Needed = "The body must be {\"prefix\": TEXT, \"maxBytes\": NUMBER}, with \"evict\": true for a cache.";
+    private const string Usage = "The body must be {\"prefix\": TEXT, \"maxBytes\": NUMBER}, with \"evict\": true for a cache.";
 
     /// <summary>Parses the body of a PUT, or the field <c>prefix</c> of a DELETE.</summary>
     public static async Task<AdminCommand?> ParseAsync(AdminForm form)
@@ -26,9 +26,13 @@ internal static class QuotaRoute
         }
 
         var (quota, problem) = await ShortBody.ReadAsync(form.Exchange, Parse);
-        return quota is null ? form.Refuse(problem) : new(
-            $"{Quota.NameOf(quota.Prefix)}: {quota.MaxBytes} bytes{(quota.Evicts ? ", evicts" : "")}",
-            (changes, timeout) => changes.SetQuotaAsync(quota.Prefix, quota, timeout));
+        if (quota is null)
+        {
+            return form.Refuse(problem);
+        }
+
+        var audit = $"{Quota.NameOf(quota.Prefix)}: {quota.MaxBytes} bytes{(quota.Evicts ? ", evicts" : "")}";
+        return new(audit, (changes, timeout) => changes.SetQuotaAsync(quota.Prefix, quota, timeout));
     }
 
     private static (Quota? Quota, string? Problem) Parse(ReadOnlySequence<byte> body)
@@ -37,7 +41,7 @@ internal static class QuotaRoute
         {
             if (JsonSerializer.Deserialize(body.ToArray(), DocumentsJson.Default.QuotaSetting) is not { Prefix: not null } setting)
             {
-                return (null, Needed);
+                return (null, Usage);
             }
 
             var quota = new Quota(setting.Prefix, setting.MaxBytes, setting.Evict);
@@ -45,7 +49,7 @@ internal static class QuotaRoute
         }
         catch (JsonException)
         {
-            return (null, Needed);
+            return (null, Usage);
         }
     }
 }

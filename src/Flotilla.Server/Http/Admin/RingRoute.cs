@@ -24,11 +24,15 @@ internal static class RingRoute
 /// <param name="IsPaused">True to begin no new moves, false to continue them; null for no change.</param>
 internal sealed record RingRequest(int? Version, bool? IsPaused)
 {
-    private const string Needed = "The body must be {\"version\": 2}, {\"paused\": true or false}, or both";
+    private const string Usage = "The body must be {\"version\": 2}, {\"paused\": true or false}, or both";
 
     /// <summary>For the audit log.</summary>
-    public override string ToString() =>
-        $"{(Version is { } version ? $"version {version} " : "")}{(IsPaused is { } paused ? paused ? "paused" : "resumed" : "")}";
+    public override string ToString()
+    {
+        var versionText = Version is { } version ? $"version {version} " : "";
+        var pauseText = IsPaused switch { true => "paused", false => "resumed", null => "" };
+        return versionText + pauseText;
+    }
 
     /// <summary>Parses the body. Returns null, with an error for the client, if it is invalid.</summary>
     public static (RingRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
@@ -39,7 +43,7 @@ internal sealed record RingRequest(int? Version, bool? IsPaused)
             var root = document.RootElement;
             if (root.ValueKind != JsonValueKind.Object || !root.EnumerateObject().Any())
             {
-                return (null, $"{Needed}.");
+                return (null, $"{Usage}.");
             }
 
             int? version = null;
@@ -47,9 +51,7 @@ internal sealed record RingRequest(int? Version, bool? IsPaused)
             foreach (var property in root.EnumerateObject())
             {
                 var value = property.Value;
-                if (
-                    property.Name is "version" && value.ValueKind == JsonValueKind.Number
-                        && value.TryGetInt32(out var number) && number is >= Ring.First and <= Ring.Newest)
+                if (property.Name is "version" && RingVersionIn(value) is { } number)
                 {
                     version = number;
                 }
@@ -59,16 +61,27 @@ internal sealed record RingRequest(int? Version, bool? IsPaused)
                 }
                 else
                 {
-                    return (null, $"\"{property.Name}\" is not known here, or has an invalid value. {Needed}.");
+                    return (null, $"\"{property.Name}\" is not known here, or has an invalid value. {Usage}.");
                 }
             }
 
             return (new RingRequest(version, isPaused), null);
         }
-        catch (Exception wrong) when (wrong is JsonException or InvalidOperationException)
+        catch (Exception e) when (e is JsonException or InvalidOperationException)
         {
             // InvalidOperationException: the text was cut inside a character.
-            return (null, $"The body is not valid JSON. {Needed}.");
+            return (null, $"The body is not valid JSON. {Usage}.");
         }
+    }
+
+    // Null if the value is not the number of a ring version that this release knows.
+    private static int? RingVersionIn(JsonElement value)
+    {
+        if (value.ValueKind != JsonValueKind.Number || !value.TryGetInt32(out var number))
+        {
+            return null;
+        }
+
+        return number is >= Ring.First and <= Ring.Newest ? number : null;
     }
 }

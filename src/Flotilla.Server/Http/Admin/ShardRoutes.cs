@@ -52,11 +52,16 @@ internal sealed class ShardRoutes(IClusterChanges changes)
             return;
         }
 
-        exchange.Act = $"shard {number}{(address is null ? "" : $" at {address}")}";
+        exchange.AuditSubject = $"shard {number}{(address is null ? "" : $" at {address}")}";
         var answer = await change(new ShardId(number), address);
-        await (answer is { Code: ChangeCode.Done, State: { } state }
-            ? exchange.Send(
-                200, new ShardLifeDocument(number, state, answer.Node.Value, answer.Detail), DocumentsJson.Default.ShardLifeDocument)
-            : exchange.Fail(answer.IsInDoubt ? Problems.Indeterminate : Problems.Of(answer.Code), answer.Detail));
+        if (answer is { Code: ChangeCode.Done, State: { } state })
+        {
+            var document = new ShardLifeDocument(number, state, answer.Node.Value, answer.Detail);
+            await exchange.Send(200, document, DocumentsJson.Default.ShardLifeDocument);
+        }
+        else
+        {
+            await exchange.Fail(answer.IsInDoubt ? Problems.Indeterminate : Problems.Of(answer.Code), answer.Detail);
+        }
     }
 }

@@ -35,31 +35,29 @@ internal sealed class ShortRoutes(RouteServices services, Verbs operation)
     /// <summary><c>/Get/{key}</c> and <c>/Put/{key}/{value}</c>.</summary>
     public Task ByPath(HttpExchange exchange, RequestTarget target)
     {
-        if (!QueryParameters.TryParse(
-            target.Query,
-            Parameters.Forward | Parameters.Consistency | Parameters.TtlSeconds,
-            strict: false, out var query, out var problem))
+        const Parameters known = Parameters.Forward | Parameters.Consistency | Parameters.TtlSeconds;
+        if (!QueryParameters.TryParse(target.Query, known, strict: false, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        // "/Get/" and "/Put/" have the same length.
-        var rest = target.Path["/Get/".Length..];
+        // "/Get/" and "/Put/" have the same length. For a put, the value is split off the key below.
+        var rawKey = target.Path["/Get/".Length..];
         ReadOnlySpan<char> rawValue = default;
         if (operation == Verbs.Put)
         {
-            var slash = rest.IndexOf('/');
+            var slash = rawKey.IndexOf('/');
             if (slash < 0)
             {
                 return exchange.Fail(
                     Problems.BadRequest, "The value is missing: /Put/{key}/{value}. A slash inside the key is written %2F.");
             }
 
-            rawValue = rest[(slash + 1)..];
-            rest = rest[..slash];
+            rawValue = rawKey[(slash + 1)..];
+            rawKey = rawKey[..slash];
         }
 
-        if (!PercentEncoding.TryDecode(rest, plusIsSpace: false, out var key)
+        if (!PercentEncoding.TryDecode(rawKey, plusIsSpace: false, out var key)
             || !PercentEncoding.TryDecode(rawValue, plusIsSpace: false, out var value))
         {
             return exchange.Fail(Problems.BadRequest, RecordRoutes.BadEncoding);

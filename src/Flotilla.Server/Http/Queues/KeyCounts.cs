@@ -19,20 +19,20 @@ internal sealed class KeyCounts(IGateway gateway)
 
     /// <summary>Returns a count that is running or recent, and starts one if there is none.</summary>
     /// <param name="prefix">The prefix.</param>
-    /// <param name="first">The first key with the prefix. Starting there avoids the deleted keys before it.</param>
+    /// <param name="firstKey">The first key with the prefix. Starting there avoids the deleted keys before it.</param>
     /// <param name="call">The caller whose permissions a new count uses.</param>
-    public KeyCount Of(string prefix, ReadOnlyMemory<byte> first, CallOptions call)
+    public KeyCount Of(string prefix, ReadOnlyMemory<byte> firstKey, CallOptions call)
     {
         lock (_counts)
         {
-            foreach (var (outdated, _) in _counts.Where(static one => one.Value.IsOutdated).ToList())
+            foreach (var (outdated, _) in _counts.Where(static entry => entry.Value.IsOutdated).ToList())
             {
                 _counts.Remove(outdated);
             }
 
             if (!_counts.TryGetValue(prefix, out var count))
             {
-                var request = new ScanRequest(first, Encoding.UTF8.GetBytes(prefix), PageKeys, PageBytes) { OmitsValues = true };
+                var request = new ScanRequest(firstKey, Encoding.UTF8.GetBytes(prefix), PageKeys, PageBytes) { OmitsValues = true };
                 count = new KeyCount(gateway, request, CallOptions.Default with { Caller = call.Caller });
                 _counts.Add(prefix, count);
             }
@@ -45,7 +45,7 @@ internal sealed class KeyCounts(IGateway gateway)
     internal sealed class KeyCount
     {
         private readonly long _began = Machine.Current.GetTimestamp();
-        private TimeSpan _took;
+        private TimeSpan _scanDuration;
         private long _keys;
         private volatile bool _isComplete;
 
@@ -63,7 +63,8 @@ internal sealed class KeyCounts(IGateway gateway)
         public long Keys => Volatile.Read(ref _keys);
 
         /// <summary>Whether the next caller needs a new count.</summary>
-        public bool IsOutdated => Finished.IsCompleted && (!IsComplete || Machine.Current.GetElapsedTime(_began) > ReuseFactor * _took);
+        public bool IsOutdated =>
+            Finished.IsCompleted && (!IsComplete || Machine.Current.GetElapsedTime(_began) > ReuseFactor * _scanDuration);
 
         private async Task ScanAsync(IGateway gateway, ScanRequest request, CallOptions call)
         {
@@ -72,7 +73,7 @@ internal sealed class KeyCounts(IGateway gateway)
                 Interlocked.Add(ref _keys, page.Records.Count);
                 if (QueueReader.NextOf(page, request.Prefix.Span) is not { } next)
                 {
-                    _took = Machine.Current.GetElapsedTime(_began);
+                    _scanDuration = Machine.Current.GetElapsedTime(_began);
                     _isComplete = true;
                     return;
                 }

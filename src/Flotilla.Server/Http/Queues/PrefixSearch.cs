@@ -12,30 +12,30 @@ namespace Flotilla.Server.Http.Queues;
 /// Reading all keys would take too long. The search visits each first segment of the keys, such as <c>shop/</c> or <c>shop:</c>, and looks
 /// for queues directly below it. It finds a longer prefix only if it happens to read one of that prefix's queue keys.
 /// </remarks>
-internal sealed class PrefixSearch(QueueReader reader, string under, CallOptions call)
+internal sealed class PrefixSearch(QueueReader reader, string searchedPrefix, CallOptions call)
 {
     private const int MaxPages = 200;
     private const int KeysPerPage = 100;
 
-    private readonly byte[] _under = Encoding.UTF8.GetBytes(under);
+    private readonly byte[] _searchedPrefixBytes = Encoding.UTF8.GetBytes(searchedPrefix);
     private readonly SortedSet<string> _found = new(StringComparer.Ordinal);
 
     /// <summary>Searches the keys that begin with the prefix.</summary>
     public async Task<QueuePrefixesDocument> RunAsync()
     {
-        await ProbeAsync(under);
-        ReadOnlyMemory<byte>? from = _under;
+        await ProbeAsync(searchedPrefix);
+        ReadOnlyMemory<byte>? from = _searchedPrefixBytes;
         for (var pages = 0; pages < MaxPages && from is { } start; pages++)
         {
-            var page = await ReadAsync(start, _under, KeysPerPage);
-            from = QueueReader.NextOf(page, _under);
+            var page = await ReadAsync(start, _searchedPrefixBytes, KeysPerPage);
+            from = QueueReader.NextOf(page, _searchedPrefixBytes);
 
             // The page has shown all keys of its segments, except for the last segment, which may continue. Instead of reading the rest of
             // that segment, look only where its queues would be, and then skip it.
             if (from is not null && SegmentOf(page.Records[^1].Key.Span) is { } segment)
             {
                 await ProbeAsync(Encoding.UTF8.GetString(segment));
-                from = Prefixes.Behind(segment);
+                from = Prefixes.Behind(segment); // The first key after all keys of the segment.
             }
         }
 
@@ -45,8 +45,8 @@ internal sealed class PrefixSearch(QueueReader reader, string under, CallOptions
     // The key up to and including the first separator after the searched prefix; null if there is no separator.
     private byte[]? SegmentOf(ReadOnlySpan<byte> key)
     {
-        var separator = key[_under.Length..].IndexOfAny((byte)'/', (byte)':');
-        return separator >= 0 ? key[..(_under.Length + separator + 1)].ToArray() : null;
+        var separator = key[_searchedPrefixBytes.Length..].IndexOfAny((byte)'/', (byte)':');
+        return separator >= 0 ? key[..(_searchedPrefixBytes.Length + separator + 1)].ToArray() : null;
     }
 
     // Reads the first queue key of an application with this prefix, if there is one. ReadAsync then adds the prefix to the result.

@@ -4,7 +4,9 @@ using System.Globalization;
 namespace Flotilla.Server.Http.Queues;
 
 /// <summary>The opaque cursor of the routes under <c>/queues</c>. It works at any node, and never expires.</summary>
-/// <param name="BeganMs">The shard's time at the first page. A retry or a purge leaves newer jobs alone, so that it ends.</param>
+/// <param name="BeganMs">
+/// The shard's time when the first page was read. A retry or a purge skips jobs that are newer, because it might otherwise never end.
+/// </param>
 /// <param name="Next">The key at which the next page begins.</param>
 internal sealed record QueueCursor(long BeganMs, ReadOnlyMemory<byte> Next)
 {
@@ -12,12 +14,14 @@ internal sealed record QueueCursor(long BeganMs, ReadOnlyMemory<byte> Next)
     public static QueueCursor? Parse(ReadOnlySpan<char> text)
     {
         var dot = text.IndexOf('.');
-        return dot > 0
-            && long.TryParse(text[..dot], NumberStyles.None, CultureInfo.InvariantCulture, out var beganMs)
-            && PercentEncoding.TryDecodeBase64(text[(dot + 1)..], out var next)
-            && next.Length is > 0 and <= Shards.Hosting.ReplicaOptions.LongestKeyBytes
-                ? new QueueCursor(beganMs, next)
-                : null;
+        if (dot <= 0 || !long.TryParse(text[..dot], NumberStyles.None, CultureInfo.InvariantCulture, out var beganMs))
+        {
+            return null;
+        }
+
+        var isKey = PercentEncoding.TryDecodeBase64(text[(dot + 1)..], out var next)
+            && next.Length is > 0 and <= Shards.Hosting.ReplicaOptions.LongestKeyBytes;
+        return isKey ? new QueueCursor(beganMs, next) : null;
     }
 
     /// <inheritdoc/>

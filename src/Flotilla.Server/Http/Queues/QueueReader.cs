@@ -27,9 +27,9 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
     /// <summary>The time of the queue's shard.</summary>
     public async Task<QueueTimeDocument> TimeAsync(QueueKeys queue, CallOptions call)
     {
-        // No record has this prefix, so the read never waits for a transaction.
-        var nothing = new ScanRequest(From: default, Encoding.UTF8.GetBytes(queue.Folder + "clock"), Limit: 1, MaxBytes: 1);
-        return new QueueTimeDocument(TimeOf(await ScanAsync(nothing, call)));
+        // Every page of a scan has the shard's time. This scan uses a prefix that no record has, so it never waits for a transaction.
+        var emptyScan = new ScanRequest(From: default, Encoding.UTF8.GetBytes(queue.Folder + "clock"), Limit: 1, MaxBytes: 1);
+        return new QueueTimeDocument(TimeOf(await ScanAsync(emptyScan, call)));
     }
 
     /// <summary>Describes one queue, or a page of all queues that have records.</summary>
@@ -38,9 +38,10 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         var (queues, cursor) = request.Queue is { } queue ? ([queue], null) : await FindQueuesAsync(request);
         var began = Machine.Current.GetTimestamp();
         var documents = new List<QueueDocument>();
-        foreach (var one in queues)
+        foreach (var listedQueue in queues)
         {
-            documents.Add(await DescribeAsync(one, request.Call, LongestWaitForCounts - Machine.Current.GetElapsedTime(began)));
+            var remainingWait = LongestWaitForCounts - Machine.Current.GetElapsedTime(began);
+            documents.Add(await DescribeAsync(listedQueue, request.Call, remainingWait));
         }
 
         return new QueuesDocument(documents, cursor?.ToString());
@@ -53,8 +54,8 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         var folder = Encoding.UTF8.GetBytes(queue.FolderOf(request.State));
 
         // A search for an ID discards most jobs, so it scans a full page. One job more than the limit shows where the next page begins.
-        var scanned = request.Id is null ? limit : Math.Max(limit, QueueRequest.MaxLimit);
-        var page = await ScanAsync(new ScanRequest(request.Cursor?.Next ?? default, folder, scanned, PageBytes), request.Call);
+        var scanLimit = request.Id is null ? limit : Math.Max(limit, QueueRequest.MaxLimit);
+        var page = await ScanAsync(new ScanRequest(request.Cursor?.Next ?? default, folder, scanLimit, PageBytes), request.Call);
         var jobs = JobsIn(queue, page).Where(job => request.Id is null || job.Id == request.Id).Take(limit + 1).ToList();
         var next = jobs.Count > limit ? jobs[limit].Record.Key : NextOf(page, folder);
         return new JobPage([.. jobs.Take(limit)], next, TimeOf(page));
@@ -63,7 +64,7 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
     /// <summary>Reads a page of records.</summary>
     public async Task<ScanAnswer> ScanAsync(ScanRequest request, CallOptions call)
     {
-        using var turn = await limits.Memory.BeginPageAsync()
+        using var permit = await limits.Memory.BeginPageAsync()
             ?? throw new QueueException(ResultCode.Overloaded, RecordAnswers.TooManyAnswers);
         var page = await gateway.ScanAsync(request, call);
         return page.Code == ResultCode.Ok
@@ -143,6 +144,8 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         var folder = Encoding.UTF8.GetBytes(queue.FolderOf(state));
         var page = await ScanAsync(new ScanRequest(From: default, folder, FirstPageJobs, FirstPageBytes), call);
         var nowMs = TimeOf(page);
+
+        // The keys are ordered by time, so the first job is the oldest.
         var ageMs = JobsIn(queue, page).Select(job => Math.Max(0, nowMs - job.Key.AtMs)).FirstOrDefault();
         if (NextOf(page, folder) is null)
         {
@@ -156,6 +159,7 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         return new Depth(Math.Max(count.Keys, page.Records.Count), ageMs, isCounted);
     }
 
+    // The jobs in one state, and the age of the oldest. If the count has not finished (IsCounted is false), Jobs is a lower bound.
     private readonly record struct Depth(long Jobs, long AgeMs, bool IsCounted);
 }
 

@@ -32,8 +32,13 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
     public static QueueRequest? Parse(
         QueueOperation operation, HttpExchange exchange, ReadOnlySpan<char> text, RequestLimits limits, out string? problem)
     {
-        if (!QueryParameters.TryParse(text, ParametersOf(operation), strict: true, out var query, out problem)
-            || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
+        if (!QueryParameters.TryParse(text, ParametersOf(operation), strict: true, out var query, out problem))
+        {
+            return null;
+        }
+
+        problem = CallParameters.TryParse(exchange, query, limits, out var call);
+        if (problem is not null)
         {
             return null;
         }
@@ -45,17 +50,25 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
         }
 
         var isSearch = operation == QueueOperation.FindPrefixes;
-        var namesQueue = (!isSearch && operation != QueueOperation.ListQueues) || query.Has(Parameters.Name);
+        var needsName = !isSearch && operation != QueueOperation.ListQueues;
+        var namesQueue = needsName || query.Has(Parameters.Name);
         var state = query.Has(Parameters.State) ? JobKey.StateOf(query.State) : JobState.Dead;
         var limit = query.Has(Parameters.Limit) ? LimitOf(query.Limit) : RecordRules.DefaultPage;
         var cursor = QueueCursor.Parse(query.Cursor);
+
+        // Each line checks one parameter, and the first error is reported.
         problem = (isSearch ? null : QueueKeys.PrefixRefusal(prefix))
             ?? (namesQueue ? QueueKeys.NameRefusal(name) : null)
             ?? (state is null ? "\"state\" must be waiting, delayed, running or dead." : null)
             ?? (limit is null ? $"\"limit\" must be a number from 1 to {MaxLimit}." : null)
             ?? (cursor is null && !query.Cursor.IsEmpty ? "\"cursor\" must come from an earlier response of this route." : null)
             ?? (query.Has(Parameters.Id) && id is "" ? "\"id\" must not be empty. Leave it out to select all jobs." : null);
-        return problem is not null ? null : new QueueRequest(prefix, namesQueue ? new QueueKeys(prefix, name) : null, call)
+        if (problem is not null)
+        {
+            return null;
+        }
+
+        return new QueueRequest(prefix, namesQueue ? new QueueKeys(prefix, name) : null, call)
         {
             State = state!.Value,
             Id = id is "" ? null : id,

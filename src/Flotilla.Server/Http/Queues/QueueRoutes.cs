@@ -39,7 +39,8 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
     private const int JobsPerRetry = 100;
     private const int JobsPerPurge = 500;
 
-    // The time in a key is a client's estimate of the shard's time, which is ahead by as long as a read has taken.
+    // The time in a job's key is a client's estimate of the shard's time. The estimate can be ahead by the duration of the read that
+    // fetched the shard's time, so comparisons allow this much error.
     private const int ClockErrorMs = 1000;
 
     private readonly QueueReader _reader = new(services.Gateway, services.Options);
@@ -87,11 +88,12 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         return new JobsDocument(page.Jobs.ConvertAll(static job => job.ToDocument()), CursorOf(page, beganMs: 0));
     }
 
+    // Retries or purges one page of jobs. The client repeats the request with the returned cursor until there is none.
     private async Task<JobChangeDocument> ChangeAsync(HttpExchange exchange, QueueRequest request)
     {
-        exchange.Act = request.Queue!.FolderOf(request.State);
-        var retries = operation == QueueOperation.Retry;
-        var page = await _reader.JobsAsync(request, retries ? JobsPerRetry : JobsPerPurge);
+        exchange.AuditSubject = request.Queue!.FolderOf(request.State);
+        var isRetry = operation == QueueOperation.Retry;
+        var page = await _reader.JobsAsync(request, isRetry ? JobsPerRetry : JobsPerPurge);
         var beganMs = request.Cursor?.BeganMs ?? page.TimeMs;
         var jobs = page.Jobs.FindAll(job => IsSelected(job.Key, beganMs, page.TimeMs));
         var cursor = CursorOf(page, beganMs);
@@ -100,7 +102,9 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
             return new JobChangeDocument(Jobs: 0, cursor);
         }
 
-        var commands = retries ? Retries(request.Queue, jobs, page.TimeMs) : jobs.ConvertAll(static job => Command.Delete(job.Record.Key));
+        var commands = isRetry
+            ? RetryCommands(request.Queue, jobs, page.TimeMs)
+            : jobs.ConvertAll(static job => Command.Delete(job.Record.Key));
         var answer = await services.Gateway.ExecuteAsync(Command.Atomic(commands), request.Call);
         if (answer.Result.Code == ResultCode.VersionMismatch)
         {
@@ -130,14 +134,15 @@ internal sealed class QueueRoutes(RouteServices services, QueueOperation operati
         _ => job.AtMs <= beganMs + ClockErrorMs || job.AtMs > nowMs + ClockErrorMs,
     };
 
-    private static List<Command> Retries(QueueKeys queue, List<ListedJob> jobs, long nowMs)
+    // The commands that check that no job has changed, and then replace each dead job by a waiting one with no attempts and no error.
+    private static List<Command> RetryCommands(QueueKeys queue, List<ListedJob> jobs, long nowMs)
     {
         var commands = jobs.ConvertAll(static job => Command.Check(job.Record.Key, job.Record.Version));
         foreach (var (key, record, value) in jobs)
         {
-            var waiting = Encoding.UTF8.GetBytes(queue.KeyOf(key with { State = JobState.Waiting, AtMs = nowMs, Attempts = 0 }));
+            var waitingKey = Encoding.UTF8.GetBytes(queue.KeyOf(key with { State = JobState.Waiting, AtMs = nowMs, Attempts = 0 }));
             commands.Add(Command.Delete(record.Key));
-            commands.Add(Command.Put(waiting, value is null ? record.Value : (value with { Error = null }).Encode()));
+            commands.Add(Command.Put(waitingKey, value is null ? record.Value : (value with { Error = null }).Encode()));
         }
 
         return commands;

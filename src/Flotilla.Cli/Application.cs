@@ -105,7 +105,11 @@ internal static class Application
         }
 
         // `flotilla help put` works as in other programs.
-        arguments = arguments is ["help" or "version", ..] ? [.. arguments.Skip(1), $"--{arguments[0]}"] : arguments;
+        if (arguments is ["help" or "version", ..])
+        {
+            arguments = [.. arguments.Skip(1), $"--{arguments[0]}"];
+        }
+
         var parse = Parse(arguments);
         var root = (RootCommand)parse.RootCommandResult.Command;
         var commands = root.Subcommands.OfType<CliCommand>().ToList();
@@ -127,12 +131,15 @@ internal static class Application
             return await RefuseAsync(parse, root, arguments, shell);
         }
 
+        // This variable chooses how sockets are polled. It has no flag, so the check of the flags below does not cover it.
         if (Pollers.RefusalOf(shell.Env.Find(Pollers.Variable)) is { } refusal)
         {
             throw new UsageException(refusal);
         }
 
-        var invocation = new Invocation(parse, shell, arguments, [.. commands.SelectMany(c => c.Flags), CommonFlags.Config]);
+        // The environment and the configuration file may also hold settings for other commands.
+        Flag[] flagsOfAllCommands = [.. commands.SelectMany(c => c.Flags), CommonFlags.Config];
+        var invocation = new Invocation(parse, shell, arguments, flagsOfAllCommands);
         invocation.Check(command.Flags);
         WarnOfAmbiguousNumbers(invocation, command.Flags);
         try
@@ -151,7 +158,8 @@ internal static class Application
     /// </summary>
     private static void WarnOfAmbiguousNumbers(Invocation invocation, IEnumerable<Flag> flags)
     {
-        foreach (var flag in flags.Where(static flag => flag is Flag<TimeSpan> or Flag<TimeSpan?> or Flag<long> or Flag<(long, long)>))
+        var durationsAndSizes = flags.Where(static flag => flag is Flag<TimeSpan> or Flag<TimeSpan?> or Flag<long> or Flag<(long, long)>);
+        foreach (var flag in durationsAndSizes)
         {
             if (invocation.WrittenAnywhere(flag) is { } text && ThousandsPoint.Find(text) is { } number)
             {
@@ -176,6 +184,7 @@ internal static class Application
                 return ExitCode.Usage;
             }
 
+            // The user probably meant the first word that is not a flag as the command.
             var word = parse.UnmatchedTokens.FirstOrDefault(t => !t.StartsWith('-'))
                 ?? (parse.UnmatchedTokens.Count > 0 ? parse.UnmatchedTokens[0] : null);
             shell.Tell(word is null

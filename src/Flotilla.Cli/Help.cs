@@ -30,13 +30,13 @@ internal static class Help
         parse.InvocationConfiguration.Output = text;
         _ = new HelpAction { MaxWidth = width }.Invoke(parse);
         var lines = text.ToString().TrimEnd().Split('\n').Select(static line => line.TrimEnd());
-        return string.Join('\n', lines) + $"\n\nExamples:\n{Pairs(command.Examples, width)}";
+        return string.Join('\n', lines) + $"\n\nExamples:\n{FormatExamples(command.Examples, width)}";
     }
 
     private static string OfAll(int width)
     {
         var groups = CommandList.Groups();
-        var names = groups.SelectMany(static group => group.Commands).Max(static command => command.Name.Length);
+        var nameWidth = groups.SelectMany(static group => group.Commands).Max(static command => command.Name.Length);
         var text = new StringWriter { NewLine = "\n" };
         text.WriteLine("Flotilla: a sharded, strongly consistent key-value store.\n\nCommands:");
         foreach (var (title, commands) in groups)
@@ -44,12 +44,13 @@ internal static class Help
             text.WriteLine(title); // No blank lines, because programs that parse the list of commands stop at the first one.
             foreach (var command in commands)
             {
-                text.WriteLine(Prose.Wrap($"  {command.Name.PadRight(names)}  {FirstSentence(command.Description!)}", width, names + 4));
+                var nameColumn = $"  {command.Name.PadRight(nameWidth)}  ";
+                text.WriteLine(Prose.Wrap(nameColumn + FirstSentence(command.Description!), width, indent: nameColumn.Length));
             }
         }
 
         text.WriteLine("\nflotilla COMMAND --help shows its flags. Start with:");
-        text.WriteLine(Pairs(
+        text.WriteLine(FormatExamples(
             [
                 "flotilla dev", "starts three nodes and a router on this machine",
                 "flotilla put hello world", "stores a value",
@@ -69,13 +70,14 @@ internal static class Help
     }
 
     /// <summary>Command lines with their effects, side by side if they fit.</summary>
-    private static string Pairs(IReadOnlyList<string> examples, int width)
+    private static string FormatExamples(IReadOnlyList<string> examples, int width)
     {
-        var pairs = examples.Chunk(2).ToList();
-        var column = pairs.Max(static pair => pair[0].Length);
-        var isNarrow = pairs.Exists(pair => 2 + column + 3 + pair[1].Length > width);
-        return string.Join('\n', pairs.Select(pair => isNarrow
-            ? $"  {pair[0]}\n      {pair[1]}" : $"  {pair[0].PadRight(column)}   {pair[1]}"));
+        // The list alternates between a command line and its effect.
+        var pairs = examples.Chunk(2).Select(static pair => (Command: pair[0], Effect: pair[1])).ToList();
+        var commandWidth = pairs.Max(static pair => pair.Command.Length);
+        var sideBySide = pairs.ConvertAll(pair => $"  {pair.Command.PadRight(commandWidth)}   {pair.Effect}");
+        var fits = sideBySide.TrueForAll(line => line.Length <= width);
+        return string.Join('\n', fits ? sideBySide : pairs.ConvertAll(static pair => $"  {pair.Command}\n      {pair.Effect}"));
     }
 
     private static string FirstSentence(string text) =>

@@ -8,6 +8,7 @@ using Flotilla.Machines.Disk;
 using Flotilla.Server;
 using Microsoft.Win32.SafeHandles;
 
+// From here on, only the owner can access the files that this process creates.
 PrivateFiles.Begin();
 
 // The framework reads no certificate without a home directory. In a container, the user may have none.
@@ -63,6 +64,8 @@ return await Application.RunAsync(args, new Shell
     Runner = new NodeRunner(),
     StdIn = Console.OpenStandardInput,
     StdOut = stdout,
+
+    // The console's stream ignores a broken pipe. This second stream on standard output (file descriptor 1) throws instead.
     StrictOut = static () => OperatingSystem.IsWindows()
         ? WindowsFiles.OpenStrictOutput()
         : new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write, bufferSize: 0),

@@ -42,19 +42,20 @@ internal static class Refusal
         var command = parse.CommandResult.Command;
 
         // Collect the words that the parser did not recognize as flags: the arguments, except for free text, and the words left over.
-        var free = parse.Errors.Count == 0 ? (command as CliCommand)?.FreeText : null;
-        var nonFlags = command.Arguments.Where(argument => argument != free)
+        // Free text, such as the value of a put, may look like a flag. It is exempt only if the command line has no other error.
+        var freeText = parse.Errors.Count == 0 ? (command as CliCommand)?.FreeText : null;
+        var nonFlags = command.Arguments.Where(argument => argument != freeText)
             .SelectMany(argument => parse.GetResult(argument)?.Tokens ?? [])
             .Select(static token => token.Value)
             .Concat(parse.UnmatchedTokens)
             .ToHashSet(StringComparer.Ordinal);
-        var word = typed.TakeWhile(static word => word != "--").FirstOrDefault(word => LooksLikeFlag(word) && nonFlags.Contains(word));
-        if (word is null)
+        var misspelt = typed.TakeWhile(static word => word != "--").FirstOrDefault(word => LooksLikeFlag(word) && nonFlags.Contains(word));
+        if (misspelt is null)
         {
             return null;
         }
 
-        var name = word.Split('=', ':')[0];
+        var name = misspelt.Split('=', ':')[0]; // Without the value of --flag=value or --flag:value.
         var clause = Suggestions.Clause(name, FlagsOf(parse));
         return command.Arguments.Count == 0
             ? $"there is no flag '{name}'{clause}"

@@ -61,6 +61,6 @@ internal sealed class Shell
         PipeUpload.SyncIfFile(output ?? StdOut);
     }
 
-    /// <summary>Writes a message to standard error. Only on a terminal its lines break between words.</summary>
+    /// <summary>Writes a message to standard error. On a terminal, long lines are wrapped between words.</summary>
     public void Tell(string message) => Err.WriteLine(ErrIsTerminal ? Prose.Wrap(message, Width, 2) : message);
 }

@@ -10,17 +10,20 @@ internal readonly partial record struct FileStatus(int Mode, uint Owner)
     /// <summary>The status of a file; null if it can't be found. Only for Linux.</summary>
     public static FileStatus? Of(string path, bool followLinks = true)
     {
-        // Uses statx, whose layout is the same on every architecture: stx_uid is the 32 bits at byte 20, stx_mode the 16 at 28.
-        const int workingDirectory = -100;
-        const int noFollow = 0x100;
-        const uint typeModeAndOwner = 1 | 2 | 8;
-        Span<byte> found = stackalloc byte[256];
+        // Uses statx, because the layout of its result is the same on every architecture. The comments give the names in statx(2).
+        const int workingDirectory = -100; // AT_FDCWD
+        const int noFollow = 0x100; // AT_SYMLINK_NOFOLLOW
+        const uint typeModeAndOwner = 1 | 2 | 8; // STATX_TYPE | STATX_MODE | STATX_UID
+        const int resultBytes = 256; // struct statx
+        const int ownerOffset = 20; // stx_uid
+        const int modeOffset = 28; // stx_mode
+        Span<byte> found = stackalloc byte[resultBytes];
         if (StatX(workingDirectory, path, followLinks ? 0 : noFollow, typeModeAndOwner, ref MemoryMarshal.GetReference(found)) != 0)
         {
             return null;
         }
 
-        return new FileStatus(Mode: MemoryMarshal.Read<ushort>(found[28..]), Owner: MemoryMarshal.Read<uint>(found[20..]));
+        return new FileStatus(Mode: MemoryMarshal.Read<ushort>(found[modeOffset..]), Owner: MemoryMarshal.Read<uint>(found[ownerOffset..]));
     }
 
     [LibraryImport("libc", EntryPoint = "statx", StringMarshalling = StringMarshalling.Utf8)]

@@ -21,10 +21,7 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
     {
         if (text.StartsWith(Scheme, StringComparison.OrdinalIgnoreCase))
         {
-            // The bucket must have a valid name, no folder may have an empty name, and no name may be "." or "..".
-            if (text[Scheme.Length..].Split('/') is not [{ Length: > 0 } bucket, .. var folders, var file]
-                || !bucket.All(static c => char.IsAsciiLetterOrDigit(c) || c is '.' or '-' or '_')
-                || folders.Contains("") || folders.Append(file).Append(bucket).Any(static part => part is "." or ".."))
+            if (text[Scheme.Length..].Split('/') is not [var bucket, .. var folders, var file] || !IsValidS3Path(bucket, folders, file))
             {
                 throw new UsageException($"expected s3://BUCKET/FILE or s3://BUCKET/FOLDER/, not '{Refusal.WithoutLogin(text)}'");
             }
@@ -42,8 +39,14 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
             throw new UsageException($"{flag.Name} needs a location like s3://BUCKET/FOLDER/, not '{text}'");
         }
 
+        if (text == "-")
+        {
+            return new(Store: null, Name: text);
+        }
+
         var name = Path.GetFileName(text);
-        return new(text == "-" ? null : new FolderStore(text[..^name.Length]) { Warn = invocation.Warn }, name);
+        var directory = text[..^name.Length];
+        return new(new FolderStore(directory) { Warn = invocation.Warn }, name);
     }
 
     /// <summary>Opens the backup. For a folder, opens its newest backup.</summary>
@@ -66,4 +69,11 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
 
     /// <inheritdoc/>
     public void Dispose() => Store?.Dispose();
+
+    private static bool IsValidS3Path(string bucket, string[] folders, string file)
+    {
+        var isBucketName = bucket.Length > 0 && bucket.All(static c => char.IsAsciiLetterOrDigit(c) || c is '.' or '-' or '_');
+        var hasRelativeSegment = folders.Append(file).Append(bucket).Any(static segment => segment is "." or "..");
+        return isBucketName && !folders.Contains("") && !hasRelativeSegment;
+    }
 }

@@ -13,10 +13,10 @@ namespace Flotilla.Cli.Backups;
 internal static class S3Flags
 {
     private static readonly Flag<string> Endpoint = new(
-        "--s3-endpoint", "URL", "The object store, such as https://s3.eu-west-1.amazonaws.com", Url);
-    private static readonly Flag<string> Region = new("--s3-region", "NAME", "The region of the bucket", Word, "us-east-1");
-    private static readonly Flag<string> AccessKey = new("--s3-access-key", "ID", "The id of the access key", Word);
-    private static readonly Flag<string> SecretKey = new("--s3-secret-key-file", "FILE", "File with the secret key", Readers.SomeText);
+        "--s3-endpoint", "URL", "The object store, such as https://s3.eu-west-1.amazonaws.com", ReadUrl);
+    private static readonly Flag<string> Region = new("--s3-region", "NAME", "The region of the bucket", ReadWord, "us-east-1");
+    private static readonly Flag<string> AccessKey = new("--s3-access-key", "ID", "The id of the access key", ReadWord);
+    private static readonly Flag<string> SecretKeyFile = new("--s3-secret-key-file", "FILE", "File with the secret key", Readers.SomeText);
     private static readonly Toggle CloudCredentials = new(
         "--s3-cloud-credentials", "Instead of a key, use AWS environment variables, web identity (IRSA), profiles or instance metadata");
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
@@ -27,14 +27,14 @@ internal static class S3Flags
     private static readonly Flag<string> Encryption = new(
         "--s3-encryption", "KIND", "Server-side encryption: AES256, aws:kms or aws:kms:dsse [default: that of the bucket]",
         Readers.OneOf("AES256", "aws:kms", "aws:kms:dsse"));
-    private static readonly Flag<string> KmsKey = new("--s3-kms-key", "ID", "With aws:kms, the id or ARN of the key", Word);
+    private static readonly Flag<string> KmsKey = new("--s3-kms-key", "ID", "With aws:kms, the id or ARN of the key", ReadWord);
     private static readonly Flag<long> PartSize = new(
         "--s3-part-size", "SIZE", "An upload has up to 10,000 parts of this size [default: depends on the size of the cluster]",
         Readers.Size(5 << 20, S3Upload.MaxPartBytes));
 
     /// <summary>The flags that reach a store.</summary>
     public static IReadOnlyList<Flag> ForReading { get; } =
-        [Endpoint, Region, Addressing, AccessKey, SecretKey, CloudCredentials, GiveUpAfter];
+        [Endpoint, Region, Addressing, AccessKey, SecretKeyFile, CloudCredentials, GiveUpAfter];
 
     /// <summary>The flags for new objects.</summary>
     public static IReadOnlyList<Flag> ForWriting { get; } = [Encryption, KmsKey, PartSize];
@@ -58,7 +58,7 @@ internal static class S3Flags
         var key = KeyOf(invocation);
         if (key is not null)
         {
-            // The SDK would also ask the metadata address for other settings that it lacks.
+            // Even with an explicit key, the AWS SDK would query the EC2 instance metadata service for settings that it lacks.
             Environment.SetEnvironmentVariable("AWS_EC2_METADATA_DISABLED", "true");
         }
 
@@ -93,43 +93,49 @@ internal static class S3Flags
         }
     }
 
-    // For other names, the SDK would silently fall back to path-style addressing.
+    // Whether BUCKET.HOST is a valid host name. If it is not, the SDK would silently fall back to path-style addressing.
     private static bool FitsHostName(string bucket, Uri endpoint) => endpoint.HostNameType == UriHostNameType.Dns
         && bucket.Length is >= 3 and <= 63 && bucket.All(static c => char.IsAsciiLetterLower(c) || char.IsAsciiDigit(c) || c == '-');
 
+    /// <summary>Reads the access key that the flags give. Null with <c>--s3-cloud-credentials</c>.</summary>
     private static BasicAWSCredentials? KeyOf(Invocation invocation)
     {
         if (invocation.Get(CloudCredentials))
         {
-            return invocation.Has(AccessKey) || invocation.Has(SecretKey)
+            return invocation.Has(AccessKey) || invocation.Has(SecretKeyFile)
                 ? throw new UsageException($"give {CloudCredentials.Name} or an access key, not both")
                 : null;
         }
 
-        var (id, file) = (invocation.Get(AccessKey), invocation.Get(SecretKey));
+        var (id, file) = (invocation.Get(AccessKey), invocation.Get(SecretKeyFile));
         try
         {
             using var reader = File.OpenText(file);
             var text = new char[1024];
             var length = reader.ReadBlock(text);
             Secrets.Check(invocation.Shell, file, "secret key");
-            return length < text.Length && text.AsSpan(0, length).Trim() is { IsEmpty: false } secret && !secret.Contains('\n')
-                ? new BasicAWSCredentials(id, secret.ToString())
-                : throw new UsageException($"{SecretKey.Name}: {file} must have the secret key as its only line");
+            var isWholeFile = length < text.Length;
+            var secret = text.AsSpan(0, length).Trim();
+            if (!isWholeFile || secret.IsEmpty || secret.Contains('\n'))
+            {
+                throw new UsageException($"{SecretKeyFile.Name}: {file} must have the secret key as its only line");
+            }
+
+            return new BasicAWSCredentials(id, secret.ToString());
         }
         catch (Exception problem) when (problem is IOException or UnauthorizedAccessException)
         {
-            throw new UsageException($"{SecretKey.Name}: {problem.Message}");
+            throw new UsageException($"{SecretKeyFile.Name}: {problem.Message}");
         }
     }
 
-    private static bool Url(string text, out string value, out string expected)
+    private static bool ReadUrl(string text, out string value, out string expected)
     {
         (value, expected) = (text, "expected https://HOST or http://HOST:PORT");
         return Uri.TryCreate(text, UriKind.Absolute, out var url) && url is { Scheme: "http" or "https", UserInfo: "", Query: "" };
     }
 
-    private static bool Word(string text, out string value, out string expected)
+    private static bool ReadWord(string text, out string value, out string expected)
     {
         (value, expected) = (text, "expected ASCII without spaces");
         return text.Length > 0 && !text.AsSpan().ContainsAnyExceptInRange('!', '~');

@@ -8,7 +8,8 @@ namespace Flotilla.Cli.Certificates;
 
 /// <summary>
 /// A folder with a CA and the certificates that it has signed: <c>ca.crt</c>, <c>ca.key</c>, a folder for each node and router, and
-/// two files for each user. While the CA is replaced, <c>ca.crt</c> holds several: the one of <c>ca.key</c> signs, and all are trusted.
+/// two files for each user. While the CA is being replaced, <c>ca.crt</c> holds the certificates of several CAs. All of them are trusted,
+/// but only the CA whose key is in <c>ca.key</c> signs.
 /// </summary>
 /// <param name="path">The folder; created with the CA.</param>
 internal sealed class CertificateFolder(string path)
@@ -38,7 +39,7 @@ internal sealed class CertificateFolder(string path)
         using var key = new WholeFile(AuthorityKey, isSecret: true);
         using var certificate = new WholeFile(AuthorityFile, isSecret: false);
         WholeFile.SaveTogether(replaces: false, (key, authority.Key), (certificate, authority.Certificate));
-        return EndOf(authority);
+        return ExpiryOf(authority);
     }
 
     /// <summary>
@@ -49,15 +50,15 @@ internal sealed class CertificateFolder(string path)
     /// <exception cref="IOException">There is no CA, it can't sign, or the files can't be written.</exception>
     public (string Folder, DateTime End) AddProcess(Identity identity, IEnumerable<string> hosts, int days)
     {
-        var made = Sign(identity, hosts, days);
+        var issued = Sign(identity, hosts, days);
         var folder = Path.Combine(path, identity.Name);
         FileSync.CreateDirectory(folder);
         using var trusted = new WholeFile(Path.Combine(folder, Credentials.AuthorityFile), isSecret: false);
         using var key = new WholeFile(Path.Combine(folder, Credentials.NodeKeyFile), isSecret: true);
         using var certificate = new WholeFile(Path.Combine(folder, Credentials.NodeFile), isSecret: false);
         var authorities = File.ReadAllText(AuthorityFile);
-        WholeFile.SaveTogether(replaces: true, (trusted, authorities), (key, made.Key), (certificate, made.Certificate));
-        return (folder, EndOf(made));
+        WholeFile.SaveTogether(replaces: true, (trusted, authorities), (key, issued.Key), (certificate, issued.Certificate));
+        return (folder, ExpiryOf(issued));
     }
 
     /// <summary>Writes the certificate and the key of a user, or replaces them.</summary>
@@ -65,17 +66,17 @@ internal sealed class CertificateFolder(string path)
     /// <exception cref="IOException">There is no CA, it can't sign, or the files can't be written.</exception>
     public (string File, DateTime End) AddUser(string name, int days)
     {
-        var made = Sign(new Identity(IdentityKind.User, name), [], days);
+        var issued = Sign(new Identity(IdentityKind.User, name), [], days);
         var file = Path.Combine(path, name + ".crt");
         using var key = new WholeFile(Path.Combine(path, name + ".key"), isSecret: true);
         using var certificate = new WholeFile(file, isSecret: false);
-        WholeFile.SaveTogether(replaces: true, (key, made.Key), (certificate, made.Certificate));
-        return (file, EndOf(made));
+        WholeFile.SaveTogether(replaces: true, (key, issued.Key), (certificate, issued.Certificate));
+        return (file, ExpiryOf(issued));
     }
 
-    private static DateTime EndOf(KeyedCertificate made)
+    private static DateTime ExpiryOf(KeyedCertificate issued)
     {
-        using var certificate = X509Certificate2.CreateFromPem(made.Certificate);
+        using var certificate = X509Certificate2.CreateFromPem(issued.Certificate);
         return certificate.NotAfter;
     }
 
@@ -102,11 +103,11 @@ internal sealed class CertificateFolder(string path)
         {
             var authority = CertificateMaker.Owner(certificates, key)
                 ?? throw new CryptographicException("the key belongs to none of the certificates");
-            var end = EndOf(authority);
-            return end > Now.LocalDateTime
+            var expiry = ExpiryOf(authority);
+            return expiry > Now.LocalDateTime
                 ? CertificateMaker.Signed(authority, identity, hosts, days)
                 : throw new IOException(
-                    $"the CA in {path} expired on {end:yyyy-MM-dd}: make a new one in another folder, "
+                    $"the CA in {path} expired on {expiry:yyyy-MM-dd}: make a new one in another folder, "
                     + "with `flotilla cert ca --certs DIR`, and then new certificates for all nodes, routers and users");
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)

@@ -40,10 +40,11 @@ internal static class AuthFlags
                 credentials = Credentials.FromToken(token);
             }
 
-            if (credentials is { IsPlain: true } && endpoints.Where(static at => !at.IsLoopback).ToArray() is [var far, ..])
+            var remoteEndpoints = endpoints.Where(static endpoint => !endpoint.IsLoopback).ToArray();
+            if (credentials is { IsPlain: true } && remoteEndpoints is [var remote, ..])
             {
                 throw new UsageException(
-                    $"{Token.Name}: without TLS, others could read the token on its way to {far}. "
+                    $"{Token.Name}: without TLS, others could read the token on its way to {remote}. "
                     + $"Give the cluster's CA with {Authorities.Name}, or an address with https://");
             }
 

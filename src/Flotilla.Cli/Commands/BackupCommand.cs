@@ -88,12 +88,15 @@ internal sealed class BackupCommand : CliCommand
         // The flag that makes the command only read backups; null if the command creates one.
         var readOnlyFlag = Array.Find<Toggle>([List, Verify], invocation.Get);
         Flag[] forWriting = [Incremental, FullEvery, Keep, Node, IgnoreTransactions, .. S3Flags.ForWriting];
-        if (readOnlyFlag is not null && FirstTyped([Verify, .. forWriting]) is { } other)
+
+        // --verify is among the conflicting flags because it can't be combined with --list.
+        var conflicting = forWriting.Prepend(Verify).Where(flag => flag != readOnlyFlag);
+        if (readOnlyFlag is not null && conflicting.FirstOrDefault(invocation.IsTyped) is { } other)
         {
             return $"{readOnlyFlag.Name} does not create a backup: leave out {other.Name}";
         }
 
-        var folderFlag = readOnlyFlag == List ? List : FirstTyped(Incremental, FullEvery, Keep);
+        var folderFlag = readOnlyFlag == List ? List : Array.Find<Flag>([Incremental, FullEvery, Keep], invocation.IsTyped);
         if (place.Folder is null && folderFlag is not null)
         {
             return $"{folderFlag.Name} needs a folder of backups: end its name with /";
@@ -111,9 +114,6 @@ internal sealed class BackupCommand : CliCommand
         }
 
         return writesToPipe && CommonFlags.Json(invocation) ? "the backup itself goes to standard output: leave out --output json" : null;
-
-        // The first of these flags that is on the command line, other than the read-only flag itself.
-        Flag? FirstTyped(params Flag[] flags) => flags.FirstOrDefault(flag => flag != readOnlyFlag && invocation.IsTyped(flag));
     }
 
     private static async Task<int> ListAsync(Invocation invocation, IStore store)
@@ -126,7 +126,8 @@ internal sealed class BackupCommand : CliCommand
 
         foreach (var (name, bytes) in folder.Backups)
         {
-            var listed = new ListedBackup(store.PathOf(name.Text), name.Series, $"{name.Begun.UtcDateTime:s}Z", name.Step > 0, bytes);
+            var isIncremental = name.Step > 0; // A chain of backups begins with a full one, at step 0.
+            var listed = new ListedBackup(store.PathOf(name.Text), name.Series, $"{name.Begun.UtcDateTime:s}Z", isIncremental, bytes);
             if (CommonFlags.Json(invocation))
             {
                 Json.WriteLine(invocation.Shell.Out, listed);
@@ -156,14 +157,14 @@ internal sealed class BackupCommand : CliCommand
         // Checksums can't show whether a Redis hash or collection is well-formed, so read such a backup again and decode them.
         if (reader.Extremes.HasRedisTypes)
         {
-            using var check = new RecordValidator(
+            using var validator = new RecordValidator(
                 new RestoreTarget(), selection: default, shell.Time,
                 (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
-            using var again = check.ReaderOf(backup, reader.Cover, shell.Stop);
-            await again.CheckAsync(output, shell.Stop);
-            if (check.Refused > 0)
+            using var decodingReader = validator.ReaderOf(backup, reader.Cover, shell.Stop);
+            await decodingReader.CheckAsync(output, shell.Stop);
+            if (validator.Refused > 0)
             {
-                await shell.Err.WriteLineAsync($"flotilla: {check.Refused:N0} records of {summary.File} can't be restored");
+                await shell.Err.WriteLineAsync($"flotilla: {validator.Refused:N0} records of {summary.File} can't be restored");
                 return ExitCode.Failed;
             }
         }
@@ -222,12 +223,12 @@ internal sealed class BackupCommand : CliCommand
 
     private static BackupSource SourceOf(ClusterOverview cluster)
     {
-        var isCounted = cluster.Shards.All(static shard => shard.Replicas.Count > 0);
+        var hasEveryShardAnswered = cluster.Shards.All(static shard => shard.Replicas.Count > 0);
         return new BackupSource(
             cluster.ClusterId,
             [.. cluster.Shards.Select(static shard => shard.Id)],
             cluster.FormatLevel,
-            ExpectedRecords: isCounted ? cluster.Shards.Sum(static shard => shard.Keys) : 0,
+            ExpectedRecords: hasEveryShardAnswered ? cluster.Shards.Sum(static shard => shard.Keys) : 0,
             ExpectedBytes: Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0));
     }
 
@@ -238,7 +239,7 @@ internal sealed class BackupCommand : CliCommand
         var summary = place.Store is { } store
             ? await run.WriteFileAsync(store, place.Name)
             : await run.WriteToPipeAsync(shell.StrictOut?.Invoke() ?? shell.StdOut, place.Name);
-        await ReportAsync(invocation, summary, BackedUp(shell, started));
+        await ReportAsync(invocation, summary, BackedUpHeading(shell, started));
         var id = BackupName.NewId(DateTimeOffset.Parse(summary.BegunAt, CultureInfo.InvariantCulture));
         await LastBackup.ReportAsync(shell, client, new(id, Folder: null), summary.Bytes, series: null, replaces: null);
         return ExitCode.Done;
@@ -260,12 +261,15 @@ internal sealed class BackupCommand : CliCommand
             return CommonFlags.Explain(invocation, status.Outcome, status.Error);
         }
 
-        var own = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, folder.Names, shell.Time.UtcMs());
-        var backup = new FolderBackup(store, own, id, new BackupOutput(invocation), shell.Stop);
+        // Several clusters may share a folder. A "series" is the ID in the file names that marks the backups of one cluster.
+        var ownBackups = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, folder.Names, shell.Time.UtcMs());
+        var backup = new FolderBackup(store, ownBackups, id, new BackupOutput(invocation), shell.Stop);
+
+        // A chain is a full backup with the incremental ones that build on it. A length of 1 makes every backup a full one.
         var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
         var summary = await backup.AddAsync(run, folder, longestChain);
-        await ReportAsync(invocation, summary, BackedUp(shell, started));
-        await LastBackup.ReportAsync(shell, client, new(id, folder.Id), summary.Bytes, backup.NewSeries, own.Series);
+        await ReportAsync(invocation, summary, BackedUpHeading(shell, started));
+        await LastBackup.ReportAsync(shell, client, new(id, folder.Id), summary.Bytes, backup.NewSeries, ownBackups.Series);
         if (invocation.TryGet(Keep, out var keep))
         {
             await backup.PruneAsync(run, keep, longestChain);
@@ -274,9 +278,10 @@ internal sealed class BackupCommand : CliCommand
         return ExitCode.Done;
     }
 
-    private static string BackedUp(Shell shell, long started) =>
+    private static string BackedUpHeading(Shell shell, long started) =>
         string.Create(CultureInfo.InvariantCulture, $"backed up in {shell.Time.GetElapsedTime(started).TotalSeconds:0.0} s:");
 
+    /// <summary>The node that <c>--node</c> names. Without that flag, returns null, and warns if replicas have diverged.</summary>
     private static string? NodeOf(Invocation invocation, ClusterOverview cluster)
     {
         if (invocation.TryGet(Node, out var node))
@@ -294,7 +299,7 @@ internal sealed class BackupCommand : CliCommand
         return null;
     }
 
-    private static async Task ReportAsync(Invocation invocation, BackupSummary summary, string what)
+    private static async Task ReportAsync(Invocation invocation, BackupSummary summary, string heading)
     {
         var shell = invocation.Shell;
         summary.WarnOfTransactions(invocation.Warn);
@@ -305,7 +310,7 @@ internal sealed class BackupCommand : CliCommand
 
         await shell.Err.WriteLineAsync(string.Create(
             CultureInfo.InvariantCulture,
-            $"{what} {summary.Records:N0} records of {summary.Shards} shards, "
+            $"{heading} {summary.Records:N0} records of {summary.Shards} shards, "
                 + $"{summary.Bytes:N0} bytes{(summary.Base is null ? "" : " of changes")}, "
                 + $"begun {summary.BegunAt}, cluster {summary.ClusterId}, content {summary.Content}"));
     }

@@ -55,7 +55,7 @@ internal sealed class BenchCommand : CliCommand
         new("--history", "FILE", "Record every operation as a JSON line, for the linearizability checker", Readers.SomeText);
     private static readonly Flag<int> Seed = new(
         "--seed", "N", "Seed for the random number generator", Readers.Number(0, int.MaxValue), "1");
-    private static readonly Toggle WriteIdentity =
+    private static readonly Toggle ExactlyOnceFlag =
         new("--exactly-once", "Use idempotency keys, and retry writes with an unknown outcome");
     private static readonly Toggle AutoBatch =
         new("--auto-batch", "Let the .NET client combine concurrent requests into batches");
@@ -73,7 +73,7 @@ internal sealed class BenchCommand : CliCommand
             "flotilla bench --distribution zipf --history ops.jsonl --output json", "records every request, and prints the report as JSON")
     {
         Use(Mix, ReadRatio, Workloads, Clients, Batch, Rate, Duration, WarmUp, Keys, KeySize, ValueSize, Distribution);
-        Use(Routing, Transport, Connections, OperationTimeout, AutoBatch, History, Seed, WriteIdentity, NoFill);
+        Use(Routing, Transport, Connections, OperationTimeout, AutoBatch, History, Seed, ExactlyOnceFlag, NoFill);
         Use(CommonFlags.Client);
     }
 
@@ -83,26 +83,15 @@ internal sealed class BenchCommand : CliCommand
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
         var plan = PlanOf(invocation);
-        var recorded = invocation.TryGet(History, out var historyFile);
-        if (recorded && plan.ValueBytes.Min < SmallestUniqueValue)
+        var recordsHistory = invocation.TryGet(History, out var historyFile);
+        if (recordsHistory && plan.ValueBytes.Min < SmallestUniqueValue)
         {
             throw new UsageException(
                 $"--value-size: a history needs values of at least {SmallestUniqueValue} bytes, so that no two writes are alike");
         }
 
         var isGrpc = string.Equals(invocation.Get(Transport), "grpc", StringComparison.Ordinal);
-        foreach (var toggle in new[] { WriteIdentity, AutoBatch })
-        {
-            if (isGrpc && invocation.Get(toggle))
-            {
-                throw new UsageException($"{toggle.Name}: only with --transport http");
-            }
-        }
-
-        if (!isGrpc && invocation.Has(Connections))
-        {
-            throw new UsageException("--connections: only with --transport grpc; over HTTP/1.1 each client has a connection of its own");
-        }
+        CheckTransportFlags(invocation, isGrpc);
 
         using var client = new FlotillaClient(ClientOptions(invocation, plan.Clients));
         var config = RefusedException.Check(await client.ConfigAsync(shell.Stop));
@@ -123,19 +112,20 @@ internal sealed class BenchCommand : CliCommand
             shell.Err.WriteLine($"/config can't be read, so the report has no write gaps by shard: {config.Error?.Message}");
         }
 
-        using var retrying =
+        // A second client, with the usual timeouts, loads and deletes the records. Its requests are not measured.
+        using var setupClient =
             new FlotillaClient(CommonFlags.ClientOptions(invocation) with { DirectRouting = IsDirect(invocation), ExactlyOnce = false });
         using var grpc = isGrpc
             ? new GrpcTransport(client, shards!, IsDirect(invocation), invocation.Get(Connections), invocation.Get(OperationTimeout))
             : null;
-        await using var history = recorded ? new HistoryWriter(historyFile) : null;
+        await using var history = recordsHistory ? new HistoryWriter(historyFile) : null;
         IBenchTransport transport = grpc is null ? new HttpTransport(client) : grpc;
         var run = new BenchRun(
-            plan, new HttpTransport(retrying), transport, shards ?? ShardMap.Empty, history, shell.Err.WriteLine, shell.Time);
+            plan, new HttpTransport(setupClient), transport, shards ?? ShardMap.Empty, history, shell.Err.WriteLine, shell.Time);
         var report = await run.RunAsync(shell.Stop);
-        if (!recorded && !invocation.Get(NoFill))
+        if (!recordsHistory && !invocation.Get(NoFill))
         {
-            await BenchRecords.RemoveAsync(retrying, new KeyChooser(plan.Keys, plan.KeyBytes, Popularity.Uniform), shell.Err.WriteLine);
+            await BenchRecords.RemoveAsync(setupClient, new KeyChooser(plan.Keys, plan.KeyBytes, Popularity.Uniform), shell.Err.WriteLine);
         }
 
         if (run.Refusal is { } refusal)
@@ -163,6 +153,23 @@ internal sealed class BenchCommand : CliCommand
             { Refused: > 0 } => ExitCode.Failed,
             _ => ExitCode.Unavailable,
         };
+    }
+
+    /// <summary>Refuses the flags that only the other transport supports.</summary>
+    private static void CheckTransportFlags(Invocation invocation, bool isGrpc)
+    {
+        foreach (var toggle in new[] { ExactlyOnceFlag, AutoBatch })
+        {
+            if (isGrpc && invocation.Get(toggle))
+            {
+                throw new UsageException($"{toggle.Name}: only with --transport http");
+            }
+        }
+
+        if (!isGrpc && invocation.Has(Connections))
+        {
+            throw new UsageException("--connections: only with --transport grpc; over HTTP/1.1 each client has a connection of its own");
+        }
     }
 
     private static BenchPlan PlanOf(Invocation invocation)
@@ -222,12 +229,12 @@ internal sealed class BenchCommand : CliCommand
         {
             DirectRouting = IsDirect(invocation),
 
-            // The default endpoints stand for one cluster on this machine, so use only the first one that answers.
+            // Send requests round-robin only to endpoints that the user gave. Of the default endpoints, use the first one that answers.
             Spread = !IsDirect(invocation) && invocation.Has(CommonFlags.Endpoint),
             MaxIdleConnections = clients + 8,
 
             // No retries, since each attempt is measured. No idempotency keys, unless the user wants to measure them.
-            ExactlyOnce = invocation.Get(WriteIdentity),
+            ExactlyOnce = invocation.Get(ExactlyOnceFlag),
             AutoBatch = invocation.Get(AutoBatch),
             WriteAttemptTimeout = operationTimeout,
             ReadAttemptTimeout = operationTimeout,

@@ -49,15 +49,17 @@ internal sealed class CertCommand : CliCommand
         var defaultDays = kind is "ca" ? DaysOfAuthority : DaysOfOthers;
         var days = invocation.TryGet(Days, out var given) ? given : defaultDays;
         Secrets.Check(invocation.Shell, folder.AuthorityKey, "key of the CA");
+
+        // For a node or router, the words are its name and at least one host.
         invocation.Shell.Out.WriteLine((kind, words) switch
         {
             ("ca", []) => MakeAuthority(folder, days),
             ("ca", _) => throw new UsageException("a CA has no name: flotilla cert ca"),
-            ("node", [var name, _, ..]) => MakeProcess(folder, new Identity(IdentityKind.Node, Checked(name)), words[1..], days),
-            ("router", [var name, _, ..]) => MakeProcess(folder, new Identity(IdentityKind.Router, Checked(name)), words[1..], days),
+            ("node", [var name, _, ..]) => MakeProcess(folder, new Identity(IdentityKind.Node, ValidName(name)), words[1..], days),
+            ("router", [var name, _, ..]) => MakeProcess(folder, new Identity(IdentityKind.Router, ValidName(name)), words[1..], days),
             ("node" or "router", _) => throw new UsageException(
                 $"a name is needed, and the host names or IP addresses at which others reach it: flotilla cert {kind} NAME HOST…"),
-            ("user", [var name]) => MakeUser(folder, Checked(name), days),
+            ("user", [var name]) => MakeUser(folder, ValidName(name), days),
             ("user", _) => throw new UsageException("one name is needed: flotilla cert user NAME"),
             _ => throw new UsageException($"'{kind}' is not a kind of certificate: ca, node, router or user is needed"),
         });
@@ -66,8 +68,8 @@ internal sealed class CertCommand : CliCommand
 
     private static string MakeAuthority(CertificateFolder folder, int days)
     {
-        var end = folder.Begin(days);
-        return $"{folder.AuthorityFile} is the new CA, valid until {end:yyyy-MM-dd}. Keep its key, ca.key, secret and off the nodes.\n"
+        var expiry = folder.Begin(days);
+        return $"{folder.AuthorityFile} is the new CA, valid until {expiry:yyyy-MM-dd}. Keep its key, ca.key, secret and off the nodes.\n"
             + "Next, for each node: flotilla cert node NAME HOST…";
     }
 
@@ -78,8 +80,8 @@ internal sealed class CertCommand : CliCommand
             throw new UsageException($"'{wrong}' is not a host name or IP address; leave out http:// and the port");
         }
 
-        var (made, end) = folder.AddProcess(identity, hosts, days);
-        return $"{made} holds ca.crt, node.crt and node.key, valid until {end:yyyy-MM-dd}.\n"
+        var (path, expiry) = folder.AddProcess(identity, hosts, days);
+        return $"{path} holds ca.crt, node.crt and node.key, valid until {expiry:yyyy-MM-dd}.\n"
             + $"Copy this folder to the machine of {identity.Name}. If it is already running, it reloads the files automatically.";
     }
 
@@ -90,13 +92,13 @@ internal sealed class CertCommand : CliCommand
             throw new UsageException("a user can't have the name ca: that is the file of the CA");
         }
 
-        var (made, end) = folder.AddUser(name, days);
-        return $"{made} identifies {name} until {end:yyyy-MM-dd}; its private key is in the same folder.\n"
-            + $"To use it: flotilla status --ca {ShellLine.Word(folder.AuthorityFile)} --cert {ShellLine.Word(made)}";
+        var (path, expiry) = folder.AddUser(name, days);
+        return $"{path} identifies {name} until {expiry:yyyy-MM-dd}; its private key is in the same folder.\n"
+            + $"To use it: flotilla status --ca {ShellLine.Word(folder.AuthorityFile)} --cert {ShellLine.Word(path)}";
     }
 
     // The name becomes the name of a file, too.
-    private static string Checked(string name) => Genesis.IsNodeId(name) && name[0] is not ('.' or '-')
+    private static string ValidName(string name) => Genesis.IsNodeId(name) && name[0] is not ('.' or '-')
         ? name
         : throw new UsageException(
             $"'{name}' can't be a name: 1 to 64 visible ASCII characters are needed, without , = / or quotes, "

@@ -22,7 +22,7 @@ internal static class ChangeRun
     public static Flag<int> Shard { get; } = new(
         "--shard", "N", "Apply the command to this shard only [default: every shard]", Readers.Number(1, 1_000_000));
 
-    private const string GoesOn = "the change continues by itself; run the same command again to see its state";
+    private const string ContinuesByItself = "the change continues by itself; run the same command again to see its state";
 
     private static readonly TimeSpan WaitPerRequest = TimeSpan.FromSeconds(1);
 
@@ -32,38 +32,38 @@ internal static class ChangeRun
     /// <summary>Repeats the request until the change is done. Returns the exit code.</summary>
     /// <param name="invocation">The command's invocation.</param>
     /// <param name="send">Sends the request. The server may wait before it answers.</param>
-    /// <param name="done">The text to print at the end.</param>
-    /// <param name="undone">What the user must know if the command ends earlier.</param>
+    /// <param name="doneMessage">The text to print at the end.</param>
+    /// <param name="unfinishedMessage">What the user must know if the command ends before the change is done.</param>
     public static Task<int> FollowAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> send,
-        string done,
-        string undone = GoesOn) =>
-        FollowAsync(invocation, send, _ => done, undone);
+        string doneMessage,
+        string unfinishedMessage = ContinuesByItself) =>
+        FollowAsync(invocation, send, _ => doneMessage, unfinishedMessage);
 
     /// <summary>Repeats the request until the change is done, and prints a text about the last answer. Returns the exit code.</summary>
     public static async Task<int> FollowAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> send,
-        Func<ChangeDocument, string> done,
-        string undone = GoesOn)
+        Func<ChangeDocument, string> doneMessage,
+        string unfinishedMessage = ContinuesByItself)
     {
         try
         {
-            return await RetryAsync(invocation, send, done, undone);
+            return await PollAsync(invocation, send, doneMessage, unfinishedMessage);
         }
         catch (OperationCanceledException) when (invocation.Shell.Stop.IsCancellationRequested)
         {
-            await invocation.Shell.Err.WriteLineAsync($"interrupted: {undone}");
+            await invocation.Shell.Err.WriteLineAsync($"interrupted: {unfinishedMessage}");
             return ExitCode.Interrupted;
         }
     }
 
-    private static async Task<int> RetryAsync(
+    private static async Task<int> PollAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> send,
-        Func<ChangeDocument, string> done,
-        string undone)
+        Func<ChangeDocument, string> doneMessage,
+        string unfinishedMessage)
     {
         var shell = invocation.Shell;
         var wait = invocation.Get(Wait);
@@ -73,7 +73,7 @@ internal static class ChangeRun
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation) with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
         var printedStates = new Dictionary<int, string>();
         var warned = new HashSet<string>(StringComparer.Ordinal);
-        var isBegun = false;
+        var hasBegun = false;
         while (true)
         {
             var result = await send(client, WaitPerRequest, shell.Stop);
@@ -81,16 +81,16 @@ internal static class ChangeRun
             {
                 shell.Stop.ThrowIfCancellationRequested();
 
-                // One shard may have refused the change while others have made it. Print the state of the others. The refusing shard is
-                // recognized by its detail being part of the error's message, which End prints.
+                // One shard may have refused the change while others have made it. Print the progress of those other shards only, because
+                // the error's message, which ExplainFailure prints, already contains the detail of the refusing shard.
                 var refusal = result.Error?.Message ?? "";
-                var otherShards = result.Error?.Shards.Where(shard => !HasCaused(shard, refusal));
+                var otherShards = result.Error?.Shards.Where(shard => !IsRefusingShard(shard, refusal));
                 PrintProgress(shell, printedStates, otherShards ?? []);
-                isBegun |= result.Error?.Shards.Any(static shard => shard.Done) == true;
-                return End(shell, result.Outcome, result.Error, isBegun, undone);
+                hasBegun |= result.Error?.Shards.Any(static shard => shard.Done) == true;
+                return ExplainFailure(shell, result.Outcome, result.Error, hasBegun, unfinishedMessage);
             }
 
-            isBegun = true;
+            hasBegun = true;
             PrintProgress(shell, printedStates, change.Shards);
             foreach (var warning in change.Warnings ?? [])
             {
@@ -109,7 +109,7 @@ internal static class ChangeRun
                 }
                 else
                 {
-                    shell.Out.WriteLine(done(change));
+                    shell.Out.WriteLine(doneMessage(change));
                 }
 
                 return ExitCode.Done;
@@ -117,13 +117,13 @@ internal static class ChangeRun
 
             if (shell.Time.GetElapsedTime(started) >= wait)
             {
-                shell.Err.WriteLine($"not done after {Readers.Show(wait)}: {undone}");
+                shell.Err.WriteLine($"not done after {Readers.Show(wait)}: {unfinishedMessage}");
                 return ExitCode.Unavailable;
             }
         }
     }
 
-    private static bool HasCaused(ShardChangeDocument shard, string refusal) =>
+    private static bool IsRefusingShard(ShardChangeDocument shard, string refusal) =>
         !shard.Done && shard.Detail is { Length: > 0 } detail && refusal.Contains(detail, StringComparison.Ordinal);
 
     /// <summary>Prints the state of each shard if it has changed.</summary>
@@ -144,7 +144,7 @@ internal static class ChangeRun
     /// Prints why the command ended before the change was done. Unlike a write, the change may be partly done, and an immediate
     /// retry helps only if the cause is gone.
     /// </summary>
-    private static int End(Shell shell, CallOutcome outcome, CallError? error, bool isBegun, string undone)
+    private static int ExplainFailure(Shell shell, CallOutcome outcome, CallError? error, bool hasBegun, string unfinishedMessage)
     {
         var why = error is null ? $"{outcome}." : $"{error.Message.TrimEnd('.')} ({error.Code}).";
         shell.Err.WriteLine((outcome, error?.Code) switch
@@ -152,17 +152,18 @@ internal static class ChangeRun
             (CallOutcome.NotFound, _) => $"not found: {error?.Message}",
             (CallOutcome.Unavailable, "unreachable") =>
                 $"unavailable: {why} Is the cluster running? `flotilla dev` starts one; "
-                    + $"--endpoint or FLOTILLA_ENDPOINT names another.{(isBegun ? $" If it is: {undone}." : "")}",
+                    + $"--endpoint or FLOTILLA_ENDPOINT names another.{(hasBegun ? $" If it is: {unfinishedMessage}." : "")}",
             (CallOutcome.Unavailable, "not_joined") => $"unavailable: {why}",
             (CallOutcome.Unavailable, "replica_unavailable") =>
                 $"refused: {why} Fix the cause, and run the same command again to continue.",
-            (CallOutcome.Unavailable, _) => $"unavailable: {why} Run the same command again{(isBegun ? " to continue" : "")}.",
+            (CallOutcome.Unavailable, _) => $"unavailable: {why} Run the same command again{(hasBegun ? " to continue" : "")}.",
             (CallOutcome.Unknown, _) => $"outcome unknown: {why} The change may have begun: flotilla status shows its state.",
-            _ when isBegun && RefusedException.IsRefusal(outcome, error) => $"failed: {why} This was after the change had begun: {undone}.",
+            _ when hasBegun && RefusedException.IsRefusal(outcome, error) =>
+                $"failed: {why} This was after the change had begun: {unfinishedMessage}.",
             _ => $"failed: {why}",
         });
 
         // The exit code for "unavailable" would say that nothing was changed.
-        return outcome == CallOutcome.Unavailable && isBegun ? ExitCode.Unknown : ExitCode.Of(outcome);
+        return outcome == CallOutcome.Unavailable && hasBegun ? ExitCode.Unknown : ExitCode.Of(outcome);
     }
 }

@@ -54,17 +54,17 @@ internal static class CommonFlags
     public static FlotillaClientOptions WithAttemptTimeout(FlotillaClientOptions options)
     {
         // Divide most of the timeout among the endpoints, but never shorten the timeouts of an attempt.
-        var share = options.Timeout * 0.8 / Math.Max(1, options.Endpoints.Count);
+        var timePerEndpoint = options.Timeout * 0.8 / Math.Max(1, options.Endpoints.Count);
         return options with
         {
-            ReadAttemptTimeout = share > options.ReadAttemptTimeout ? share : options.ReadAttemptTimeout,
-            ConnectTimeout = share / 2 > options.ConnectTimeout ? share / 2 : options.ConnectTimeout,
+            ReadAttemptTimeout = timePerEndpoint > options.ReadAttemptTimeout ? timePerEndpoint : options.ReadAttemptTimeout,
+            ConnectTimeout = timePerEndpoint / 2 > options.ConnectTimeout ? timePerEndpoint / 2 : options.ConnectTimeout,
         };
     }
 
     /// <summary>
     /// Adds this command's connection flags to a command line from <see cref="ShellLine.Flotilla"/>, so that it reaches the same cluster.
-    /// Only <c>flotilla cert</c> needs no cluster.
+    /// Returns other command lines unchanged, and also <c>flotilla cert</c>, which needs no cluster.
     /// </summary>
     public static string Reaching(Invocation invocation, string command)
     {
@@ -75,8 +75,8 @@ internal static class CommonFlags
         }
 
         // The flags go right after the name of the command.
-        var end = command.IndexOf(' ', program.Length);
-        return command.Insert(end < 0 ? command.Length : end, invocation.Typed([Endpoint, .. AuthFlags.Flags]));
+        var commandNameEnd = command.IndexOf(' ', program.Length);
+        return command.Insert(commandNameEnd < 0 ? command.Length : commandNameEnd, invocation.Typed([Endpoint, .. AuthFlags.Flags]));
     }
 
     /// <summary>True if results are printed as JSON.</summary>
@@ -87,25 +87,25 @@ internal static class CommonFlags
     public static int Explain(
         Invocation invocation, CallOutcome outcome, CallError? error, string ifUnknown = "read before you write again")
     {
-        var said = error is null ? outcome.ToString() : $"{error.Message} ({error.Code})";
+        var reason = error is null ? outcome.ToString() : $"{error.Message} ({error.Code})";
         invocation.Shell.Tell(outcome switch
         {
             CallOutcome.NotFound => "not found",
             CallOutcome.VersionMismatch => $"version mismatch: {error?.Message}",
             CallOutcome.Unavailable when string.Equals(error?.Code, "unreachable", StringComparison.Ordinal) =>
-                $"unavailable: {said}. Nothing was written. "
+                $"unavailable: {reason}. Nothing was written. "
                     + "Is the cluster running? `flotilla dev` starts one; --endpoint or FLOTILLA_ENDPOINT names another.",
 
-            // The server's message often says this already.
-            CallOutcome.Unavailable when said.Contains("nothing was", StringComparison.OrdinalIgnoreCase) => $"unavailable: {said}",
+            // The server's message often says already that nothing was written.
+            CallOutcome.Unavailable when reason.Contains("nothing was", StringComparison.OrdinalIgnoreCase) => $"unavailable: {reason}",
 
             // An operator must act first, and the server's message says how.
             CallOutcome.Unavailable when error?.Code is "not_joined" or "replica_unavailable" =>
-                $"unavailable: {said}. Nothing was written.",
-            CallOutcome.Unavailable => $"unavailable: {said}. Nothing was written; try again.",
-            CallOutcome.Unknown => $"outcome unknown: {said}. The write may or may not have happened: {ifUnknown}.",
-            _ when error is { Status: 401 } => $"failed: {said}. Authenticate with --token-file or --cert.",
-            _ => $"failed: {said}",
+                $"unavailable: {reason}. Nothing was written.",
+            CallOutcome.Unavailable => $"unavailable: {reason}. Nothing was written; try again.",
+            CallOutcome.Unknown => $"outcome unknown: {reason}. The write may or may not have happened: {ifUnknown}.",
+            _ when error is { Status: 401 } => $"failed: {reason}. Authenticate with --token-file or --cert.",
+            _ => $"failed: {reason}",
         });
         return ExitCode.Of(outcome);
     }

@@ -26,7 +26,7 @@ internal sealed record CopyReport(
 /// <summary><c>flotilla copy-redis</c>.</summary>
 internal sealed class CopyRedisCommand : CliCommand
 {
-    private const string LostKeys = "Make sure that Redis has lost no keys before you use --delete-extra again.";
+    private const string LostKeysAdvice = "Make sure that Redis has lost no keys before you use --delete-extra again.";
 
     private static readonly Flag<string> Match = new(
         "--match", "PATTERN", "Copy only the keys that match this pattern, as in SCAN", Readers.SomeText, "*");
@@ -54,7 +54,7 @@ internal sealed class CopyRedisCommand : CliCommand
         "--redis-cert", "FILE", "Client certificate for Redis. The private key is found in the same way as for --cert", Readers.SomeText);
     private static readonly Flag<string> TlsName = new(
         "--redis-tls-name", "NAME", "The name in the Redis server's certificate, if it differs from the host in the URL", Readers.SomeText);
-    private static readonly Flag<TimeSpan> Silence = new(
+    private static readonly Flag<TimeSpan> RedisTimeout = new(
         "--redis-timeout", "TIME", "Reconnect if Redis does not respond for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
     private static readonly Flag<long> MaxKey = new(
@@ -81,8 +81,8 @@ internal sealed class CopyRedisCommand : CliCommand
             "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
     {
         Add(_url);
-        Use(Match, Into, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, TlsName, Silence);
-        Use(MaxKey, MaxValue, ProgressFile, GiveUpAfter);
+        Use(Match, Into, Force, DeleteExtra, CompareOnly, Tolerance, PasswordFile, Password, Authorities, Certificate, TlsName);
+        Use(RedisTimeout, MaxKey, MaxValue, ProgressFile, GiveUpAfter);
         Use(CommonFlags.Client);
     }
 
@@ -95,9 +95,13 @@ internal sealed class CopyRedisCommand : CliCommand
         }
 
         var url = RedisUrl.Parse(invocation.Argument(_url)!, ReadPassword(invocation));
-        url = invocation.TryGet(TlsName, out var tlsName) ? url with { TlsNames = [tlsName] } : url;
+        if (invocation.TryGet(TlsName, out var tlsName))
+        {
+            url = url with { TlsNames = [tlsName] };
+        }
+
         var tls = ReadCertificates(invocation, url);
-        var path = invocation.TryGet(ProgressFile, out var given) ? given
+        var progressPath = invocation.TryGet(ProgressFile, out var given) ? given
             : $"redis-{url.Address.Host}-{url.Address.Port}-{url.Database}.flotilla-progress";
         var retries = new CopyRetries(invocation.Shell, invocation.Get(GiveUpAfter));
 
@@ -110,28 +114,30 @@ internal sealed class CopyRedisCommand : CliCommand
         }
 
         var into = invocation.Get(Into) is { } database ? $" as database {database.Name}" : "";
-        var run = new Run(invocation, client, retries, $"{url} {invocation.Get(Match)}{into}", path);
+        var copyName = $"{url} {invocation.Get(Match)}{into}";
+        var attempts = new CopyAttempts(invocation, client, retries, copyName, progressPath);
 
         // The loop repeats only if Redis restarts, because a restart invalidates the cursor of the scan.
         while (true)
         {
             using var source = new RedisSource(
                 url, Encoding.UTF8.GetBytes(invocation.Get(Match)), invocation.Get(Into),
-                at => new RedisLink(at, tls, invocation.Get(Silence), retries));
+                address => new RedisLink(address, tls, invocation.Get(RedisTimeout), retries));
             try
             {
                 await source.OpenAsync();
-                return Report(invocation, await run.CopyAndCompareAsync(source));
+                return Report(invocation, await attempts.CopyAndCompareAsync(source));
             }
             catch (CopyException restart) when (restart.IsRestart && !invocation.Get(DeleteExtra))
             {
-                // Don't start over with --delete-extra: Redis may have lost keys, and Flotilla would then hold the only copies.
+                // Start over. With --delete-extra, the next clause ends the command instead: Redis may have lost keys in the restart, and
+                // another attempt would delete their only remaining copies.
                 retries.Say(restart.Message);
             }
             catch (Exception problem) when (problem is CopyException or OperationCanceledException)
             {
                 retries.Say(problem is CopyException ? problem.Message : "interrupted");
-                var advice = problem is CopyException { IsRestart: true } ? LostKeys : run.AdviceAfter(problem);
+                var advice = problem is CopyException { IsRestart: true } ? LostKeysAdvice : attempts.AdviceAfter(problem);
                 if (advice is not null)
                 {
                     await invocation.Shell.Err.WriteLineAsync(advice);
@@ -179,21 +185,21 @@ internal sealed class CopyRedisCommand : CliCommand
 
     private static int Report(Invocation invocation, CopyReport report)
     {
-        var to = invocation.Shell.Out;
+        var output = invocation.Shell.Out;
         if (CommonFlags.Json(invocation))
         {
-            Json.WriteLine(to, report);
+            Json.WriteLine(output, report);
         }
         else
         {
             var deleted = report.Deleted > 0 ? $", deleted {report.Deleted:N0} that only Flotilla had" : "";
-            to.WriteLine($"compared {report.Compared:N0} keys{deleted}");
+            output.WriteLine($"compared {report.Compared:N0} keys{deleted}");
             foreach (var (title, findings) in new[] { ("differences", report.Differences), ("can't be copied", report.NotCopied) })
             {
-                to.WriteLine($"{title}: {findings.Sum(static finding => finding.Keys):N0}");
+                output.WriteLine($"{title}: {findings.Sum(static finding => finding.Keys):N0}");
                 foreach (var (reason, keys, examples) in findings)
                 {
-                    to.WriteLine($"{keys,11:N0}  {reason}: {string.Join(' ', examples.Select(static key => $"\"{key}\""))}");
+                    output.WriteLine($"{keys,11:N0}  {reason}: {string.Join(' ', examples.Select(static key => $"\"{key}\""))}");
                 }
             }
         }
@@ -206,8 +212,10 @@ internal sealed class CopyRedisCommand : CliCommand
         };
     }
 
-    // Copies and compares; once more for each restart of Redis.
-    private sealed class Run(Invocation invocation, FlotillaClient client, CopyRetries retries, string name, string path)
+    // Copies and compares, and remembers how far earlier attempts got. Each restart of Redis causes another attempt. `copyName` identifies
+    // this copy in the progress file.
+    private sealed class CopyAttempts(
+        Invocation invocation, FlotillaClient client, CopyRetries retries, string copyName, string progressPath)
     {
         private Copier? _copier;
         private bool _hasCopied;
@@ -234,7 +242,10 @@ internal sealed class CopyRedisCommand : CliCommand
             {
                 var started = invocation.Shell.Time.GetTimestamp();
                 _copier = new Copier(source, reader, client, retries);
-                await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied, isFinal: invocation.Get(DeleteExtra));
+
+                // After an earlier attempt has copied the keys, the cluster is no longer empty.
+                var mayOverwrite = invocation.Get(Force) || _hasCopied;
+                await _copier.RunAsync(copyName, progressPath, mayOverwrite, isFinal: invocation.Get(DeleteExtra));
                 _hasCopied = true;
                 var seconds = invocation.Shell.Time.GetElapsedTime(started).TotalSeconds;
                 await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");

@@ -16,7 +16,8 @@ namespace Flotilla.Cli.Commands;
 
 /// <summary>
 /// <c>flotilla dev</c>: plans the command lines of some nodes and a router, starts them as child processes (<see cref="DevCluster"/>), and
-/// then runs the chaos lab and the optional autoscaler until Ctrl-C. The "genesis" is the set of flags with which a cluster first started.
+/// then runs the chaos lab and the optional autoscaler until Ctrl-C. The chaos lab lets the web console inject failures. The "genesis" is
+/// the set of flags with which a cluster first started. A "plan" lists the processes to start: the nodes first, and the router last.
 /// </summary>
 internal sealed class DevCommand : CliCommand
 {
@@ -75,6 +76,35 @@ internal sealed class DevCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         var shell = invocation.Shell;
+        var setup = ReadSetup(invocation);
+        var plan = PlanProcesses(invocation, setup);
+        CheckPortsAreDistinct(plan);
+        if (await DevPlan.BusyPortAsync(plan, TimeSpan.FromSeconds(3), shell.Time, shell.Stop) is { } busy)
+        {
+            await shell.Err.WriteLineAsync($"flotilla dev: {busy}");
+            return ExitCode.Failed;
+        }
+
+        // The Redis ports are added only after these checks, because a Redis port that is in use is skipped instead of failing the start.
+        var reservedPorts = plan.SelectMany(static process => process.Ports).Select(static port => port.Port).ToHashSet();
+        var redis = new DevRedis(invocation.Get(RespBase), reservedPorts, invocation.WrittenAnywhere(NodeCommand.RespSentinelName));
+        plan = [.. NodesOf(plan).Select(redis.AddPortFlags), RouterOf(plan)];
+
+        if (setup.Token is not null)
+        {
+            DevToken.Save(setup.DataDir, setup.Token);
+        }
+
+        return await RunClusterAsync(invocation, setup, plan, redis);
+    }
+
+    private static IEnumerable<DevProcess> NodesOf(IReadOnlyList<DevProcess> plan) => plan.SkipLast(1);
+
+    private static DevProcess RouterOf(IReadOnlyList<DevProcess> plan) => plan[^1];
+
+    /// <summary>Checks the flags, and reads what an earlier start has left. With <c>--secure</c>, also makes certificates.</summary>
+    private static Setup ReadSetup(Invocation invocation)
+    {
         var mode = NodeFlags.ModeOf(invocation);
         NodeFlags.CheckTuning(invocation);
         var zones = invocation.Get(Zones);
@@ -97,120 +127,121 @@ internal sealed class DevCommand : CliCommand
             invocation.WarnOfUnused([NodeCommand.RespSentinelName], "--resp-base PORT");
         }
 
-        var (httpBase, rpcBase) = (invocation.Get(HttpBase), invocation.Get(RpcBase));
-        var isScaled = ScaleFlags.IsOn(invocation);
-        var shardsPerNode = (shards + nodes - 1) / nodes;
-        var rules = isScaled ? ScaleFlags.Read(invocation, nodes, MaxNodes, shardsPerNode) : null;
+        var shardsPerNode = (shards + nodes - 1) / nodes; // Rounded up.
+        var scaleRules = ScaleFlags.IsOn(invocation) ? ScaleFlags.Read(invocation, nodes, MaxNodes, shardsPerNode) : null;
         var dataDir = Path.GetFullPath(invocation.Get(DataDir));
-        var memoryPerNode = HeapLimit.ShareOf(rules?.MaxNodes ?? nodes).ToString(CultureInfo.InvariantCulture);
-        var token = DevToken.Of(dataDir);
+        var memoryPerNode = HeapLimit.ShareOf(scaleRules?.MaxNodes ?? nodes).ToString(CultureInfo.InvariantCulture);
+        return new Setup(
+            nodes, zones, scaleRules, dataDir,
+            Token: DevToken.Of(dataDir),
+            GivenGenesis: new GenesisFlags([], shards, invocation.Get(NodeFlags.Replicas)) { Mode = mode },
+            EarlierGenesis: EarlierStart.FlagsIn(dataDir, MaxNodes),
+            SharedFlags: FlagsOfEveryNode(invocation, hasZones: zones is not null, memoryPerNode),
+            Security: DevSecurity.Make(invocation.Get(Secure), dataDir));
+    }
 
+    /// <summary>Plans the nodes that the cluster began with, then the nodes that join it, and last the router.</summary>
+    private static IReadOnlyList<DevProcess> PlanProcesses(Invocation invocation, Setup setup)
+    {
         // Start all nodes with the flags of the first start: a node without data would begin another cluster if its flags differed.
-        var given = new GenesisFlags([], shards, invocation.Get(NodeFlags.Replicas)) { Mode = mode };
-        var earlier = EarlierStart.FlagsIn(dataDir, MaxNodes);
-        var genesis = earlier ?? given;
-        var firstNodes = earlier?.Members.Count ?? nodes;
-        var tuning = FlagsOfEveryNode(invocation, hasZones: zones is not null, memoryPerNode);
+        var genesis = setup.EarlierGenesis ?? setup.GivenGenesis;
+        var initialNodeCount = setup.EarlierGenesis?.Members.Count ?? setup.Nodes;
 
         // Only the first start may bootstrap a cluster. Later, an initial node that has lost its data must wait for the others.
-        string[] tokenFlags = token is null ? [] : [DevToken.Flag, token];
-        var bootstrapAfter = earlier is null ? "0s" : "off";
-        var initial = DevPlan.Make(
-            firstNodes, genesis.Shards, genesis.Replicas, httpBase, rpcBase, invocation.Get(RouterPort), dataDir,
-            ["--mode", ShardModes.NameOf(genesis.Mode), .. tokenFlags, NodeCommand.BootstrapAfter.Name, bootstrapAfter, .. tuning],
-            FlagsOfRouter(invocation));
-        var security = DevSecurity.Make(invocation.Get(Secure), dataDir);
-        var laterNumbers = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
-
-        // The plan has the initial nodes, then the nodes that join later, and last the router. So SkipLast(1) selects the nodes, and [^1]
-        // the router.
-        IReadOnlyList<DevProcess> plan =
+        var bootstrapAfter = setup.EarlierGenesis is null ? "0s" : "off";
+        string[] tokenFlags = setup.Token is null ? [] : [DevToken.Flag, setup.Token];
+        string[] initialNodeFlags =
         [
-            .. initial.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Node),
-            .. laterNumbers.Where(IsWanted).Select(number => Joining(number, new HostPort("127.0.0.1", rpcBase + 1))),
-            Protected(initial[^1]),
+            "--mode", ShardModes.NameOf(genesis.Mode), .. tokenFlags, NodeCommand.BootstrapAfter.Name, bootstrapAfter, .. setup.SharedFlags,
         ];
-        if (plan.SelectMany(p => p.Ports).GroupBy(p => p.Port).FirstOrDefault(g => g.Count() > 1) is { } twice)
+        var initialPlan = DevPlan.Make(
+            initialNodeCount, genesis.Shards, genesis.Replicas, invocation.Get(HttpBase), invocation.Get(RpcBase),
+            invocation.Get(RouterPort), setup.DataDir, initialNodeFlags, FlagsOfRouter(invocation));
+
+        var joiningNumbers = Enumerable.Range(initialNodeCount + 1, MaxNodes - initialNodeCount);
+        var firstNodeRpc = new HostPort("127.0.0.1", invocation.Get(RpcBase) + 1);
+        return
+        [
+            .. NodesOf(initialPlan).Where(node => ShouldRun(DevPlan.NumberOf(node))).Select(setup.WithZoneAndCertificate),
+            .. joiningNumbers.Where(ShouldRun).Select(number => PlanJoiningNode(invocation, setup, number, firstNodeRpc)),
+            setup.WithCertificate(RouterOf(initialPlan)),
+        ];
+
+        // A node runs if --nodes asks for it, or if it has data from an earlier start.
+        bool ShouldRun(int number) => number <= setup.Nodes || EarlierStart.Has(setup.DataDir, number);
+    }
+
+    private static DevProcess PlanJoiningNode(Invocation invocation, Setup setup, int number, HostPort contact)
+    {
+        var node = DevPlan.Join(number, contact, invocation.Get(HttpBase), invocation.Get(RpcBase), setup.DataDir, setup.SharedFlags);
+        return setup.WithZoneAndCertificate(node);
+    }
+
+    private static void CheckPortsAreDistinct(IReadOnlyList<DevProcess> plan)
+    {
+        var usesByPort = plan.SelectMany(static process => process.Ports).GroupBy(static use => use.Port);
+        if (usesByPort.FirstOrDefault(static uses => uses.Count() > 1) is { } conflict)
         {
             throw new UsageException(
-                $"port {twice.Key} would be used twice "
-                    + $"({string.Join(" and ", twice.Select(p => p.Flag).Distinct(StringComparer.Ordinal))}): "
+                $"port {conflict.Key} would be used twice "
+                    + $"({string.Join(" and ", conflict.Select(static use => use.Flag).Distinct(StringComparer.Ordinal))}): "
                     + "choose the bases further apart");
         }
+    }
 
-        var ready = invocation.Get(ReadyWithin);
-        if (await DevPlan.BusyPortAsync(plan, TimeSpan.FromSeconds(3), shell.Time, shell.Stop) is { } busy)
-        {
-            await shell.Err.WriteLineAsync($"flotilla dev: {busy}");
-            return ExitCode.Failed;
-        }
-
-        var reservedPorts = plan.SelectMany(static p => p.Ports).Select(static p => p.Port).ToHashSet();
-        var redis = new DevRedis(invocation.Get(RespBase), reservedPorts, invocation.WrittenAnywhere(NodeCommand.RespSentinelName));
-        plan = [.. plan.SkipLast(1).Select(redis.Serve), plan[^1]];
-
-        if (token is not null)
-        {
-            DevToken.Keep(dataDir, token);
-        }
-
-        var logDir = Path.Combine(dataDir, "logs");
+    /// <summary>Starts the processes, and runs until Ctrl-C or a failure. Always stops the processes. Returns the exit code.</summary>
+    private static async Task<int> RunClusterAsync(Invocation invocation, Setup setup, IReadOnlyList<DevProcess> plan, DevRedis redis)
+    {
+        var shell = invocation.Shell;
         var started = shell.Time.GetTimestamp();
-        var say = TextWriter.Synchronized(shell.Err);
+        var log = TextWriter.Synchronized(shell.Err);
         var options = new FlotillaClientOptions
         {
             Endpoints = [.. plan.Select(static process => process.Http)],
-            Credentials = security?.Client,
+            Credentials = setup.Security?.Client,
             TimeProvider = shell.Time,
         };
-        using var cluster = new DevCluster(plan, logDir, say, options);
+        using var cluster = new DevCluster(plan, Path.Combine(setup.DataDir, "logs"), log, options);
         try
         {
             cluster.Start();
-            if (await cluster.WaitReadyAsync(ready, shell.Stop) is { } problem)
+            if (await cluster.WaitReadyAsync(invocation.Get(ReadyWithin), shell.Stop) is { } problem)
             {
                 await shell.Err.WriteLineAsync($"flotilla dev: {problem}");
                 return ExitCode.Failed;
             }
 
-            if (earlier is not null)
-            {
-                await ApplyToExistingClusterAsync(invocation, earlier, given, options, ready);
-            }
+            await ConfigureAsync(invocation, setup, options);
+            await redis.QueryBoundPortsAsync(NodesOf(plan), options, shell.Stop);
+            new DevWelcome(shell.Out, plan, setup.Security, redis).Print(cluster, setup.DataDir, shell.Time.GetElapsedTime(started));
+            await ReportSkippedRedisPortsAsync(shell, plan, redis);
 
-            if (security is not null && await security.MakeTokenAsync(options, shell.Stop) is { } missing)
-            {
-                await shell.Err.WriteLineAsync($"flotilla dev: {missing}");
-            }
-
-            await redis.RequestAsync(plan.SkipLast(1), options, shell.Stop);
-            PrintWelcome(shell, plan, cluster, security, redis, dataDir, shell.Time.GetElapsedTime(started));
-            if (string.Join(", ", plan.SkipLast(1).SelectMany(redis.MissingOf).Order()) is { Length: > 0 } taken)
-            {
-                await shell.Err.WriteLineAsync(
-                    $"flotilla dev: these ports are in use, so they serve no Redis clients: {taken} ({RespBase.Name} chooses others)");
-            }
-
-            await using var clients = new LabClients(options with { Endpoints = [.. options.Endpoints.SkipLast(1)] });
+            await using var labClients = new LabClients(options with { Endpoints = [.. NodesOf(plan).Select(static node => node.Http)] });
             await using var lab = await LabServer.StartAsync(
-                new ChaosLab(cluster, clients), clients,
-                () => cluster.Nodes.Append(plan[^1]).Select(static process => process.Http),
-                NodeFlags.AllowedHostsOf(invocation), isSecure: security is not null);
+                new ChaosLab(cluster, labClients), labClients,
+                () => cluster.Nodes.Append(RouterOf(plan)).Select(static process => process.Http),
+                NodeFlags.AllowedHostsOf(invocation), isSecure: setup.Security is not null);
 
-            // The console's page learns from the nodes and the router where the lab is.
-            cluster.TellAll(LabLink.AddressWord + string.Join(' ', new[] { lab.Address.ToString(), lab.Key }.OfType<string>()));
-            using var ending = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
-            using var scaled = new ScaledCluster(options);
-            var fleet = new DevFleet(cluster, (number, contact) => redis.Serve(Joining(number, contact)), dataDir);
-            var scaler = rules is null ? Task.CompletedTask : new Scaler(scaled, rules, fleet, say).RunAsync(ending.Token);
+            // The nodes and the router serve the web console, so they must be able to tell the browser where the lab is.
+            var addressAndKey = new[] { lab.Address.ToString(), lab.Key }.OfType<string>();
+            cluster.TellAll(LabLink.AddressWord + string.Join(' ', addressAndKey));
+
+            var fleet = new DevFleet(
+                cluster, (number, contact) => redis.AddPortFlags(PlanJoiningNode(invocation, setup, number, contact)), setup.DataDir);
+            using var stopScaler = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
+            using var scaledCluster = new ScaledCluster(options);
+            var scaling = setup.ScaleRules is { } rules
+                ? new Scaler(scaledCluster, rules, fleet, log).RunAsync(stopScaler.Token)
+                : Task.CompletedTask;
             try
             {
-                return await cluster.WatchAsync(shell.Stop) ? ExitCode.Done : ExitCode.Failed;
+                var wasStoppedByUser = await cluster.WatchAsync(shell.Stop);
+                return wasStoppedByUser ? ExitCode.Done : ExitCode.Failed;
             }
             finally
             {
-                await ending.CancelAsync();
-                await scaler;
+                await stopScaler.CancelAsync();
+                await scaling;
             }
         }
         catch (OperationCanceledException) when (shell.Stop.IsCancellationRequested)
@@ -220,17 +251,32 @@ internal sealed class DevCommand : CliCommand
         finally
         {
             await cluster.StopAsync();
-            await shell.Err.WriteLineAsync($"All processes have exited. The data is kept in {dataDir}.");
+            await shell.Err.WriteLineAsync($"All processes have exited. The data is kept in {setup.DataDir}.");
+        }
+    }
+
+    /// <summary>The steps that need a running cluster: applying changed flags, and creating the administrator's token.</summary>
+    private static async Task ConfigureAsync(Invocation invocation, Setup setup, FlotillaClientOptions options)
+    {
+        if (setup.EarlierGenesis is { } earlier)
+        {
+            await ApplyToExistingClusterAsync(invocation, earlier, setup.GivenGenesis, options, invocation.Get(ReadyWithin));
         }
 
-        // A node runs if --nodes asks for it, or if it has data from an earlier start.
-        bool IsWanted(int number) => number <= nodes || EarlierStart.Has(dataDir, number);
+        if (setup.Security is { } security && await security.MakeTokenAsync(options, invocation.Shell.Stop) is { } problem)
+        {
+            await invocation.Shell.Err.WriteLineAsync($"flotilla dev: {problem}");
+        }
+    }
 
-        DevProcess Protected(DevProcess process) => security?.Protect(process) ?? process;
-
-        DevProcess Node(DevProcess node) => Protected(DevPlan.InZone(node, zones));
-
-        DevProcess Joining(int number, HostPort contact) => Node(DevPlan.Join(number, contact, httpBase, rpcBase, dataDir, tuning));
+    private static async Task ReportSkippedRedisPortsAsync(Shell shell, IReadOnlyList<DevProcess> plan, DevRedis redis)
+    {
+        var skipped = string.Join(", ", NodesOf(plan).SelectMany(redis.SkippedPortsOf).Order());
+        if (skipped.Length > 0)
+        {
+            await shell.Err.WriteLineAsync(
+                $"flotilla dev: these ports are in use, so they serve no Redis clients: {skipped} ({RespBase.Name} chooses others)");
+        }
     }
 
     /// <summary>The flags that both initial and joining nodes get.</summary>
@@ -280,68 +326,22 @@ internal sealed class DevCommand : CliCommand
         }
     }
 
-    private static void PrintWelcome(
-        Shell shell, IReadOnlyList<DevProcess> plan, DevCluster cluster, DevSecurity? security, DevRedis ports, string dataDir,
-        TimeSpan took)
+    /// <summary>What the flags and the data directory say about the cluster to start.</summary>
+    /// <param name="Nodes">The number of nodes that the flags ask for.</param>
+    /// <param name="Zones">The number of zones; null if the nodes have no zones.</param>
+    /// <param name="ScaleRules">The rules of the autoscaler; null if it is off.</param>
+    /// <param name="DataDir">The full path of the folder for data and logs.</param>
+    /// <param name="Token">Distinguishes this cluster from others (<see cref="DevToken"/>); null if it began without a token.</param>
+    /// <param name="GivenGenesis">The genesis that the flags of this start describe.</param>
+    /// <param name="EarlierGenesis">The genesis of the cluster in the data directory; null at the first start.</param>
+    /// <param name="SharedFlags">The arguments that every node gets.</param>
+    /// <param name="Security">The certificates; null without <c>--secure</c>.</param>
+    private sealed record Setup(
+        int Nodes, int? Zones, ScaleRules? ScaleRules, string DataDir, string? Token, GenesisFlags GivenGenesis,
+        GenesisFlags? EarlierGenesis, string[] SharedFlags, DevSecurity? Security)
     {
-        var (to, scheme) = (shell.Out, security is null ? "http" : "https");
-        to.WriteLine(string.Create(CultureInfo.InvariantCulture, $"Flotilla is ready after {took.TotalSeconds:0.0} s."));
-        to.WriteLine();
-        foreach (var process in plan)
-        {
-            var redis = (ports.SingleOf(process) is { } single ? $"   {(security is null ? "redis" : "rediss")}://{single}" : "")
-                + (ports.ClusterOf(process) is { } master ? $"   cluster {master.Port}" : "")
-                + (ports.SentinelOf(process) is { } sentinel ? $"   sentinel {sentinel.Port}" : "");
-            var zone = process.Zone is null ? "" : $"   zone {process.Zone}";
-            to.WriteLine($"  {process.Name,-8} {scheme}://{process.Http}{redis}{zone}   pid {cluster.PidOf(process)}");
-        }
+        public DevProcess WithCertificate(DevProcess process) => Security?.Protect(process) ?? process;
 
-        var router = plan[^1].Http;
-        var endpoint = router.Port == 3000 ? "" : $" --endpoint {scheme}://{router}";
-        to.WriteLine();
-        to.WriteLine($"Open the web console in a browser: {scheme}://{plan[0].Http}");
-        to.WriteLine();
-        to.WriteLine("Try, in another terminal:");
-        var authenticated = "";
-        if (security is not null)
-        {
-            var (ca, certificate) = (ShellLine.Word(security.Authority), ShellLine.Word(security.Certificate));
-            authenticated =
-                $" --cacert {ca} --cert {certificate} --key {ShellLine.Word(Path.ChangeExtension(security.Certificate, ".key"))}";
-            to.WriteLine(OperatingSystem.IsWindows()
-                ? $"  Set-Item env:FLOTILLA_CA {ca}; Set-Item env:FLOTILLA_CERT {certificate}"
-                : $"  export FLOTILLA_CA={ca} FLOTILLA_CERT={certificate}");
-        }
-
-        // Each Windows shell quotes JSON differently.
-        if (!OperatingSystem.IsWindows())
-        {
-            to.WriteLine($"  curl{authenticated} -X PUT {scheme}://{router}/kv/hello -d '{{\"value\":\"world\"}}'");
-            to.WriteLine($"  curl{authenticated} {scheme}://{router}/kv/hello");
-        }
-
-        to.WriteLine($"  {ShellLine.Program} put hello world{endpoint}");
-        to.WriteLine($"  {ShellLine.Program} get hello{endpoint}");
-        if (ports.SingleOf(plan[0]) is { Port: var redisPort })
-        {
-            var tls = security is null ? ""
-                : $" --tls --cacert {ShellLine.Word(security.Authority)} --cert {ShellLine.Word(security.Certificate)}"
-                    + $" --key {ShellLine.Word(Path.ChangeExtension(security.Certificate, ".key"))}";
-            to.WriteLine($"  redis-cli -p {redisPort}{tls} get hello");
-        }
-
-        to.WriteLine($"  {ShellLine.Program} status{endpoint}");
-        to.WriteLine($"  {ShellLine.Program} bench{endpoint}");
-        if (security is not null)
-        {
-            to.WriteLine($"  {ShellLine.Program} user set ann read=hello{endpoint}");
-            to.WriteLine($"  {ShellLine.Program} user token ann --out ann.token{endpoint}");
-            var unauthenticated = OperatingSystem.IsWindows() ? "Remove-Item env:FLOTILLA_CERT;" : "env -u FLOTILLA_CERT";
-            to.WriteLine($"  {unauthenticated} {ShellLine.Program} put hello again --token-file ann.token{endpoint}   # refused");
-        }
-
-        to.WriteLine();
-        to.WriteLine($"Data and logs: {dataDir}. Ctrl-C stops everything and keeps the data.");
-        to.Flush();
+        public DevProcess WithZoneAndCertificate(DevProcess node) => WithCertificate(DevPlan.InZone(node, Zones));
     }
 }

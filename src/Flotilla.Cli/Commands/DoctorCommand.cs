@@ -26,7 +26,7 @@ internal sealed class DoctorCommand : CliCommand
 
     private static readonly Toggle AsJson = new("--json", "Short for --output json") { IsOnlyTyped = true };
 
-    private readonly IReadOnlyList<Flag> _ofNode = new NodeCommand().Flags;
+    private readonly IReadOnlyList<Flag> _nodeFlags = new NodeCommand().Flags;
 
     private readonly Argument<string?> _part = new("PART")
     {
@@ -45,7 +45,7 @@ internal sealed class DoctorCommand : CliCommand
             "flotilla doctor cluster --json", "prints JSON for scripts")
     {
         Add(_part);
-        Use(_ofNode);
+        Use(_nodeFlags);
         foreach (var option in Options)
         {
             option.Hidden = true; // These flags are listed in the help of flotilla node.
@@ -69,7 +69,8 @@ internal sealed class DoctorCommand : CliCommand
             LinuxOnly.Require("the check of a machine", "use flotilla doctor cluster");
         }
 
-        var settings = NodeSettings.Read(invocation, _ofNode, invocation.TryGet(EnvFile, out var path) ? EnvironmentFile.Read(path) : null);
+        var fileVariables = invocation.TryGet(EnvFile, out var path) ? EnvironmentFile.Read(path) : null;
+        var settings = NodeSettings.Read(invocation, _nodeFlags, fileVariables);
         if (part is "cluster" && settings.Refusal is { } refusal)
         {
             throw new UsageException(refusal);
@@ -102,24 +103,32 @@ internal sealed class DoctorCommand : CliCommand
         Invocation invocation, NodeSettings settings, MachineFacts? machine)
     {
         // This machine's node can't be asked if its settings are unreadable, or if no process uses its data directory.
-        var isOwnNodeMissing = settings.Options is null ? settings.Refusal is not null : machine?.Disk is { Process: null, Failure: null };
-        if (isOwnNodeMissing && !invocation.Has(CommonFlags.Endpoint))
+        var hasUnreadableSettings = settings.Options is null && settings.Refusal is not null;
+        var isNodeStopped = settings.Options is not null && machine?.Disk is { Process: null, Failure: null };
+        if ((hasUnreadableSettings || isNodeStopped) && !invocation.Has(CommonFlags.Endpoint))
         {
             return [Diagnosis.Unchecked("status", "This needs a running node with these settings, or another one as --endpoint.")];
         }
 
         var options = CommonFlags.WithAttemptTimeout(ClientOptions(invocation, settings.Options));
         var result = await ClusterProbe.MeasureAsync(options, invocation.Shell.Stop);
-        return result.Document is not { } facts ? [ClusterChecks.Unreachable(result.Error)]
-            : [.. ClusterChecks.Of(facts, invocation.Get(MaxBackupAge)).Select(finding =>
-                finding.Command is { } line ? finding with { Command = CommonFlags.Reaching(invocation, line) } : finding)];
+        if (result.Document is not { } facts)
+        {
+            return [ClusterChecks.Unreachable(result.Error)];
+        }
+
+        return [.. ClusterChecks.Of(facts, invocation.Get(MaxBackupAge)).Select(WithConnectionFlags)];
+
+        // A suggested command must reach the same cluster as this one.
+        Diagnosis WithConnectionFlags(Diagnosis finding) =>
+            finding.Command is { } line ? finding with { Command = CommonFlags.Reaching(invocation, line) } : finding;
     }
 
     /// <summary>Client options. The node's own address and certificate are the defaults.</summary>
     private static FlotillaClientOptions ClientOptions(Invocation invocation, NodeOptions? node)
     {
         var given = CommonFlags.ClientOptions(invocation);
-        var authenticates = AuthFlags.Flags.Any(flag => invocation.WrittenAnywhere(flag) is not null);
+        var hasAuthFlags = AuthFlags.Flags.Any(flag => invocation.WrittenAnywhere(flag) is not null);
         var endpoints = given.Endpoints;
         if (node is not null && !invocation.Has(CommonFlags.Endpoint))
         {
@@ -129,7 +138,7 @@ internal sealed class DoctorCommand : CliCommand
         return given with
         {
             Endpoints = endpoints,
-            Credentials = authenticates ? given.Credentials : node?.Credentials ?? given.Credentials,
+            Credentials = hasAuthFlags ? given.Credentials : node?.Credentials ?? given.Credentials,
             Timeout = invocation.Get(TimeoutFlag),
         };
     }

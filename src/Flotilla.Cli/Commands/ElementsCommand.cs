@@ -33,18 +33,20 @@ internal sealed class ElementsCommand : CliCommand
     {
         var (shell, json) = (invocation.Shell, CommonFlags.Json(invocation));
         var key = Encoding.UTF8.GetBytes(KeyArgument.Read(invocation, _key));
-        var left = invocation.TryGet(Limit, out var limit) ? limit : long.MaxValue;
+        var remaining = invocation.TryGet(Limit, out var limit) ? limit : long.MaxValue;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        for (var cursor = ElementPage.First; cursor is not null && left > 0;)
+        var cursor = ElementPage.First;
+        while (cursor is not null && remaining > 0)
         {
-            var (outcome, page, error) = await client.ElementsAsync(key, (int)Math.Min(left, ElementPage.MaxCount), cursor, shell.Stop);
+            var pageSize = (int)Math.Min(remaining, ElementPage.MaxCount);
+            var (outcome, page, error) = await client.ElementsAsync(key, pageSize, cursor, shell.Stop);
             if (page is null)
             {
                 await shell.Out.FlushAsync(shell.Stop);
                 return CommonFlags.Explain(invocation, outcome, error);
             }
 
-            foreach (var element in page.Items.Take(int.CreateSaturating(left)))
+            foreach (var element in page.Items.Take(int.CreateSaturating(remaining)))
             {
                 if (json)
                 {
@@ -56,16 +58,18 @@ internal sealed class ElementsCommand : CliCommand
                 }
             }
 
-            (cursor, left) = (page.Cursor, left - page.Items.Count);
+            cursor = page.Cursor;
+            remaining -= page.Items.Count;
         }
 
         return ExitCode.Done;
     }
 
-    private static string LineOf(ElementDocument one)
+    // An element has only the members that its collection's type uses. A stream entry has nested fields, which go on the same line.
+    private static string LineOf(ElementDocument element)
     {
-        string?[] parts = [one.Id, Show(one.Name, one.NameBase64), Show(one.Value, one.ValueBase64), one.Score];
-        return string.Join('\t', parts.OfType<string>().Concat(one.Fields?.Select(LineOf) ?? []));
+        string?[] parts = [element.Id, Show(element.Name, element.NameBase64), Show(element.Value, element.ValueBase64), element.Score];
+        return string.Join('\t', parts.OfType<string>().Concat(element.Fields?.Select(LineOf) ?? []));
     }
 
     private static string? Show(string? text, string? base64) => (text, base64) switch

@@ -46,7 +46,7 @@ internal sealed class GetCommand : CliCommand
         {
             return raw
                 ? throw new UsageException("--raw works with one key only, because nothing separates several values")
-                : await SeveralAsync(invocation, client, keys, json);
+                : await GetSeveralAsync(invocation, client, keys, json);
         }
 
         var key = keys[0];
@@ -58,11 +58,11 @@ internal sealed class GetCommand : CliCommand
 
         if (json)
         {
-            var text = Utf8.IsValid(result.Value.Span);
+            var isText = Utf8.IsValid(result.Value.Span);
             var record = new RecordDocument(
                 key, null,
-                text ? Encoding.UTF8.GetString(result.Value.Span) : null,
-                text ? null : Convert.ToBase64String(result.Value.Span),
+                isText ? Encoding.UTF8.GetString(result.Value.Span) : null,
+                isText ? null : Convert.ToBase64String(result.Value.Span),
                 result.Version ?? "");
             Json.WriteLine(
                 invocation.Shell.Out, record with { Type = result.Type, ExpiresAtMs = result.ExpiresAt?.ToUnixTimeMilliseconds() });
@@ -89,7 +89,7 @@ internal sealed class GetCommand : CliCommand
     }
 
     // Print the records that exist even if some are missing. Exit code 3 tells that some are missing.
-    private static async Task<int> SeveralAsync(Invocation invocation, FlotillaClient client, string[] keys, bool json)
+    private static async Task<int> GetSeveralAsync(Invocation invocation, FlotillaClient client, string[] keys, bool json)
     {
         var shell = invocation.Shell;
         var result = await client.GetManyAsync(

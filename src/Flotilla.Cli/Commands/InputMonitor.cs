@@ -8,15 +8,16 @@ namespace Flotilla.Cli.Commands;
 internal static class InputMonitor
 {
     /// <summary>
-    /// Returns a source that is cancelled when the shell is asked to stop and, if <paramref name="watch"/>, when standard input ends.
+    /// Returns a source that is cancelled when the shell is asked to stop. With <paramref name="stopsWithInput"/>, it is also cancelled
+    /// when standard input ends.
     /// </summary>
-    /// <param name="watch">Whether a parent process holds standard input.</param>
+    /// <param name="stopsWithInput">Whether a parent process holds standard input.</param>
     /// <param name="shell">The child's shell.</param>
-    /// <param name="take">Handles the lines; null to ignore them.</param>
-    public static CancellationTokenSource Start(bool watch, Shell shell, Action<string>? take = null)
+    /// <param name="onLine">Handles the lines; null to ignore them.</param>
+    public static CancellationTokenSource Start(bool stopsWithInput, Shell shell, Action<string>? onLine = null)
     {
         var stop = CancellationTokenSource.CreateLinkedTokenSource(shell.Stop);
-        if (watch)
+        if (stopsWithInput)
         {
             // A separate thread, because reading a pipe blocks the thread.
             new Thread(() =>
@@ -26,7 +27,7 @@ internal static class InputMonitor
                     using var input = new StreamReader(shell.StdIn());
                     while (input.ReadLine() is { } line)
                     {
-                        take?.Invoke(line);
+                        onLine?.Invoke(line);
                     }
 
                     stop.Cancel();

@@ -25,6 +25,7 @@ internal abstract class InsightCommand : CliCommand
 
     protected static byte[] PrefixOf(Invocation invocation) => Encoding.UTF8.GetBytes(invocation.Get(Prefix));
 
+    /// <summary>A key or prefix, which the server sends either as text or, if it is binary, as base64. A dash if there is none.</summary>
     protected static string Show(string? text, string? base64) => text ?? (base64 is null ? "-" : $"base64:{base64}");
 
     protected static string Share(long part, long all) => $"{100.0 * part / Math.Max(1, all):0.0} %";
@@ -87,25 +88,26 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
             grid.Add(
             [
                 $"{DateTimeOffset.FromUnixTimeMilliseconds(slow.TimeMs):MM-dd HH:mm:ss}", $"{slow.Micros / 1000}", slow.Node ?? "-",
-                $"{slow.Command} {slow.Script?[..8]} {slow.ScriptTitle}".TrimEnd(), Show(slow.Key, slow.KeyBase64), $"{slow.Batch}",
+                $"{slow.Command} {ShortSha(slow.Script)} {slow.ScriptTitle}".TrimEnd(), Show(slow.Key, slow.KeyBase64), $"{slow.Batch}",
                 .. CellsOf(slow.Client),
             ]);
         }
 
         // A separate table, because a terminal would wrap a full SHA-1 in the first one.
         var scripts = new Grid("Their scripts", "SHA-1", "title");
-        var named = traffic.Slow.Where(static slow => slow.Script is not null).Select(static slow => (slow.Script!, slow.ScriptTitle));
-        foreach (var (sha, title) in named.Distinct())
+        var scriptsOfSlowRequests = traffic.Slow.Where(static slow => slow.Script is not null)
+            .Select(static slow => (slow.Script!, slow.ScriptTitle));
+        foreach (var (sha, title) in scriptsOfSlowRequests.Distinct())
         {
             scripts.Add(sha, title ?? "-");
         }
 
         var refusals = new Grid("Refused at a limit", "command", "limit");
         var refused = traffic.Slow.Where(static slow => slow.Limit is not null)
-            .Select(static slow => (Command: $"{slow.Command} {slow.Script?[..8]}".TrimEnd(), Limit: slow.Limit!)).Distinct().ToList();
-        refused.ForEach(one => refusals.Add(one.Command, one.Limit));
+            .Select(static slow => (Command: $"{slow.Command} {ShortSha(slow.Script)}".TrimEnd(), Limit: slow.Limit!)).Distinct().ToList();
+        refused.ForEach(refusal => refusals.Add(refusal.Command, refusal.Limit));
         List<Grid> grids = [grid];
-        if (named.Any())
+        if (scriptsOfSlowRequests.Any())
         {
             grids.Add(scripts);
         }
@@ -117,6 +119,8 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
 
         return [.. grids];
     }
+
+    private static string? ShortSha(string? scriptSha) => scriptSha?[..8];
 
     private static Grid[] KeyTable(TrafficDocument traffic)
     {

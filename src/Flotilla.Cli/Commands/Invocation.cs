@@ -5,26 +5,28 @@ using Flotilla.Machines.Real;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>One run of a command, with the values from the command line, the environment and the configuration file.</summary>
+/// <summary>
+/// One run of a command, with the values from the command line, the environment and the configuration file. A setting is "given" if any of
+/// these three has it, and "typed" if it is on the command line.
+/// </summary>
 internal sealed class Invocation
 {
     private readonly ParseResult _parse;
     private readonly ConfigFile? _file;
-    private readonly IReadOnlyCollection<Flag> _known;
+    private readonly IReadOnlyCollection<Flag> _flagsOfAllCommands;
 
     /// <summary>Reads the configuration file, if there is one.</summary>
     public Invocation(ParseResult parse, Shell shell, IReadOnlyList<string> arguments, IReadOnlyCollection<Flag> known)
     {
         _parse = parse;
         Shell = shell;
-        var end = arguments.ToList().IndexOf("--");
-        EndsFlags = end >= 0;
+        EndsFlags = arguments.Contains("--", StringComparer.Ordinal);
         if (Find(CommonFlags.Config) is { Text: var path })
         {
             _file = ConfigFile.Read(path, known.Select(static flag => flag.FileName).Distinct(StringComparer.Ordinal));
         }
 
-        _known = known;
+        _flagsOfAllCommands = known;
     }
 
     /// <summary>The command's input, output and environment.</summary>
@@ -37,7 +39,7 @@ internal sealed class Invocation
     public bool EndsFlags { get; }
 
     /// <summary>Creates an invocation with the same flags, but another shell.</summary>
-    public Invocation In(Shell shell) => new(_parse, shell, [], _known);
+    public Invocation In(Shell shell) => new(_parse, shell, [], _flagsOfAllCommands);
 
     /// <summary>The value of an argument.</summary>
     public T? Argument<T>(Argument<T> argument) => _parse.GetValue(argument);
@@ -70,7 +72,9 @@ internal sealed class Invocation
     public string Typed(IEnumerable<Flag> flags) => string.Concat(
         flags.Select(flag => flag.TextGiven(_parse) is { } text ? $" {flag.Name} {ShellLine.Word(text)}" : ""));
 
-    /// <summary>True if the flag is on the command line. Variables and files also have settings for other commands.</summary>
+    /// <summary>
+    /// True if the flag is on the command line. Use this to refuse a flag: a variable or file may have been meant for another command.
+    /// </summary>
     public bool IsTyped(Flag flag) => flag.TextGiven(_parse) is not null;
 
     /// <summary>True if the toggle is on.</summary>
@@ -97,7 +101,8 @@ internal sealed class Invocation
     /// </summary>
     public void CheckVariables(bool hasData)
     {
-        foreach (var (name, suggestion) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName), Pollers.Variable]))
+        string[] knownVariables = [.. _flagsOfAllCommands.Select(static flag => flag.EnvironmentName), Pollers.Variable];
+        foreach (var (name, suggestion) in Shell.Env.Unknown(knownVariables))
         {
             var clause = suggestion is null ? "" : Suggestions.Clause(suggestion);
             var isProbablyMisspelt = suggestion is not null && Shell.Env.Find(suggestion) is null;

@@ -58,7 +58,7 @@ internal sealed class LoadCommand : CliCommand
     {
         var shell = invocation.Shell;
         var file = invocation.Argument(_file)!;
-        var format = invocation.TryGet(Format, out var said) ? Enum.Parse<RecordFormat>(said, ignoreCase: true) : (RecordFormat?)null;
+        RecordFormat? format = invocation.TryGet(Format, out var chosen) ? Enum.Parse<RecordFormat>(chosen, ignoreCase: true) : null;
         var encoding = invocation.TryGet(Encoding, out var name) ? name : null;
         var clients = invocation.Get(Clients);
         var skipBad = invocation.Get(SkipBad);
@@ -71,61 +71,55 @@ internal sealed class LoadCommand : CliCommand
 
         // A pipe can be read only once, even if it has a file name (`load <(zcat …)`).
         await using var input = file is "-" ? shell.StdIn() : Open(file);
-        var isFile = file is not "-" && input.CanSeek;
-        var defaultPath = isFile ? file + ".flotilla-progress" : null;
-        var path = invocation.TryGet(ProgressFile, out var given) ? given : defaultPath;
-        var progress = new ProgressFile(path, client);
-        var (begin, outcome, error) = await progress.ReadAsync(shell.Stop);
+        var isSeekable = file is not "-" && input.CanSeek;
+        var defaultPath = isSeekable ? file + ".flotilla-progress" : null;
+        var progressPath = invocation.TryGet(ProgressFile, out var given) ? given : defaultPath;
+        var progress = new ProgressFile(progressPath, client);
+        var (checkpoint, outcome, error) = await progress.ReadAsync(shell.Stop);
         if (outcome != CallOutcome.Ok)
         {
             return CommonFlags.Explain(invocation, outcome, error);
         }
 
         var started = shell.Time.GetTimestamp();
-        var total = 0L;
-        if (isFile)
+        var totalRecords = 0L;
+        if (isSeekable)
         {
-            if (!begin.FitsBeginning(input))
+            if (!checkpoint.FitsBeginning(input))
             {
-                throw Changed(file, path);
+                throw FileChanged(file, progressPath);
             }
 
-            var check = new FileCheck(input, file, encoding, begin.Line);
+            var check = new FileCheck(input, file, encoding, checkpoint.Line);
             format = await CheckAsync(check, format, input, shell);
-            total = check.Records;
+            totalRecords = check.Records;
             if (check.Bad is { } bad && !skipBad)
             {
-                if (CommonFlags.Json(invocation))
-                {
-                    Json.WriteLine(shell.Out, new LoadReport(0, 0, 0, begin.Line, 0, 0, Complete: false, 0));
-                }
-
-                var more = begin.Line > 0 ? " more" : "";
-                await shell.Err.WriteLineAsync(string.Create(
-                    CultureInfo.InvariantCulture,
-                    $"flotilla load: {check.Unit} {bad.Line}: {bad.Problem}. Nothing{more} was stored. {Loader.Remedy}"));
+                var problem = string.Create(CultureInfo.InvariantCulture, $"{check.Unit} {bad.Line}: {bad.Problem}");
+                await ReportBadFileAsync(invocation, problem, checkpoint.Line);
                 return ExitCode.Failed;
             }
         }
 
         using var reader = await RecordReader.OpenAsync(input, file, format, encoding, shell.Stop);
-        if (!await begin.GoToAsync(reader, shell.Stop))
+        if (!await checkpoint.GoToAsync(reader, shell.Stop))
         {
-            throw Changed(file, path);
+            throw FileChanged(file, progressPath);
         }
 
-        if (begin.Line > 0)
+        if (checkpoint.Line > 0)
         {
             await shell.Err.WriteLineAsync(string.Create(
                 CultureInfo.InvariantCulture,
-                $"resuming after {reader.Unit} {begin.Line} ({begin.Records:N0} records are done; remove {path} to start over)"));
+                $"resuming after {reader.Unit} {checkpoint.Line} "
+                    + $"({checkpoint.Records:N0} records are done; remove {progressPath} to start over)"));
         }
 
-        var acks = new AckTracker(new LoadPosition(begin.Line, begin.Records, reader.Digest));
-        var bar = new ProgressLine(shell, total, begin.Records);
+        var acks = new AckTracker(new LoadPosition(checkpoint.Line, checkpoint.Records, reader.Digest));
+        var bar = new ProgressLine(shell, totalRecords, checkpoint.Records);
         var loader = new Loader(client, clients, skipBad, timeout, warning => bar.Say($"flotilla load: {warning}"));
         var loading = loader.RunAsync(reader, acks, shell.Stop);
-        await ReportAsync(loading, acks, bar, progress, shell.Time);
+        await ShowAndSaveProgressAsync(loading, acks, bar, progress, shell.Time);
         await loading;
         foreach (var remark in reader.Remarks)
         {
@@ -135,14 +129,14 @@ internal sealed class LoadCommand : CliCommand
         var complete = loader.Failure is null && !shell.Stop.IsCancellationRequested;
         var seconds = shell.Time.GetElapsedTime(started).TotalSeconds;
         var report = new LoadReport(
-            acks.Acknowledged, loader.Bad, loader.Repeated, begin.Line, Math.Round(seconds, 3),
+            acks.Acknowledged, loader.Bad, loader.Repeated, checkpoint.Line, Math.Round(seconds, 3),
             Math.Round(acks.Acknowledged / Math.Max(seconds, 0.001), 1), complete, loader.Expired);
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(shell.Out, report);
         }
 
-        await shell.Err.WriteLineAsync($"{Text(report, reader.Unit)}, read as {reader.Form}");
+        await shell.Err.WriteLineAsync($"{Describe(report, reader.Unit)}, read as {reader.Form}");
         if (complete)
         {
             progress.Delete();
@@ -154,21 +148,45 @@ internal sealed class LoadCommand : CliCommand
             await shell.Err.WriteLineAsync($"flotilla load: {failure.Message}");
         }
 
-        await shell.Err.WriteLineAsync((path, acks.Done.Line) switch
-        {
-            (not null, 0) => "Run the same command again to start over.",
-            (null, _) => "The progress was not saved. With --progress-file FILE, a load from standard input "
-                + "can continue after an interruption. Putting the same records again does no harm.",
-            (_, var line) => string.Create(
-                CultureInfo.InvariantCulture, $"Everything up to {reader.Unit} {line} is stored. Run the same command again to continue."),
-        });
+        await shell.Err.WriteLineAsync(HowToContinue(savesProgress: progressPath is not null, acks.Done.Line, reader.Unit));
         return loader.Failure is { } stopped ? ExitCode.Of(stopped.Kind) : ExitCode.Interrupted;
     }
 
-    private static IOException Changed(string file, string? progressFile) =>
+    /// <summary>Reports a bad line that was found before this run stored anything.</summary>
+    private static async Task ReportBadFileAsync(Invocation invocation, string problem, long resumedAfterLine)
+    {
+        if (CommonFlags.Json(invocation))
+        {
+            var nothingLoaded = new LoadReport(0, 0, 0, resumedAfterLine, 0, 0, Complete: false, 0);
+            Json.WriteLine(invocation.Shell.Out, nothingLoaded);
+        }
+
+        var more = resumedAfterLine > 0 ? " more" : "";
+        await invocation.Shell.Err.WriteLineAsync($"flotilla load: {problem}. Nothing{more} was stored. {Loader.Remedy}");
+    }
+
+    /// <summary>The advice after an incomplete load. <paramref name="unit"/> is the word for a line in the input's format.</summary>
+    private static string HowToContinue(bool savesProgress, long lastStoredLine, string unit)
+    {
+        if (!savesProgress)
+        {
+            return "The progress was not saved. With --progress-file FILE, a load from standard input "
+                + "can continue after an interruption. Putting the same records again does no harm.";
+        }
+
+        if (lastStoredLine == 0)
+        {
+            return "Run the same command again to start over.";
+        }
+
+        return string.Create(
+            CultureInfo.InvariantCulture, $"Everything up to {unit} {lastStoredLine} is stored. Run the same command again to continue.");
+    }
+
+    private static IOException FileChanged(string file, string? progressFile) =>
         new($"{file} has changed since {progressFile} was written. To load it from the beginning, delete {progressFile}.");
 
-    private static string Text(LoadReport report, string unit)
+    private static string Describe(LoadReport report, string unit)
     {
         var extras = (report.Bad > 0 ? $", {report.Bad} bad {unit}s skipped" : "")
             + (report.Expired > 0 ? $", {report.Expired} left out that have expired" : "")
@@ -178,6 +196,7 @@ internal sealed class LoadCommand : CliCommand
             CultureInfo.InvariantCulture, $"{how} {report.Records:N0} records in {report.Seconds:0.0} s ({report.PerSecond:N0}/s){extras}");
     }
 
+    /// <summary>Checks the whole file while it shows a progress line. Returns the format with which to read the file.</summary>
     private static async Task<RecordFormat?> CheckAsync(FileCheck check, RecordFormat? format, Stream input, Shell shell)
     {
         // Runs on another thread, because reading a cached file never yields, and would block the progress line.
@@ -192,7 +211,9 @@ internal sealed class LoadCommand : CliCommand
         return await checking;
     }
 
-    private static async Task ReportAsync(Task loading, AckTracker acks, ProgressLine line, ProgressFile progress, TimeProvider time)
+    /// <summary>Updates the progress line until the load ends. Saves the checkpoint about once a second, and at the end.</summary>
+    private static async Task ShowAndSaveProgressAsync(
+        Task loading, AckTracker acks, ProgressLine line, ProgressFile progress, TimeProvider time)
     {
         var savedAt = time.GetTimestamp();
         await line.FollowAsync(loading, () => (acks.Acknowledged, acks.Done.Records), async () =>

@@ -76,11 +76,11 @@ internal sealed class ModeCommand : CliCommand
         var result = await client.ConfigAsync(shell.Stop);
         if (result.Document is not { } config)
         {
-            // If the switch fails too, it reports its own error.
+            // Without --dry-run, try the switch anyway. If that fails too, it reports its own error.
             return isDryRun ? CommonFlags.Explain(invocation, result.Outcome, result.Error) : null;
         }
 
-        if (isDryRun && shard is not null && config.Shards.All(one => one.Id != shard))
+        if (isDryRun && shard is not null && config.Shards.All(existing => existing.Id != shard))
         {
             await shell.Err.WriteLineAsync($"flotilla mode: there is no shard {shard}");
             return ExitCode.NotFound;
@@ -113,7 +113,7 @@ internal sealed class ModeCommand : CliCommand
         return ExitCode.Done;
     }
 
-    private static async Task<int> ShowAsync(Invocation invocation, int? only)
+    private static async Task<int> ShowAsync(Invocation invocation, int? selectedShard)
     {
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         var result = await client.ConfigAsync(invocation.Shell.Stop);
@@ -124,14 +124,14 @@ internal sealed class ModeCommand : CliCommand
 
         ModeDocument[] modes =
         [
-            .. config.Shards.Where(s => only is null || s.Id == only).Select(s => new ModeDocument(
+            .. config.Shards.Where(s => selectedShard is null || s.Id == selectedShard).Select(s => new ModeDocument(
                 s.Id, s.Mode, s.Voters, s.InSync,
                 s is { Mode: "chain", Leader: not null } ? ShardOverview.InSyncOf(s.Mode, s.Leader, s.InSync) : null,
                 s.Open)),
         ];
-        if (only is not null && modes.Length == 0)
+        if (selectedShard is not null && modes.Length == 0)
         {
-            await invocation.Shell.Err.WriteLineAsync($"flotilla mode: there is no shard {only}");
+            await invocation.Shell.Err.WriteLineAsync($"flotilla mode: there is no shard {selectedShard}");
             return ExitCode.NotFound;
         }
 
@@ -160,8 +160,8 @@ internal sealed class ModeCommand : CliCommand
 }
 
 /// <summary>
-/// How a shard replicates. <c>Chain</c> is the order of the replicas in mode chain, while there is a leader. <c>Open</c> says in
-/// the modes quorum and async whether any replica serves now.
+/// How a shard replicates. <c>Chain</c> is the order of the replicas in mode chain, while there is a leader. <c>Open</c> is set only in
+/// the leaderless modes quorum and async: true if any replica serves requests now, and false while the shard still replicates as in raft.
 /// </summary>
 internal sealed record ModeDocument(
     int Shard, string Mode, IReadOnlyList<string> Voters, IReadOnlyList<string> InSync, IReadOnlyList<string>? Chain, bool? Open);

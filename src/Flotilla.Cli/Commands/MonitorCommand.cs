@@ -34,7 +34,7 @@ internal sealed class MonitorCommand : CliCommand
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
         var interval = invocation.Get(Interval);
-        var left = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
+        var samplesLeft = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
         var options = CommonFlags.ClientOptions(invocation);
 
         // A short timeout: the monitor should show an outage, not wait for its end.
@@ -42,8 +42,8 @@ internal sealed class MonitorCommand : CliCommand
             options with { Timeout = options.Timeout < TimeSpan.FromSeconds(2) ? options.Timeout : TimeSpan.FromSeconds(2) });
         if (json || !shell.OutIsTerminal)
         {
-            var first = true;
-            return await LoopAsync(client, interval, left, async sample =>
+            var isFirst = true;
+            return await LoopAsync(client, interval, samplesLeft, async sample =>
             {
                 if (json)
                 {
@@ -51,10 +51,10 @@ internal sealed class MonitorCommand : CliCommand
                 }
                 else
                 {
-                    WriteLines(shell, sample, first);
+                    WriteLines(shell, sample, isFirst);
                 }
 
-                first = false;
+                isFirst = false;
                 await shell.Out.FlushAsync(CancellationToken.None);
             }, shell.Stop);
         }
@@ -64,7 +64,7 @@ internal sealed class MonitorCommand : CliCommand
         var exit = ExitCode.Done;
         await console.Live(new Text("looking …")).AutoClear(false).StartAsync(async live =>
         {
-            exit = await LoopAsync(client, interval, left, async sample =>
+            exit = await LoopAsync(client, interval, samplesLeft, async sample =>
             {
                 live.UpdateTarget(View(sample, console));
                 live.Refresh();
@@ -75,7 +75,7 @@ internal sealed class MonitorCommand : CliCommand
     }
 
     private static async Task<int> LoopAsync(
-        FlotillaClient client, TimeSpan interval, int left, Func<MonitorSample, Task> show, CancellationToken stop)
+        FlotillaClient client, TimeSpan interval, int samplesLeft, Func<MonitorSample, Task> show, CancellationToken stop)
     {
         ClusterOverview? previous = null;
         var previousAt = 0L;
@@ -93,12 +93,8 @@ internal sealed class MonitorCommand : CliCommand
                     hasAnyAnswer = true;
                     foreach (var shard in overview.Shards)
                     {
-                        var old = previous?.Shards.FirstOrDefault(s => s.Id == shard.Id);
-
-                        // There is no rate without an earlier commit index, or if only a lagging replica has answered this time.
-                        rates[shard.Id] = old is null or { Replicas.Count: 0 } || shard.CommitIndex < old.CommitIndex
-                            ? 0
-                            : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(previousAt, now).TotalSeconds, 1);
+                        var earlier = previous?.Shards.FirstOrDefault(s => s.Id == shard.Id);
+                        rates[shard.Id] = EntriesPerSecond(earlier, shard, time.GetElapsedTime(previousAt, now));
                     }
 
                     (previous, previousAt) = (overview, now);
@@ -107,12 +103,14 @@ internal sealed class MonitorCommand : CliCommand
                 await show(
                     new MonitorSample(
                         time.GetUtcNow().ToString("O", CultureInfo.InvariantCulture), result.Document, rates, result.Error?.Message));
-                if (--left == 0)
+                samplesLeft--;
+                if (samplesLeft == 0)
                 {
                     return hasAnyAnswer ? ExitCode.Done : ExitCode.Unavailable;
                 }
 
-                await Task.Delay(TimeSpan.FromTicks(Math.Max(0, (interval - time.GetElapsedTime(now)).Ticks)), time, stop);
+                var untilNextSample = interval - time.GetElapsedTime(now);
+                await Task.Delay(untilNextSample > TimeSpan.Zero ? untilNextSample : TimeSpan.Zero, time, stop);
             }
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
@@ -122,9 +120,21 @@ internal sealed class MonitorCommand : CliCommand
         }
     }
 
-    private static void WriteLines(Shell shell, MonitorSample sample, bool first)
+    /// <summary>How fast a shard has committed entries between two samples; 0 if that is unknown.</summary>
+    private static double EntriesPerSecond(ShardOverview? earlier, ShardOverview current, TimeSpan elapsed)
     {
-        if (first)
+        // There is no rate without an earlier commit index, or if only a lagging replica has answered this time.
+        if (earlier is null or { Replicas.Count: 0 } || current.CommitIndex < earlier.CommitIndex)
+        {
+            return 0;
+        }
+
+        return Math.Round((current.CommitIndex - earlier.CommitIndex) / elapsed.TotalSeconds, 1);
+    }
+
+    private static void WriteLines(Shell shell, MonitorSample sample, bool isFirst)
+    {
+        if (isFirst)
         {
             shell.Out.WriteLine("#time\tshard\tnode\trole\tterm\tcommit\tapplied\tlast\tlag\tentries/s");
         }
@@ -155,21 +165,34 @@ internal sealed class MonitorCommand : CliCommand
             .ToString("T", CultureInfo.InvariantCulture);
         if (sample.Overview is not { } overview)
         {
-            var said = $"{time}  unavailable: {Printable.Field(sample.Error ?? "")}";
-            return new Rows(new Text(Prose.Wrap(said, width), new Style(Color.Red)));
+            var message = $"{time}  unavailable: {Printable.Field(sample.Error ?? "")}";
+            return new Rows(new Text(Prose.Wrap(message, width), new Style(Color.Red)));
         }
 
         // The table with a column for each node is shown if it fits the terminal. Otherwise the shard table of `status` is shown.
-        var shards = Replicas(overview, sample.EntriesPerSecond);
-        var needed = ((IRenderable)shards).Measure(RenderOptions.Create(console), int.MaxValue).Max;
+        var shards = ReplicaTable(overview, sample.EntriesPerSecond);
+        var neededWidth = ((IRenderable)shards).Measure(RenderOptions.Create(console), int.MaxValue).Max;
         return new Rows(
             StatusCommand.Nodes(overview).ToTable(width),
-            needed <= width ? shards : StatusCommand.Shards(overview, sample.EntriesPerSecond).ToTable(width),
+            neededWidth <= width ? shards : StatusCommand.Shards(overview, sample.EntriesPerSecond).ToTable(width),
             new Text($"{time}   Ctrl-C ends"));
     }
 
+    private static Text CellOf(ReplicaOverview? replica)
+    {
+        if (replica is null)
+        {
+            return new Text("-", new Style(Color.Grey));
+        }
+
+        var color = replica.Role switch { "leader" => Color.Green, "candidate" => Color.Yellow, _ => Color.Default };
+        var text = string.Create(
+            CultureInfo.InvariantCulture, $"{Printable.Field(replica.Role)} t{replica.Term} {replica.CommitIndex}/{replica.LastApplied}");
+        return new Text(text, new Style(color));
+    }
+
     /// <summary>A row for each shard and a column for each node, with what its replica does.</summary>
-    private static Table Replicas(ClusterOverview overview, IReadOnlyDictionary<int, double> entriesPerSecond)
+    private static Table ReplicaTable(ClusterOverview overview, IReadOnlyDictionary<int, double> entriesPerSecond)
     {
         var nodes = overview.Nodes.Select(n => n.Id).ToList();
         var table = new Table { Border = TableBorder.Rounded, Title = new TableTitle("shards: role term commit/applied") };
@@ -187,19 +210,13 @@ internal sealed class MonitorCommand : CliCommand
                 new(shard.Id.ToString(CultureInfo.InvariantCulture)),
                 new(Printable.Field(shard.ModeText())),
                 new(Printable.Field(shard.Leader ?? "none"), new Style(shard.Leader is null ? Color.Red : Color.Green)),
-                new(Known(shard, entriesPerSecond.GetValueOrDefault(shard.Id).ToString("N0", CultureInfo.InvariantCulture))),
-                new(Known(shard, (shard.Approximate ? "~" : "") + shard.Keys.ToString("N0", CultureInfo.InvariantCulture))),
+                new(DashIfUnknown(shard, entriesPerSecond.GetValueOrDefault(shard.Id).ToString("N0", CultureInfo.InvariantCulture))),
+                new(DashIfUnknown(shard, (shard.Approximate ? "~" : "") + shard.Keys.ToString("N0", CultureInfo.InvariantCulture))),
             };
             foreach (var node in nodes)
             {
                 var replica = shard.Replicas.FirstOrDefault(r => string.Equals(r.Node, node, StringComparison.Ordinal));
-                cells.Add(replica is null
-                    ? new Text("-", new Style(Color.Grey))
-                    : new Text(
-                        string.Create(
-                            CultureInfo.InvariantCulture,
-                            $"{Printable.Field(replica.Role)} t{replica.Term} {replica.CommitIndex}/{replica.LastApplied}"),
-                        new Style(replica.Role switch { "leader" => Color.Green, "candidate" => Color.Yellow, _ => Color.Default })));
+                cells.Add(CellOf(replica));
             }
 
             table.AddRow(cells);
@@ -208,6 +225,6 @@ internal sealed class MonitorCommand : CliCommand
         return table;
 
         // A shard's numbers are unknown while none of its replicas responds.
-        static string Known(ShardOverview shard, string number) => shard.Replicas.Count == 0 ? "-" : number;
+        static string DashIfUnknown(ShardOverview shard, string number) => shard.Replicas.Count == 0 ? "-" : number;
     }
 }

@@ -153,7 +153,7 @@ internal sealed class NodeCommand : CliCommand
         return ExitCode.Done;
     }
 
-    /// <summary>Runs a node, and first prints its addresses: this command derives them from few flags.</summary>
+    /// <summary>Prints a node's addresses, and runs it. For the compatibility commands, which derive addresses from other flags.</summary>
     internal static Task<int> SayAndRunAsync(Invocation invocation, NodeOptions options)
     {
         invocation.Shell.Err.WriteLine($"{options.NodeId}: HTTP on {options.Http}, RPC on {options.Rpc}, data in {options.DataDir}");
@@ -165,29 +165,17 @@ internal sealed class NodeCommand : CliCommand
     {
         var mode = NodeFlags.ModeOf(invocation);
         var join = invocation.Get(Join);
-        var bootstrapFlag = new Flag[] { InitialCluster, Token, GrpcPeers, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode }
-            .FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
-        if (join.Joins && bootstrapFlag is not null)
-        {
-            throw new UsageException(
-                $"--join and {bootstrapFlag.Name} can't be used together: a node that joins a cluster uses the settings of that cluster");
-        }
+        CheckJoinFlags(invocation, join);
 
-        if (join.Joins && invocation.Get(BootstrapAfter) is not null && invocation.WrittenAnywhere(BootstrapAfter) is not null)
-        {
-            throw new UsageException($"--join and a time in {BootstrapAfter.Name} can't be used together: such a node never bootstraps");
-        }
-
-        var perNode = invocation.Get(ShardsPerNode);
-        if (perNode is not null && invocation.WrittenAnywhere(NodeFlags.Shards) is not null)
+        var shardsPerNode = invocation.Get(ShardsPerNode);
+        if (shardsPerNode is not null && invocation.WrittenAnywhere(NodeFlags.Shards) is not null)
         {
             throw new UsageException("--shards-per-node and --shards can't be used together: use one of them");
         }
 
         var name = invocation.Get(NodeName);
-        var compatibilityFlag = new Flag[] { GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers }
-            .FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
-        var standardFlag = new Flag[] { Http, Rpc, InitialCluster }.FirstOrDefault(f => invocation.WrittenAnywhere(f) is not null);
+        var compatibilityFlag = FirstGiven(invocation, GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers);
+        var standardFlag = FirstGiven(invocation, Http, Rpc, InitialCluster);
         if (compatibilityFlag is not null && standardFlag is not null)
         {
             throw new UsageException(
@@ -208,6 +196,78 @@ internal sealed class NodeCommand : CliCommand
             invocation.WarnOfUnused([JoinToken], "--join HOST:RPC");
         }
 
+        CheckRedisFlags(invocation);
+        var joinTokenFile = invocation.TryGet(JoinToken, out var file) ? file : null;
+        Secrets.Check(invocation.Shell, joinTokenFile, "token", always: true);
+        security.CheckReach(invocation, ListenersOf(invocation, options, usesCompatibilityFlags: compatibilityFlag is not null));
+
+        // Null without --shards-per-node.
+        var totalShards = shardsPerNode * options.InitialCluster.Count;
+        if (totalShards > Genesis.MaxShards)
+        {
+            throw new UsageException(
+                $"--shards-per-node {shardsPerNode} on {options.InitialCluster.Count} nodes is too much: "
+                + $"a new cluster has at most {Genesis.MaxShards} shards");
+        }
+
+        return NodeFlags.Tune(invocation, options with
+        {
+            Resp = invocation.Get(Resp),
+            RespCluster = invocation.Get(RespCluster),
+            RespSentinel = invocation.Get(RespSentinel),
+            RespSentinelName = invocation.Get(RespSentinelName),
+            RespReplica = invocation.Get(RespReplica),
+            RespDatabase = invocation.Get(RespDatabase),
+            RespIfFree = invocation.Get(RespIfFree),
+            ShardsPerNode = shardsPerNode,
+            Shards = totalShards is { } shards && !join.Joins ? shards : options.Shards,
+            Join = join.Contact,
+            AcceptRollback = invocation.Get(AcceptRollback),
+            InitialCluster = join.Joins ? [] : options.InitialCluster,
+            InitialClusterToken = invocation.TryGet(Token, out var token) ? token : null,
+            BootstrapAfter = invocation.Get(BootstrapAfter),
+            Replicas = invocation.Get(NodeFlags.Replicas),
+            Mode = mode,
+            HealAfter = invocation.Get(HealAfter),
+            Zone = invocation.TryGet(Zone, out var zone) ? zone : null,
+            ReplaceAfter = invocation.Get(ReplaceAfter),
+            Insecure = invocation.Get(NodeFlags.Insecure),
+            Credentials = security.Credentials,
+            Auth = security.AuthOptions,
+            AuditLog = security.AuditLog,
+            JoinTokenFile = joinTokenFile,
+        });
+    }
+
+    /// <summary>
+    /// Whether the node has run in its data directory before. Only the identity file shows that: a new volume has lost+found, and a failed
+    /// start leaves its lock file.
+    /// </summary>
+    internal static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
+
+    private static Flag? FirstGiven(Invocation invocation, params Flag[] flags) =>
+        Array.Find(flags, flag => invocation.WrittenAnywhere(flag) is not null);
+
+    /// <summary>Refuses the flags for bootstrapping a new cluster if the node joins an existing one.</summary>
+    private static void CheckJoinFlags(Invocation invocation, JoinSetting join)
+    {
+        var bootstrapFlag = FirstGiven(invocation, InitialCluster, Token, GrpcPeers, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode);
+        if (join.Joins && bootstrapFlag is not null)
+        {
+            throw new UsageException(
+                $"--join and {bootstrapFlag.Name} can't be used together: a node that joins a cluster uses the settings of that cluster");
+        }
+
+        var isBootstrapTimeGiven = invocation.Has(BootstrapAfter) && invocation.Get(BootstrapAfter) is not null; // "off" reads as null.
+        if (join.Joins && isBootstrapTimeGiven)
+        {
+            throw new UsageException($"--join and a time in {BootstrapAfter.Name} can't be used together: such a node never bootstraps");
+        }
+    }
+
+    /// <summary>Refuses, or warns of, each Redis flag that is given without the flag that it depends on.</summary>
+    private static void CheckRedisFlags(Invocation invocation)
+    {
         if (invocation.Get(Resp) is null)
         {
             invocation.WarnOfUnused([RespDatabase], "--resp HOST:PORT");
@@ -225,57 +285,26 @@ internal sealed class NodeCommand : CliCommand
                 throw new UsageException($"{RespReplica.Name} is an address that Sentinels list, so it needs {RespSentinel.Name} too");
             }
         }
-
-        Secrets.Check(invocation.Shell, invocation.TryGet(JoinToken, out var secret) ? secret : null, "token", always: true);
-        security.CheckReach(
-            invocation,
-            [
-                (compatibilityFlag is null ? "--http" : "--host", options.Http),
-                (compatibilityFlag is null ? "--rpc" : "--host", options.Rpc),
-                .. new[] { Resp, RespCluster, RespSentinel, RespReplica }
-                    .Where(flag => invocation.Get(flag) is not null).Select(flag => (flag.Name, invocation.Get(flag)!.Value)),
-            ]);
-        if (perNode * options.InitialCluster.Count > Genesis.MaxShards)
-        {
-            throw new UsageException(
-                $"--shards-per-node {perNode} on {options.InitialCluster.Count} nodes is too much: "
-                + $"a new cluster has at most {Genesis.MaxShards} shards");
-        }
-
-        return NodeFlags.Tune(invocation, options with
-        {
-            Resp = invocation.Get(Resp),
-            RespCluster = invocation.Get(RespCluster),
-            RespSentinel = invocation.Get(RespSentinel),
-            RespSentinelName = invocation.Get(RespSentinelName),
-            RespReplica = invocation.Get(RespReplica),
-            RespDatabase = invocation.Get(RespDatabase),
-            RespIfFree = invocation.Get(RespIfFree),
-            ShardsPerNode = perNode,
-            Shards = perNode is { } each && !join.Joins ? each * options.InitialCluster.Count : options.Shards,
-            Join = join.Contact,
-            AcceptRollback = invocation.Get(AcceptRollback),
-            InitialCluster = join.Joins ? [] : options.InitialCluster,
-            InitialClusterToken = invocation.TryGet(Token, out var token) ? token : null,
-            BootstrapAfter = invocation.Get(BootstrapAfter),
-            Replicas = invocation.Get(NodeFlags.Replicas),
-            Mode = mode,
-            HealAfter = invocation.Get(HealAfter),
-            Zone = invocation.TryGet(Zone, out var zone) ? zone : null,
-            ReplaceAfter = invocation.Get(ReplaceAfter),
-            Insecure = invocation.Get(NodeFlags.Insecure),
-            Credentials = security.Credentials,
-            Auth = security.AuthOptions,
-            AuditLog = security.AuditLog,
-            JoinTokenFile = invocation.TryGet(JoinToken, out var joinToken) ? joinToken : null,
-        });
     }
 
-    /// <summary>
-    /// Whether the node has run in its data directory before. Only the identity file shows that: a new volume has lost+found, and a failed
-    /// start leaves its lock file.
-    /// </summary>
-    internal static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
+    /// <summary>Every address on which the node listens, each with the flag that sets its host.</summary>
+    private static (string Flag, HostPort Address)[] ListenersOf(Invocation invocation, NodeOptions options, bool usesCompatibilityFlags)
+    {
+        List<(string Flag, HostPort Address)> listeners =
+        [
+            (usesCompatibilityFlags ? "--host" : "--http", options.Http),
+            (usesCompatibilityFlags ? "--host" : "--rpc", options.Rpc),
+        ];
+        foreach (var flag in new[] { Resp, RespCluster, RespSentinel, RespReplica })
+        {
+            if (invocation.Get(flag) is { } address)
+            {
+                listeners.Add((flag.Name, address));
+            }
+        }
+
+        return [.. listeners];
+    }
 
     private static NodeOptions ReadStandardFlags(Invocation invocation, string name)
     {
@@ -287,7 +316,7 @@ internal sealed class NodeCommand : CliCommand
             Http = invocation.Get(Http),
             Rpc = rpc,
             DataDir = invocation.Get(DataDir),
-            InitialCluster = Members(members, name, rpc, "--initial-cluster"),
+            InitialCluster = CheckedMembers(members, name, rpc, "--initial-cluster"),
             Shards = invocation.Get(NodeFlags.Shards),
             Forward = invocation.Get(Forward),
         };
@@ -297,6 +326,8 @@ internal sealed class NodeCommand : CliCommand
     private static NodeOptions ReadCompatibilityFlags(Invocation invocation, string name)
     {
         var host = invocation.TryGet(Host, out var given) ? given : "127.0.0.1";
+
+        // The host is parsed with the placeholder port 0, which the real ports replace below.
         var isBareIPv6 = host.Contains(':', StringComparison.Ordinal) && host[0] != '[';
         if (!HostPort.TryParse(isBareIPv6 ? $"[{host}]:0" : $"{host}:0", out var address, out var problem))
         {
@@ -315,14 +346,15 @@ internal sealed class NodeCommand : CliCommand
             Rpc = rpc,
             RpcFlag = $"{GrpcPort.Name} PORT",
             DataDir = invocation.Get(DataDir),
-            InitialCluster = Members(members, name, rpc, "--grpc-peers"),
+            InitialCluster = CheckedMembers(members, name, rpc, "--grpc-peers"),
             PeerHttp = http.ToDictionary(p => new NodeId(p.Node), p => p.Address),
             Shards = invocation.Has(NodeFlags.Shards) ? invocation.Get(NodeFlags.Shards) : 1,
             Forward = invocation.Has(Forward) && invocation.Get(Forward),
         };
     }
 
-    private static List<ClusterMember> Members(
+    /// <summary>Checks that the members include this node with its RPC address, and that no two of them share an address.</summary>
+    private static List<ClusterMember> CheckedMembers(
         IReadOnlyList<(string Node, HostPort Address)> members, string name, HostPort rpc, string flag)
     {
         var self = members.FirstOrDefault(m => string.Equals(m.Node, name, StringComparison.Ordinal));
@@ -337,9 +369,9 @@ internal sealed class NodeCommand : CliCommand
                 $"{flag} has {name}={self.Address}, but this node's RPC address is {rpc}: use the same address in both");
         }
 
-        if (members.GroupBy(m => m.Address).FirstOrDefault(g => g.Count() > 1) is { } twice)
+        if (members.GroupBy(m => m.Address).FirstOrDefault(g => g.Count() > 1) is { } sharing)
         {
-            throw new UsageException($"{flag} gives {string.Join(" and ", twice.Select(m => m.Node))} the same address {twice.Key}");
+            throw new UsageException($"{flag} gives {string.Join(" and ", sharing.Select(m => m.Node))} the same address {sharing.Key}");
         }
 
         return [.. members.Select(m => new ClusterMember(new NodeId(m.Node), m.Address.ToString()))];
@@ -357,10 +389,10 @@ internal sealed class NodeCommand : CliCommand
                 return true;
             }
 
-            var good = Readers.Address(text, out var contact, out expected);
+            var isAddress = Readers.Address(text, out var contact, out expected);
             expected += " (or wait, or off)";
             value = new JoinSetting(true, contact);
-            return good;
+            return isAddress;
         }
     }
 }

@@ -156,12 +156,12 @@ internal static class NodeFlags
     /// <summary>Copies timeouts and limits into the options.</summary>
     public static NodeOptions Tune(Invocation invocation, NodeOptions options)
     {
-        var election = Milliseconds(invocation.Get(ElectionTimeout));
-        var heartbeat = Milliseconds(invocation.Get(Heartbeat));
-        if (heartbeat * 3 > election)
+        var electionMs = Milliseconds(invocation.Get(ElectionTimeout));
+        var heartbeatMs = Milliseconds(invocation.Get(Heartbeat));
+        if (heartbeatMs * 3 > electionMs)
         {
             throw new UsageException(
-                $"--heartbeat {heartbeat}ms is more than a third of --election-timeout {election}ms: "
+                $"--heartbeat {heartbeatMs}ms is more than a third of --election-timeout {electionMs}ms: "
                     + "one lost heartbeat would start elections");
         }
 
@@ -171,15 +171,20 @@ internal static class NodeFlags
             LinuxOnly.Require("--reads lease", "use --reads majority");
         }
 
-        var script = invocation.Get(ScriptTimeout);
-        var request = invocation.Get(RequestTimeout);
+        var requestTimeout = invocation.Get(RequestTimeout);
+        var scriptTimeout = invocation.Get(ScriptTimeout);
+        if (!invocation.Has(ScriptTimeout) && scriptTimeout > requestTimeout)
+        {
+            scriptTimeout = requestTimeout; // Only the default is capped.
+        }
+
         return options with
         {
             AllowedHosts = AllowedHostsOf(invocation),
             SpreadsLeaders = invocation.Get(Leaders) == "spread",
-            RequestTimeout = request,
+            RequestTimeout = requestTimeout,
             SlowRequest = invocation.Get(SlowRequest),
-            ScriptTimeout = invocation.Has(ScriptTimeout) || script < request ? script : request,
+            ScriptTimeout = scriptTimeout,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },
             Replica = new ReplicaOptions
@@ -190,9 +195,9 @@ internal static class NodeFlags
                 MaxWaiting = invocation.Get(MaxWaiting),
                 Raft = new RaftOptions
                 {
-                    ElectionTimeoutMs = election,
-                    LongestElectionTimeoutMs = invocation.Has(ElectionTimeout) ? election : RaftOptions.LongestByDefaultMs,
-                    HeartbeatMs = heartbeat,
+                    ElectionTimeoutMs = electionMs,
+                    LongestElectionTimeoutMs = invocation.Has(ElectionTimeout) ? electionMs : RaftOptions.LongestByDefaultMs,
+                    HeartbeatMs = heartbeatMs,
                     ReadsByLease = invocation.Get(Reads) == "lease",
                     DiskStallMs = Milliseconds(invocation.Get(DiskStall)),
                     MaxUncommittedBytes = (int)Math.Min(int.MaxValue, invocation.Get(MaxUncommitted)),
@@ -215,7 +220,7 @@ internal static class NodeFlags
         }
     }
 
-    /// <summary>Throws for invalid timeouts and limits, before any process starts.</summary>
+    /// <summary>Throws for invalid timeouts and limits before any process starts, by applying them to placeholder options.</summary>
     public static void CheckTuning(Invocation invocation) => _ = Tune(invocation, new NodeOptions
     {
         NodeId = new NodeId("n1"),

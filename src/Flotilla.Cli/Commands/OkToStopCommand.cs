@@ -77,7 +77,10 @@ internal sealed class OkToStopCommand : CliCommand
 
             var result = await check.RunAsync(config, nodes);
             shell.Stop.ThrowIfCancellationRequested();
-            if (ExitCodeOf(result) != ExitCode.NotOkToStop || !MayWait())
+
+            // Waiting helps only while replicas are behind or down. It does not help a shard that has too few voters.
+            var mayBecomeSafe = ExitCodeOf(result) == ExitCode.NotOkToStop;
+            if (!mayBecomeSafe || !MayWait())
             {
                 Print(invocation, result);
                 return ExitCodeOf(result);

@@ -53,8 +53,7 @@ internal sealed class PutCommand : CliCommand
     {
         var key = KeyArgument.Read(invocation, _key);
         var text = invocation.Argument(_value);
-        if (text is not null && !invocation.EndsFlags && text.StartsWith("--", StringComparison.Ordinal)
-            && Suggestions.Nearest(text.Split('=', ':')[0], Options.Select(o => o.Name)) is { } suggestion)
+        if (text is not null && !invocation.EndsFlags && SimilarFlag(text) is { } suggestion)
         {
             throw new UsageException(
                 $"'{text}' looks like the flag {suggestion}. To store this text: {ShellLine.Of("flotilla put", key, text)}");
@@ -81,6 +80,8 @@ internal sealed class PutCommand : CliCommand
         }
 
         var value = fromFile ? await ReadAsync(file, invocation.Shell) : Encoding.UTF8.GetBytes(text!);
+
+        // For a Redis collection, `get` prints only a summary. Storing that summary would look like a copy, but lose the elements.
         if (ShownValue.IsSummary(value))
         {
             invocation.Shell.Tell($"failed: the value {TypeNotice.OnlySummary} (wrong_type)");
@@ -110,6 +111,18 @@ internal sealed class PutCommand : CliCommand
         }
 
         return ExitCode.Done;
+    }
+
+    /// <summary>The flag that the user probably meant by a value such as <c>--tll=5s</c>; null if there is none.</summary>
+    private string? SimilarFlag(string value)
+    {
+        if (!value.StartsWith("--", StringComparison.Ordinal))
+        {
+            return null;
+        }
+
+        var name = value.Split('=', ':')[0];
+        return Suggestions.Nearest(name, Options.Select(static option => option.Name));
     }
 
     private static async Task<byte[]> ReadAsync(string file, Shell shell)

@@ -82,7 +82,7 @@ internal sealed class QueueCommand : CliCommand
 
     private static void CheckFlags(Invocation invocation, string step)
     {
-        Flag[] others = step switch
+        Flag[] inapplicable = step switch
         {
             "list" => [State, Job, Limit, Yes],
             "jobs" => [Yes],
@@ -90,7 +90,7 @@ internal sealed class QueueCommand : CliCommand
             "purge" => [Limit],
             _ => throw new UsageException($"there is no queue command '{step}': list, jobs, retry or purge"),
         };
-        if (Array.Find(others, invocation.IsTyped) is { } flag)
+        if (Array.Find(inapplicable, invocation.IsTyped) is { } flag)
         {
             throw new UsageException($"{flag.Name} does not apply to: flotilla queue {step}");
         }

@@ -75,25 +75,26 @@ internal sealed class QuotaCommand : CliCommand
         // The quota is null unless the step is "set", and the prefix is null only for "list".
         var prefix = step is "remove" ? PrefixOf(invocation, words, "flotilla quota remove PREFIX") : quota?.Prefix;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        var (outcome, present, error) = await client.QuotasAsync(invocation.Shell.Stop);
-        if (present is null)
+        var (outcome, existing, error) = await client.QuotasAsync(invocation.Shell.Stop);
+        if (existing is null)
         {
             return CommonFlags.Explain(invocation, outcome, error);
         }
 
-        return prefix is null ? List(invocation, present) : await ChangeAsync(invocation, present, prefix, quota);
+        return prefix is null ? List(invocation, existing) : await ChangeAsync(invocation, existing, prefix, quota);
     }
 
     private static Quota QuotaOf(Invocation invocation, string[] words)
     {
-        const string Form = "flotilla quota set PREFIX SIZE";
+        const string Usage = "flotilla quota set PREFIX SIZE";
         if (words is not [.. var wordsBeforeSize, _])
         {
-            throw new UsageException($"a size is needed: {Form}");
+            throw new UsageException($"a size is needed: {Usage}");
         }
 
-        var prefix = PrefixOf(invocation, wordsBeforeSize, Form);
-        if (!Readers.Size(1, Quota.MostBytes)(words[^1], out var bytes, out var expected))
+        var prefix = PrefixOf(invocation, wordsBeforeSize, Usage);
+        var readSize = Readers.Size(1, Quota.MostBytes);
+        if (!readSize(words[^1], out var bytes, out var expected))
         {
             throw new UsageException($"'{words[^1]}' is not a size: {expected}");
         }
@@ -103,35 +104,42 @@ internal sealed class QuotaCommand : CliCommand
         return quota.Refusal is { } refusal ? throw new UsageException(refusal) : quota;
     }
 
-    private static string PrefixOf(Invocation invocation, string[] words, string form)
+    private static string PrefixOf(Invocation invocation, string[] words, string usage)
     {
-        if (invocation.TryGet(Database, out var database) && database is null && (words is [] or [""]))
+        // Database 0, the sharded database, is read as null.
+        var isDatabaseZero = invocation.TryGet(Database, out var database) && database is null;
+        if (isDatabaseZero && (words is [] or [""]))
         {
             throw new UsageException("the sharded database has no prefix of its own: name one, or the database of --resp-database");
         }
 
         // A Redis database is stored as a key prefix. With --database, the user's prefix is optional, and follows that of the database.
-        return words.Length == 1 || (words.Length == 0 && database is not null)
-            ? Encoding.UTF8.GetString((database?.Prefix ?? default).Span) + string.Concat(words)
-            : throw new UsageException($"write it as {form}, or with {Database.Name}");
+        var isWholeDatabase = words.Length == 0 && database is not null;
+        if (words.Length != 1 && !isWholeDatabase)
+        {
+            throw new UsageException($"write it as {usage}, or with {Database.Name}");
+        }
+
+        var databasePrefix = Encoding.UTF8.GetString((database?.Prefix ?? default).Span);
+        return isWholeDatabase ? databasePrefix : databasePrefix + words[0];
     }
 
-    private static int List(Invocation invocation, QuotasDocument present)
+    private static int List(Invocation invocation, QuotasDocument existing)
     {
         if (CommonFlags.Json(invocation))
         {
-            Json.WriteLine(invocation.Shell.Out, present);
+            Json.WriteLine(invocation.Shell.Out, existing);
         }
-        else if (present.Quotas.Count == 0)
+        else if (existing.Quotas.Count == 0)
         {
             invocation.Shell.Err.WriteLine("there is no quota; to make one: flotilla quota set PREFIX SIZE");
         }
         else
         {
-            QuotaGrid.Of(present.Quotas).Write(invocation.Shell);
+            QuotaGrid.Of(existing.Quotas).Write(invocation.Shell);
         }
 
-        foreach (var warning in present.Warnings)
+        foreach (var warning in existing.Warnings)
         {
             invocation.Warn(Printable.Field(warning));
         }
@@ -139,11 +147,12 @@ internal sealed class QuotaCommand : CliCommand
         return ExitCode.Done;
     }
 
-    // A null quota removes the prefix's quota. The removal is sent even if the table has no such quota, because shards may still have it.
-    private static async Task<int> ChangeAsync(Invocation invocation, QuotasDocument present, string prefix, Quota? quota)
+    // Sets the prefix's quota, or removes it if `quota` is null. A removal is sent even if the cluster lists no such quota, because some
+    // shards may still have it.
+    private static async Task<int> ChangeAsync(Invocation invocation, QuotasDocument existing, string prefix, Quota? quota)
     {
         var name = QuotaGrid.NameOf(prefix);
-        var notice = invocation.Get(Yes) ? null : await new EvictionNotice(invocation, present).OfAsync(prefix, quota);
+        var notice = invocation.Get(Yes) ? null : await new EvictionNotice(invocation, existing).OfAsync(prefix, quota);
         if (notice is not null && !await Consent.AskAsync(invocation.Shell, $"{notice}\n", "Nothing was changed."))
         {
             return ExitCode.Failed;
@@ -151,7 +160,7 @@ internal sealed class QuotaCommand : CliCommand
 
         if (quota is null)
         {
-            var done = present.Quotas.Any(other => other.Prefix == prefix) ? $"the quota for {name} is removed" : $"{name} had no quota";
+            var done = existing.Quotas.Any(other => other.Prefix == prefix) ? $"the quota for {name} is removed" : $"{name} had no quota";
             return await ChangeRun.FollowAsync(invocation, (client, wait, cancel) => client.RemoveQuotaAsync(prefix, wait, cancel), done);
         }
 

@@ -31,7 +31,7 @@ internal sealed class RecoverCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         var shell = invocation.Shell;
-        var hasShard = invocation.TryGet(Shard, out var only);
+        var hasShard = invocation.TryGet(Shard, out var givenShard);
         if (hasShard == invocation.Get(AllShards))
         {
             throw new UsageException("give either --shard N or --all-shards");
@@ -43,7 +43,7 @@ internal sealed class RecoverCommand : CliCommand
                 ReadAttemptTimeout = TimeSpan.FromSeconds(10),
                 Timeout = TimeSpan.FromSeconds(12),
             });
-        int[] shards = [only];
+        int[] shards = [givenShard];
         if (invocation.Get(AllShards))
         {
             var config = await client.ConfigAsync(shell.Stop);
@@ -53,9 +53,9 @@ internal sealed class RecoverCommand : CliCommand
             }
 
             // A surviving node that led a shard is still named as its leader, so also select the shards that lack a majority.
-            HashSet<string> silent = [.. config.Document.Nodes.Where(static node => !node.Alive).Select(static node => node.Id)];
+            HashSet<string> deadNodes = [.. config.Document.Nodes.Where(static node => !node.Alive).Select(static node => node.Id)];
             shards = [.. config.Document.Shards
-                .Where(shard => shard.Leader is null || !ClusterProblems.HasMajority(shard, silent)).Select(static shard => shard.Id)];
+                .Where(shard => shard.Leader is null || !ClusterProblems.HasMajority(shard, deadNodes)).Select(static shard => shard.Id)];
             if (shards.Length == 0)
             {
                 await shell.Err.WriteLineAsync("Every shard has a leader: nothing to recover.");
@@ -64,8 +64,8 @@ internal sealed class RecoverCommand : CliCommand
         }
 
         // Check all shards before changing any. A shard that can't be recovered does not stop the others.
-        var (recoverable, checkExit) = await RequestForEachAsync(
-            invocation, client, [.. shards.Select(static shard => (shard, (string?)null))], confirm: false);
+        (int Shard, string? Plan)[] withoutPlans = [.. shards.Select(static shard => (shard, (string?)null))];
+        var (recoverable, checkExit) = await RequestForEachAsync(invocation, client, withoutPlans, confirm: false);
         if (recoverable.Count == 0)
         {
             return checkExit;
@@ -103,7 +103,11 @@ internal sealed class RecoverCommand : CliCommand
                 var failure = CommonFlags.Explain(invocation, result.Outcome, result.Error, "flotilla status shows the shard's members");
 
                 // An unknown outcome is the most important one to report, so a later failure does not replace it.
-                exit = exit == ExitCode.Unknown ? exit : failure;
+                if (exit != ExitCode.Unknown)
+                {
+                    exit = failure;
+                }
+
                 continue;
             }
 

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
+using Flotilla.Contracts.Http;
 using Flotilla.Server;
 
 namespace Flotilla.Cli.Commands;
@@ -44,43 +45,21 @@ internal sealed class RemoveNodeCommand : CliCommand
 
         if (invocation.Get(DryRun))
         {
-            return await PlanAsync(invocation, node, shard, revokes);
+            return await DryRunAsync(invocation, node, shard, revokes);
         }
 
-        // Revoke the node's certificates only once: while the removal continues, the operator may already have issued a new one.
-        var isRevoked = false;
+        var doneMessage = shard is not null
+            ? $"{node} is not a member of shard {shard}"
+            : $"{node} is not a member of any shard{(revokes ? ", and its certificates are refused" : "")}";
+        if (revokes)
+        {
+            return await ChangeRun.FollowAsync(invocation, new RevokingRemoval(invocation.Shell, node).RequestAsync, doneMessage);
+        }
+
         var exit = await ChangeRun.FollowAsync(
-            invocation,
-            async (client, wait, cancel) =>
-            {
-                if (!revokes)
-                {
-                    return await client.RemoveNodeAsync(node, shard, wait, cancel);
-                }
-
-                if (isRevoked)
-                {
-                    // This request does not revoke again, but the final output must still report the revocation.
-                    var removed = await client.RemoveNodeAsync(node, shard, wait, cancel);
-                    return removed.Document is { } document ? removed with { Document = document with { Revoked = true } } : removed;
-                }
-
-                var result = await client.RemoveNodeAndRevokeAsync(node, wait, cancel);
-                if (result.Document is { Done: true, Shards.Count: 0 })
-                {
-                    await invocation.Shell.Err.WriteLineAsync($"No node {node} is known. Check the name, unless it is a router.");
-                }
-                else if (result.Document is { Revoked: true, Done: false })
-                {
-                    isRevoked = true;
-                    await invocation.Shell.Err.WriteLineAsync($"the certificates of {node} are refused from now on");
-                }
-
-                return result;
-            },
-            shard is not null ? $"{node} is not a member of shard {shard}"
-                : $"{node} is not a member of any shard{(revokes ? ", and its certificates are refused" : "")}");
-        if (exit == ExitCode.Done && !revokes && shard is null && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
+            invocation, (client, wait, cancel) => client.RemoveNodeAsync(node, shard, wait, cancel), doneMessage);
+        var hasLeftCluster = exit == ExitCode.Done && shard is null;
+        if (hasLeftCluster && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
         {
             await invocation.Shell.Err.WriteLineAsync(
                 $"The certificate of {node} stays valid, and can read and change everything until it expires. "
@@ -90,7 +69,7 @@ internal sealed class RemoveNodeCommand : CliCommand
         return exit;
     }
 
-    private static async Task<int> PlanAsync(Invocation invocation, string node, int? shard, bool revokes)
+    private static async Task<int> DryRunAsync(Invocation invocation, string node, int? shard, bool revokes)
     {
         var shell = invocation.Shell;
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
@@ -112,7 +91,7 @@ internal sealed class RemoveNodeCommand : CliCommand
             return ExitCode.Done;
         }
 
-        var lines = plan.Shards.Select(static one => $"shard {one.Shard}: {one.Detail}")
+        var lines = plan.Shards.Select(static change => $"shard {change.Shard}: {change.Detail}")
             .DefaultIfEmpty($"{node} has no replica to remove")
             .Concat((plan.Warnings ?? []).Select(static warning => $"warning: {warning}"))
             .Append("This was a dry run: nothing was changed.");
@@ -122,5 +101,37 @@ internal sealed class RemoveNodeCommand : CliCommand
         }
 
         return ExitCode.Done;
+    }
+
+    /// <summary>
+    /// The removal of a node from all shards with <c>--revoke</c>. The request is repeated until the removal is done, but it revokes the
+    /// node's certificates only once: meanwhile, the operator may already have issued a new one.
+    /// </summary>
+    private sealed class RevokingRemoval(Shell shell, string node)
+    {
+        private bool _hasRevoked;
+
+        public async ValueTask<DocumentResult<ChangeDocument>> RequestAsync(FlotillaClient client, TimeSpan wait, CancellationToken cancel)
+        {
+            if (_hasRevoked)
+            {
+                // This request does not revoke again, but the final output must still report the revocation.
+                var removed = await client.RemoveNodeAsync(node, shard: null, wait, cancel);
+                return removed.Document is { } document ? removed with { Document = document with { Revoked = true } } : removed;
+            }
+
+            var result = await client.RemoveNodeAndRevokeAsync(node, wait, cancel);
+            if (result.Document is { Done: true, Shards.Count: 0 })
+            {
+                await shell.Err.WriteLineAsync($"No node {node} is known. Check the name, unless it is a router.");
+            }
+            else if (result.Document is { Revoked: true, Done: false })
+            {
+                _hasRevoked = true;
+                await shell.Err.WriteLineAsync($"the certificates of {node} are refused from now on");
+            }
+
+            return result;
+        }
     }
 }

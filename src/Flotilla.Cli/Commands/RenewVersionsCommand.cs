@@ -38,6 +38,6 @@ internal sealed class RenewVersionsCommand : CliCommand
             invocation,
             (client, _, cancel) => client.RenewVersionsAsync(above, TimeSpan.FromSeconds(4), cancel),
             "all shards now issue new versions, and all watches have ended",
-            undone: "some shards may not issue new versions yet; run the same command again before clients write");
+            unfinishedMessage: "some shards may not issue new versions yet; run the same command again before clients write");
     }
 }

@@ -71,7 +71,9 @@ internal sealed class RestoreCommand : CliCommand
         var shell = invocation.Shell;
         using var place = BackupPlace.Of(invocation, invocation.Argument(_place)!);
         var options = OptionsOf(invocation);
-        if (options.Scope != RestoreScope.Records && place.Store is null && !invocation.Get(Yes))
+        var restoresUsers = options.Scope != RestoreScope.Records;
+        var readsFromPipe = place.Store is null;
+        if (restoresUsers && readsFromPipe && !invocation.Get(Yes))
         {
             throw new UsageException("the backup is read from standard input, so you can't confirm its users there: add --yes");
         }
@@ -81,8 +83,9 @@ internal sealed class RestoreCommand : CliCommand
         var outcome = await restore.RunAsync(backup, place.Store, () => Connect(invocation, options.Workers));
         var exit = Explain(invocation, outcome);
         var hasRestoredAllRecords = (exit is ExitCode.Done or ExitCode.NotAllCopied) && options.Selection.IsAll;
-        if (hasRestoredAllRecords && options.Scope == RestoreScope.Records
-            && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
+
+        // A cluster that is reached with TLS probably has users.
+        if (hasRestoredAllRecords && !restoresUsers && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
         {
             await shell.Err.WriteLineAsync("Users, their permissions and tokens are not restored: use --only-users to restore them.");
         }
@@ -123,7 +126,7 @@ internal sealed class RestoreCommand : CliCommand
     private static ClientTransport Connect(Invocation invocation, int workers)
     {
         // No idempotency keys: no other client writes these records, so a repeated put does no harm. The time to live is also
-        // computed again for each attempt. Keys for millions of records would only cost the cluster memory.
+        // computed again for each attempt. Idempotency keys for millions of records would only cost the cluster memory.
         var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), workers) with { ExactlyOnce = false };
         return new ClientTransport(new FlotillaClient(options));
     }

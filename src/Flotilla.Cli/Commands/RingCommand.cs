@@ -83,21 +83,23 @@ internal sealed class RingCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        if (!await IsWantedAsync(invocation, await RingOutlook.CollectAsync(client, status, invocation.Shell.Stop)))
-        {
-            return ExitCode.Failed;
-        }
+        var outlook = await RingOutlook.CollectAsync(client, status, invocation.Shell.Stop);
+        return await ConfirmUpgradeAsync(invocation, outlook) ? await UpgradeAsync(invocation) : ExitCode.Failed;
+    }
 
-        // End a pause only with the first request: another operator may pause the moves while this command waits.
-        bool? isPaused = false;
-        return await ChangeRun.FollowAsync(
+    private static Task<int> UpgradeAsync(Invocation invocation)
+    {
+        // End a pause only with the first request that succeeds: another operator may pause the moves while this command waits.
+        var hasEndedPause = false;
+        return ChangeRun.FollowAsync(
             invocation,
-            async (to, wait, cancel) =>
+            async (client, wait, cancel) =>
             {
-                var answer = await to.SetRingAsync(Ring.Newest, isPaused, wait, cancel);
+                bool? paused = hasEndedPause ? null : false; // Null leaves the setting as it is.
+                var answer = await client.SetRingAsync(Ring.Newest, paused, wait, cancel);
                 if (answer.Document is not null)
                 {
-                    isPaused = null; // Later requests leave the pause as it is.
+                    hasEndedPause = true;
                 }
 
                 return answer;
@@ -111,7 +113,8 @@ internal sealed class RingCommand : CliCommand
         if (CommonFlags.Json(invocation))
         {
             var shards = status.Shards.Select(static shard => new RingDocument(
-                shard.Id, shard.State, shard.Ring ?? Ring.First, shard.Slots, shard.Ranges.Count, MovingOf(shard), shard.Paused == true));
+                shard.Id, shard.State, shard.Ring ?? Ring.First, shard.Slots, shard.Ranges.Count, SlotsMovingOut(shard),
+                shard.Paused == true));
             Json.WriteLine(shell.Out, shards.ToArray());
             return;
         }
@@ -122,7 +125,7 @@ internal sealed class RingCommand : CliCommand
             var share = string.Create(CultureInfo.InvariantCulture, $"{100.0 * shard.Slots / Slot.Count:0.0} %");
             grid.Add(
                 Text(shard.Id), shard.State, Text(shard.Ring ?? Ring.First), Text(shard.Slots), share,
-                Text(shard.Ranges.Count), Text(MovingOf(shard)));
+                Text(shard.Ranges.Count), Text(SlotsMovingOut(shard)));
         }
 
         grid.Write(shell);
@@ -138,7 +141,7 @@ internal sealed class RingCommand : CliCommand
     }
 
     /// <summary>Shows what will move, and asks for confirmation unless nothing moves or <c>--yes</c> is given.</summary>
-    private static async Task<bool> IsWantedAsync(Invocation invocation, RingOutlook outlook)
+    private static async Task<bool> ConfirmUpgradeAsync(Invocation invocation, RingOutlook outlook)
     {
         var shell = invocation.Shell;
         if (outlook.Moving == 0)
@@ -147,11 +150,12 @@ internal sealed class RingCommand : CliCommand
         }
 
         shell.Err.WriteLine("shard\tslots then\tslots in\tslots out\trecords in\trecords out\tbytes in\tbytes out");
-        foreach (var (shard, slots, come, go) in outlook.Shards)
+        foreach (var (shard, slots, incoming, outgoing) in outlook.Shards)
         {
             shell.Err.WriteLine(string.Create(
                 CultureInfo.InvariantCulture,
-                $"{shard}\t{slots}\t{come.Slots}\t{go.Slots}\t{come.Records}\t{go.Records}\t{come.Bytes}\t{go.Bytes}"));
+                $"{shard}\t{slots}\t{incoming.Slots}\t{outgoing.Slots}\t{incoming.Records}\t{outgoing.Records}\t"
+                    + $"{incoming.Bytes}\t{outgoing.Bytes}"));
         }
 
         shell.Err.WriteLine("node\tbytes needed\tbytes free\tfits");
@@ -171,7 +175,7 @@ internal sealed class RingCommand : CliCommand
         return await Consent.AskAsync(shell, question, "Nothing was changed.");
     }
 
-    private static int MovingOf(ShardDocument shard) =>
+    private static int SlotsMovingOut(ShardDocument shard) =>
         shard.Moves?.Where(static move => move.Direction is "out").Sum(static move => move.Slots) ?? 0;
 
     private static string Text(int number) => number.ToString(CultureInfo.InvariantCulture);

@@ -39,6 +39,8 @@ internal sealed class RouterCommand : CliCommand
     {
         var options = Read(invocation);
         var shell = invocation.Shell;
+
+        // A router can't bootstrap a cluster, so like a node with data it only warns of a misspelt variable.
         invocation.CheckVariables(hasData: true);
         using var stop = InputMonitor.Start(invocation.Get(NodeCommand.ExitWithInput), shell, options.Lab.Take);
         await shell.Runner.RunRouterAsync(options, shell.Err, stop.Token);

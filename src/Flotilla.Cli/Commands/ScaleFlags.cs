@@ -51,27 +51,31 @@ internal static class ScaleFlags
     public static bool IsOn(Invocation invocation)
     {
         var isOn = invocation.Get(AutoScale);
-        invocation.WarnOfUnused(isOn ? [] : Rules, AutoScale.Name);
+        if (!isOn)
+        {
+            invocation.WarnOfUnused(Rules, AutoScale.Name);
+        }
+
         return isOn;
     }
 
     /// <summary>The rules from the flags.</summary>
     /// <param name="invocation">The command's invocation.</param>
-    /// <param name="fewest">The least number of nodes.</param>
-    /// <param name="most">The largest possible number of nodes.</param>
+    /// <param name="minNodes">The least number of nodes.</param>
+    /// <param name="nodeLimit">The largest possible number of nodes.</param>
     /// <param name="shardsPerNode">Shards for each node.</param>
-    public static ScaleRules Read(Invocation invocation, int fewest, int most, int shardsPerNode)
+    public static ScaleRules Read(Invocation invocation, int minNodes, int nodeLimit, int shardsPerNode)
     {
-        var max = invocation.TryGet(MaxNodes, out var given) ? given : Math.Min(most, fewest + 2);
-        if (max < fewest || max > most)
+        var maxNodes = invocation.TryGet(MaxNodes, out var given) ? given : Math.Min(nodeLimit, minNodes + 2);
+        if (maxNodes < minNodes || maxNodes > nodeLimit)
         {
-            throw new UsageException($"{MaxNodes.Name}: a number from {fewest} to {most} is needed, not '{max}'");
+            throw new UsageException($"{MaxNodes.Name}: a number from {minNodes} to {nodeLimit} is needed, not '{maxNodes}'");
         }
 
         return new ScaleRules
         {
-            MinNodes = fewest,
-            MaxNodes = max,
+            MinNodes = minNodes,
+            MaxNodes = maxNodes,
             ShardsPerNode = shardsPerNode,
             Requests = invocation.Get(Requests),
             P99 = invocation.Get(P99),

@@ -32,10 +32,11 @@ internal sealed class ScanCommand : CliCommand
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
         var keysOnly = invocation.Get(KeysOnly);
-        var left = invocation.TryGet(Limit, out var limit) ? limit : int.MaxValue;
+        var remaining = invocation.TryGet(Limit, out var limit) ? limit : int.MaxValue;
         var types = new TypeNotice(shell);
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        await foreach (var page in client.ScanAsync(Encoding.UTF8.GetBytes(invocation.Get(Prefix)), Math.Min(left, PageSize), shell.Stop))
+        var prefix = Encoding.UTF8.GetBytes(invocation.Get(Prefix));
+        await foreach (var page in client.ScanAsync(prefix, Math.Min(remaining, PageSize), shell.Stop))
         {
             if (page.Document is null)
             {
@@ -57,7 +58,8 @@ internal sealed class ScanCommand : CliCommand
                     shell.Out.WriteLine(keysOnly ? key : $"{key}\t{Printable.Field(RecordBytes.ValueOf(record))}");
                 }
 
-                if (--left == 0)
+                remaining--;
+                if (remaining == 0)
                 {
                     shell.SyncOut();
                     return ExitCode.Done;

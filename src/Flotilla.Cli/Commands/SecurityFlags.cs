@@ -50,14 +50,14 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
     {
         var folder = invocation.TryGet(Certificates, out var given) ? given : null;
         var defaultTls = folder is null ? "off" : "only";
-        var tls = invocation.TryGet(Tls, out var how) ? how : defaultTls;
+        var tls = invocation.TryGet(Tls, out var givenTls) ? givenTls : defaultTls;
         if (folder is null && tls != "off")
         {
             throw new UsageException($"--tls {tls} needs --certs DIR: flotilla cert makes the certificates");
         }
 
         var defaultAuth = tls == "only" ? "on" : "off";
-        var auth = invocation.TryGet(Auth, out var checks) ? checks : defaultAuth;
+        var auth = invocation.TryGet(Auth, out var givenAuth) ? givenAuth : defaultAuth;
         try
         {
             return new SecurityFlags(
@@ -100,17 +100,23 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
             invocation.WarnOfUnused(AuthOptions.MaxAge is null ? [AuditFile] : [AuditFile, MaxAge], "--auth log or --auth on");
         }
 
+        WarnOfWrongCertificate(invocation, node);
+    }
+
+    /// <summary>Warns if other nodes would refuse this process's certificate. <paramref name="node"/> is null for a router.</summary>
+    private void WarnOfWrongCertificate(Invocation invocation, string? node)
+    {
         // A router may use the certificate of any node or router. A node needs a certificate for its own name.
-        if (Credentials?.Set is not { Identity: var named })
+        if (Credentials?.Set is not { Identity: var subject })
         {
             return;
         }
 
-        var isUsable = node is null ? named is { Kind: not IdentityKind.User } : named == new Identity(IdentityKind.Node, node);
+        var isUsable = node is null ? subject is { Kind: not IdentityKind.User } : subject == new Identity(IdentityKind.Node, node);
         if (!isUsable)
         {
             invocation.Warn(
-                $"the certificate in --certs names {named?.ToString() ?? "nobody"}, so nodes with TLS refuse this process. Make one with "
+                $"the certificate in --certs names {subject?.ToString() ?? "nobody"}, so nodes with TLS refuse this process. Make one with "
                     + (node is null ? "flotilla cert router NAME HOST" : ShellLine.Of("flotilla cert node", node) + " HOST"));
         }
     }

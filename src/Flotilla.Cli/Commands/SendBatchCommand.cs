@@ -65,19 +65,26 @@ internal sealed class SendBatchCommand : CliCommand
         IReadOnlyList<BatchResult> results;
         if (isAtomic || invocation.Get(Atomic))
         {
-            var whole = await client.AtomicAsync(commands, shell.Stop);
-            if (whole.Outcome != CallOutcome.Ok)
+            var transaction = await client.AtomicAsync(commands, shell.Stop);
+            if (transaction.Outcome != CallOutcome.Ok)
             {
-                return CommonFlags.Explain(invocation, whole.Outcome, whole.Error);
+                return CommonFlags.Explain(invocation, transaction.Outcome, transaction.Error);
             }
 
-            results = whole.Results;
+            results = transaction.Results;
         }
         else
         {
             results = await client.BatchAsync(commands, cancel: shell.Stop);
         }
 
+        PrintResults(invocation, ops, results);
+        return await ExplainFailuresAsync(invocation, ops, results);
+    }
+
+    private static void PrintResults(Invocation invocation, List<string> ops, IReadOnlyList<BatchResult> results)
+    {
+        var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
         var types = new TypeNotice(shell);
         foreach (var (op, result) in ops.Zip(results))
@@ -93,45 +100,51 @@ internal sealed class SendBatchCommand : CliCommand
                 shell.Out.WriteLine($"{result.Error?.Code ?? "ok"}\t{result.Version}\t{value}".TrimEnd('\t'));
             }
         }
+    }
 
+    /// <summary>Explains on standard error why commands have failed, if any have. Returns the exit code.</summary>
+    private static async Task<int> ExplainFailuresAsync(Invocation invocation, List<string> ops, IReadOnlyList<BatchResult> results)
+    {
+        var shell = invocation.Shell;
         var worst = OutcomesBySeverity.First(outcome => outcome == CallOutcome.Ok || results.Any(result => result.Outcome == outcome));
-        if (results.FirstOrDefault(result => result.Outcome == worst).Error is { } error)
+        if (results.FirstOrDefault(result => result.Outcome == worst).Error is not { } error)
         {
-            await shell.Out.FlushAsync(shell.Stop);
-
-            // The usual explanation may say that nothing was written, which is certain only if no command but a get has succeeded.
-            var mayHaveWritten = ops.Zip(results).Any(static done => done.First != "get" && done.Second.Outcome == CallOutcome.Ok);
-            if (!mayHaveWritten)
-            {
-                return CommonFlags.Explain(invocation, worst, error);
-            }
-
-            await shell.Err.WriteLineAsync(DescribeFailures(results));
-
-            // The exit code for "unavailable" promises that nothing was written, so that a script may run the whole batch again.
-            return worst == CallOutcome.Unavailable ? ExitCode.Failed : ExitCode.Of(worst);
+            return ExitCode.Done;
         }
 
-        return ExitCode.Done;
+        await shell.Out.FlushAsync(shell.Stop);
+
+        // The usual explanation may say that nothing was written. That is certain only if gets are the only commands that succeeded.
+        var mayHaveWritten = ops.Zip(results, static (op, result) => op != "get" && result.Outcome == CallOutcome.Ok).Contains(true);
+        if (!mayHaveWritten)
+        {
+            return CommonFlags.Explain(invocation, worst, error);
+        }
+
+        await shell.Err.WriteLineAsync(DescribeFailures(results));
+
+        // The exit code for "unavailable" promises that nothing was written, so that a script may run the whole batch again.
+        return worst == CallOutcome.Unavailable ? ExitCode.Failed : ExitCode.Of(worst);
     }
 
     /// <summary>Reports the commands that failed in a batch where others succeeded.</summary>
     private static string DescribeFailures(IReadOnlyList<BatchResult> results)
     {
-        const string perhaps = "may or may not have been done";
-        var unknown = Clause(static outcome => outcome == CallOutcome.Unknown, perhaps, perhaps);
-        var missing = Clause(static outcome => outcome is not (CallOutcome.Ok or CallOutcome.Unknown), "was not done", "were not done");
-        return $"{unknown}{missing}the others stand.";
+        const string uncertain = "may or may not have been done";
+        var unknown = Clause(static outcome => outcome == CallOutcome.Unknown, uncertain, uncertain);
+        var notDone = Clause(static outcome => outcome is not (CallOutcome.Ok or CallOutcome.Unknown), "was not done", "were not done");
+        return $"{unknown}{notDone}the others stand.";
 
-        // Counts the commands with some outcomes. `one` and `several` are the singular and the plural of what happened to them.
-        string Clause(Func<CallOutcome, bool> which, string one, string several)
+        // A clause such as "2 of 9 commands were not done (reasons); " for the commands whose outcome matches. Empty if there are none.
+        string Clause(Func<CallOutcome, bool> matches, string singular, string plural)
         {
             // A few reasons are enough, because standard output has every result.
-            const int shown = 3;
-            var some = results.Index().Where(result => which(result.Item.Outcome)).ToArray();
-            var reasons = some.Take(shown).Select(static result => $"command {result.Index + 1}: {Reason(result.Item.Error!)}");
-            var list = string.Join("; ", some.Length > shown ? reasons.Append("…") : reasons);
-            return some.Length == 0 ? "" : $"{some.Length} of {results.Count} commands {(some.Length == 1 ? one : several)} ({list}); ";
+            const int maxReasons = 3;
+            var matching = results.Index().Where(result => matches(result.Item.Outcome)).ToArray();
+            var reasons = matching.Take(maxReasons).Select(static result => $"command {result.Index + 1}: {Reason(result.Item.Error!)}");
+            var list = string.Join("; ", matching.Length > maxReasons ? reasons.Append("…") : reasons);
+            var verb = matching.Length == 1 ? singular : plural;
+            return matching.Length == 0 ? "" : $"{matching.Length} of {results.Count} commands {verb} ({list}); ";
         }
     }
 
@@ -139,8 +152,8 @@ internal sealed class SendBatchCommand : CliCommand
     private static string Reason(CallError error) => $"{error.Message.Split(" Nothing was ")[0].TrimEnd('.')} ({error.Code})";
 
     /// <summary>
-    /// Reads the JSON values one by one. Returns null if all are valid, otherwise what is wrong with the value after
-    /// <paramref name="commands"/>.
+    /// Parses the input. Returns null if it is valid. Otherwise returns what is wrong with the first invalid command, and
+    /// <paramref name="commands"/> has the commands before it. <paramref name="ops"/> has each command's operation, such as "put".
     /// </summary>
     private static string? Read(ReadOnlySpan<byte> input, out List<BatchCommand> commands, out List<string> ops, out bool isAtomic)
     {
@@ -153,9 +166,9 @@ internal sealed class SendBatchCommand : CliCommand
                 var value = JsonSerializer.Deserialize(ref reader, BatchInputJson.Default.JsonElement);
                 foreach (var command in BatchInput.CommandsOf(value, ref isAtomic))
                 {
-                    var one = BatchInput.Of(command);
-                    commands.Add(one.ToCommand());
-                    ops.Add(one.Op!);
+                    var parsed = BatchInput.Of(command);
+                    commands.Add(parsed.ToCommand());
+                    ops.Add(parsed.Op!);
                 }
             }
 
@@ -163,6 +176,7 @@ internal sealed class SendBatchCommand : CliCommand
         }
         catch (JsonException broken)
         {
+            // Drop the position that the JSON parser appends. The caller reports the number of the command instead.
             return broken.Message.Split(" Path: ")[0].Split(" LineNumber: ")[0].TrimEnd('.');
         }
         catch (FormatException wrong)

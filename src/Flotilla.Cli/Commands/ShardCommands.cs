@@ -21,7 +21,7 @@ internal static class ShardCommands
     /// <summary>Prints the answer. Returns the exit code.</summary>
     public static int Show(Invocation invocation, DocumentResult<ShardLifeDocument> result)
     {
-        if (result.Document is not { } life)
+        if (result.Document is not { } shard)
         {
             if (result.Outcome == CallOutcome.NotFound)
             {
@@ -34,12 +34,12 @@ internal static class ShardCommands
 
         if (CommonFlags.Json(invocation))
         {
-            Json.WriteLine(invocation.Shell.Out, life);
+            Json.WriteLine(invocation.Shell.Out, shard);
         }
         else
         {
-            var location = life.Node is { } node ? $", created at {node}" : "";
-            invocation.Shell.Out.WriteLine(Printable.Field($"shard {life.Shard} is {life.State}{location}"));
+            var location = shard.Node is { } node ? $", created at {node}" : "";
+            invocation.Shell.Out.WriteLine(Printable.Field($"shard {shard.Shard} is {shard.State}{location}"));
         }
 
         return ExitCode.Done;

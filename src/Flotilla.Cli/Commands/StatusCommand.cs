@@ -47,6 +47,14 @@ internal sealed class StatusCommand : CliCommand
             return ExitCode.Done;
         }
 
+        WriteTables(shell, overview);
+        WriteProblems(invocation, overview.Problems);
+        return ExitCode.Done;
+    }
+
+    /// <summary>Writes the tables of nodes and shards, and each other table that has something to show.</summary>
+    private static void WriteTables(Shell shell, ClusterOverview overview)
+    {
         Nodes(overview).Write(shell);
         shell.Out.WriteLine();
         Shards(overview).Write(shell);
@@ -97,8 +105,13 @@ internal sealed class StatusCommand : CliCommand
         {
             shell.Out.WriteLine("No backup is recorded.");
         }
+    }
 
-        foreach (var problem in overview.Problems)
+    /// <summary>Writes each problem to standard error, with the command that fixes it if there is one.</summary>
+    private static void WriteProblems(Invocation invocation, IReadOnlyList<StatusProblem> problems)
+    {
+        var shell = invocation.Shell;
+        foreach (var problem in problems)
         {
             var command = problem.Command is { } line ? CommonFlags.Reaching(invocation, line) : null;
             if (!shell.ErrIsTerminal)
@@ -109,10 +122,8 @@ internal sealed class StatusCommand : CliCommand
 
             // On a terminal the command gets its own line, so that it is easy to copy.
             var commands = problem.Check is { } check ? $"\n  Look first:\n    {check}\n  Last resort:\n    {command}" : $"\n    {command}";
-            shell.Err.WriteLine(Prose.Wrap(problem.Text, shell.Width, 2) + (command is null ? "" : commands));
+            shell.Err.WriteLine(Prose.Wrap(problem.Text, shell.Width, indent: 2) + (command is null ? "" : commands));
         }
-
-        return ExitCode.Done;
     }
 
     /// <summary>The nodes as rows.</summary>
@@ -140,9 +151,11 @@ internal sealed class StatusCommand : CliCommand
             var storage = node.Memory?.Storage;
             string[] cells =
             [
-                node.Id, node.Http ?? "-", node.Rpc ?? "-", alive, Text(node.Leads), node.Answers ? Text(node.Replicas) : "-",
+                node.Id, node.Http ?? "-", node.Rpc ?? "-", alive, Text(node.Leads),
+                node.Answers ? Text(node.Replicas) : "-",
                 node.Answers ? About(node.Keys, node.Approximate) : "-",
-                node.Memory is { Budget: > 0 } memory ? $"{memory.Used * 100 / memory.Budget}%" : "-", node.Release ?? "-",
+                node.Memory is { Budget: > 0 } memory ? $"{memory.Used * 100 / memory.Budget}%" : "-",
+                node.Release ?? "-",
                 storage is null ? "-" : $"{MebibytesRoundedUp(storage.OnDisk)} MiB",
                 storage is null ? "-" : HitRate(storage),
             ];
@@ -164,13 +177,13 @@ internal sealed class StatusCommand : CliCommand
         };
         foreach (var shard in overview.Shards)
         {
-            var isHeard = shard.Replicas.Count > 0;
+            var hasAnswered = shard.Replicas.Count > 0;
             string[] cells =
             [
                 Text(shard.Id), shard.State, shard.ModeText(), shard.Leader ?? "-", Text((long)shard.Term), shard.MembersText(),
                 shard.InSyncText(),
-                Text(shard.Slots), isHeard ? About(shard.Keys, shard.Approximate) : "-",
-                isHeard ? Text((long)shard.CommitIndex) : "-", shard.LagText(),
+                Text(shard.Slots), hasAnswered ? About(shard.Keys, shard.Approximate) : "-",
+                hasAnswered ? Text((long)shard.CommitIndex) : "-", shard.LagText(),
             ];
             grid.Add(entriesPerSecond is null ? cells : [.. cells, Text((long)entriesPerSecond.GetValueOrDefault(shard.Id))]);
         }
@@ -184,13 +197,10 @@ internal sealed class StatusCommand : CliCommand
     internal static Grid Moves(ClusterOverview overview, DateTimeOffset now)
     {
         var grid = new Grid("slot moves", "from", "to", "stage", "slots", "records", "sent", "for");
-        var rows = overview.Shards.SelectMany(
-            static s => s.Moves.Select(move => (From: IsOut(move) ? s.Id : move.Shard, To: IsOut(move) ? move.Shard : s.Id, Move: move)))
-            .ToList();
-        var reported = rows.Where(static r => IsOut(r.Move)).Select(static r => (r.From, r.To)).ToHashSet();
-        foreach (var (from, to, move) in rows
-            .Where(r => IsOut(r.Move) || !reported.Contains((r.From, r.To)))
-            .OrderBy(static r => (r.From, r.To)))
+        var reports = overview.Shards.SelectMany(static shard => shard.Moves.Select(move => WithSourceAndTarget(shard.Id, move))).ToList();
+        var reportedBySource = reports.Where(static r => IsOutgoing(r.Move)).Select(static r => (r.From, r.To)).ToHashSet();
+        var rows = reports.Where(r => IsOutgoing(r.Move) || !reportedBySource.Contains((r.From, r.To)));
+        foreach (var (from, to, move) in rows.OrderBy(static r => (r.From, r.To)))
         {
             grid.Add(
                 Text(from), Text(to), move.Stage, Text(move.Slots),
@@ -268,7 +278,11 @@ internal sealed class StatusCommand : CliCommand
         return reads > 0 ? $"{storage.Hits * 100 / reads}%" : "-";
     }
 
-    private static bool IsOut(MoveDocument move) => string.Equals(move.Direction, "out", StringComparison.Ordinal);
+    // A shard's report of a move names only the other shard, and the direction.
+    private static (int From, int To, MoveDocument Move) WithSourceAndTarget(int reportingShard, MoveDocument move) =>
+        IsOutgoing(move) ? (reportingShard, move.Shard, move) : (move.Shard, reportingShard, move);
+
+    private static bool IsOutgoing(MoveDocument move) => string.Equals(move.Direction, "out", StringComparison.Ordinal);
 
     // Clocks of machines differ, so the age may come out negative.
     private static string Age(long? beganMs, DateTimeOffset now) =>

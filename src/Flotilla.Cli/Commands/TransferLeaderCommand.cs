@@ -45,8 +45,8 @@ internal sealed class TransferLeaderCommand : CliCommand
     }
 
     /// <summary>
-    /// A leadership transfer without a target node. It is retried only while the original leader still leads, because the next leader would
-    /// hand over too.
+    /// A leadership transfer without a target node. The request is repeated only while the original leader still leads, because a new
+    /// leader that received it would transfer the leadership again.
     /// </summary>
     private sealed class TransferToAny(int shard)
     {
@@ -60,13 +60,13 @@ internal sealed class TransferLeaderCommand : CliCommand
                 return new(config.Outcome, null, config.Error);
             }
 
-            var known = config.Document.Shards.FirstOrDefault(one => one.Id == shard);
-            var leader = known?.Leader;
+            var shardInfo = config.Document.Shards.FirstOrDefault(candidate => candidate.Id == shard);
+            var leader = shardInfo?.Leader;
             _firstLeader ??= leader;
 
             // The request is also sent for an unknown shard, so that the server reports the error.
             var firstLeaderStillLeads = leader is not null && leader == _firstLeader;
-            if (known is null || firstLeaderStillLeads)
+            if (shardInfo is null || firstLeaderStillLeads)
             {
                 return await client.TransferLeadershipAsync(shard, node: null, wait, cancel);
             }

@@ -68,10 +68,13 @@ internal sealed class UpgradeCommand : CliCommand
 
         var keys = new List<byte[]>();
         CallError? error = null;
+
+        // Not every key that begins with "{redis:" has a valid database prefix, so the scanned keys are filtered.
         await foreach (var page in client.ScanAsync(RedisDatabase.Mark.ToArray(), cancel: shell.Stop))
         {
             error = page.Error;
-            keys.AddRange((page.Document?.Items ?? []).Select(RecordBytes.KeyOf).Where(static key => RedisDatabase.PrefixLength(key) > 0));
+            var scannedKeys = (page.Document?.Items ?? []).Select(RecordBytes.KeyOf);
+            keys.AddRange(scannedKeys.Where(static key => RedisDatabase.PrefixLength(key) > 0));
             if (keys.Count > ShownKeys)
             {
                 break;
@@ -93,8 +96,8 @@ internal sealed class UpgradeCommand : CliCommand
 
         if (keys.Count > ShownKeys || error is not null)
         {
-            var rest = error is null ? "There are more" : $"Could not look for them ({error.Code})";
-            shell.Err.WriteLine($"{rest}. To list all: flotilla scan --prefix '{{redis:'");
+            var whyIncomplete = error is null ? "There are more" : $"Could not look for them ({error.Code})";
+            shell.Err.WriteLine($"{whyIncomplete}. To list all: flotilla scan --prefix '{{redis:'");
         }
     }
 

@@ -69,6 +69,24 @@ internal sealed class UserCommand : CliCommand
     {
         var step = invocation.Argument(_step)!;
         var (name, permissions) = (invocation.Argument(_name), invocation.Argument(_permissions) ?? []);
+        CheckArguments(step, name, permissions);
+        CheckFlags(invocation, step);
+
+        // Removing all permissions needs an explicit word, so that a forgotten argument can't remove them by accident.
+        var serverPermissions = permissions is [None] ? [] : Array.ConvertAll(permissions, ToServerSyntax);
+        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
+        return step switch
+        {
+            "list" => await ListAsync(invocation, client),
+            "set" => await SetAsync(invocation, client, name!, serverPermissions),
+            "token" => await TokenAsync(invocation, client, name!),
+            "revoke" => await RevokeAsync(invocation, client, name!),
+            _ => Report(invocation, await client.RemoveUserAsync(name!, invocation.Shell.Stop), $"{name} is removed"),
+        };
+    }
+
+    private static void CheckArguments(string step, string? name, string[] permissions)
+    {
         if (step is not ("list" or "set" or "token" or "revoke" or "remove"))
         {
             throw new UsageException($"there is no user command '{step}': list, set, token, revoke or remove");
@@ -87,7 +105,11 @@ internal sealed class UserCommand : CliCommand
                 _ => $"one name is needed: flotilla user {step} NAME",
             });
         }
+    }
 
+    /// <summary>Refuses the flags that belong to another step.</summary>
+    private static void CheckFlags(Invocation invocation, string step)
+    {
         if ((invocation.Has(Out) || invocation.Has(Ttl)) && step is not "token")
         {
             throw new UsageException($"{(invocation.Has(Out) ? Out.Name : Ttl.Name)} applies only to: flotilla user token NAME");
@@ -98,26 +120,20 @@ internal sealed class UserCommand : CliCommand
             throw new UsageException($"{Database.Name} applies only to: flotilla user set NAME PERMISSION…");
         }
 
-        var (keepsNewest, certificates) = (invocation.Get(KeepNewest), invocation.Get(Certificates));
-        if ((keepsNewest || certificates) && step is not "revoke")
+        if (step is not "revoke" && Array.Find<Toggle>([KeepNewest, Certificates], invocation.Get) is { } revokeFlag)
         {
-            throw new UsageException($"{(keepsNewest ? KeepNewest : Certificates).Name} applies only to: flotilla user revoke NAME");
+            throw new UsageException($"{revokeFlag.Name} applies only to: flotilla user revoke NAME");
         }
+    }
 
-        // Removing all permissions needs an explicit word, so that a forgotten argument can't remove them by accident.
-        var sent = permissions is [None] ? [] : Array.ConvertAll(permissions, ToServerSyntax);
-        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        return step switch
-        {
-            "list" => await ListAsync(invocation, client),
-            "set" => await SetAsync(invocation, client, name!, sent),
-            "token" => await TokenAsync(invocation, client, name!),
-            "revoke" => End(
-                invocation, await client.RevokeTokensAsync(name!, keepsNewest, certificates, invocation.Shell.Stop),
-                $"{(keepsNewest ? "the earlier" : "all")} tokens of {name} are revoked"
-                    + (certificates ? ", and its certificates are refused: make a new one with flotilla cert user" : "")),
-            _ => End(invocation, await client.RemoveUserAsync(name!, invocation.Shell.Stop), $"{name} is removed"),
-        };
+    private static async Task<int> RevokeAsync(Invocation invocation, FlotillaClient client, string name)
+    {
+        var keepsNewest = invocation.Get(KeepNewest);
+        var revokesCertificates = invocation.Get(Certificates);
+        var result = await client.RevokeTokensAsync(name, keepsNewest, revokesCertificates, invocation.Shell.Stop);
+        var done = $"{(keepsNewest ? "the earlier" : "all")} tokens of {name} are revoked"
+            + (revokesCertificates ? ", and its certificates are refused: make a new one with flotilla cert user" : "");
+        return Report(invocation, result, done);
     }
 
     /// <summary>Converts a permission to the server's syntax: <c>read=a/</c> becomes <c>read a/</c>.</summary>
@@ -158,7 +174,12 @@ internal sealed class UserCommand : CliCommand
         foreach (var user in found.Users)
         {
             string[] cells = [user.Name, ShowPermissions(user.Rights), user.Tokens.ToString(CultureInfo.InvariantCulture)];
-            cells = hasExpiringTokens ? [.. cells, string.Join(", ", (user.Ends ?? []).Select(static end => end ?? "never"))] : cells;
+            if (hasExpiringTokens)
+            {
+                var expiries = (user.Ends ?? []).Select(static expiry => expiry ?? "never");
+                cells = [.. cells, string.Join(", ", expiries)];
+            }
+
             grid.Add(hasDatabases ? [.. cells, user.RedisDatabase ?? "-"] : cells);
         }
 
@@ -168,6 +189,7 @@ internal sealed class UserCommand : CliCommand
 
     private static async Task<int> SetAsync(Invocation invocation, FlotillaClient client, string name, string[] permissions)
     {
+        // The flag's value 0 is read as null. In the request, "0" removes the user's database, and null leaves it unchanged.
         var database = invocation.TryGet(Database, out var given) ? given?.Name ?? "0" : null;
         var result = await client.SetUserAsync(name, new RightsDocument(permissions) { RedisDatabase = database }, invocation.Shell.Stop);
         if (result.Document is not { Rights: not null } user)
@@ -199,17 +221,17 @@ internal sealed class UserCommand : CliCommand
         // Open the file first, because a token that can't be stored would be lost.
         var path = invocation.TryGet(Out, out var given) ? given : null;
         using var file = path is null ? null : new WholeFile(path, isSecret: true);
-        var result = invocation.TryGet(Ttl, out var life)
-            ? await client.AddTokenAsync(name, life, invocation.Shell.Stop)
+        var result = invocation.TryGet(Ttl, out var timeToLive)
+            ? await client.AddTokenAsync(name, timeToLive, invocation.Shell.Stop)
             : await client.AddTokenAsync(name, invocation.Shell.Stop);
-        if (result.Document is not { Token: not null } made)
+        if (result.Document is not { Token: not null } token)
         {
             return Explain(invocation, result.Outcome, result.Error);
         }
 
         try
         {
-            Deliver(invocation, made, file);
+            Deliver(invocation, token, file);
         }
         catch (IOException problem)
         {
@@ -221,8 +243,8 @@ internal sealed class UserCommand : CliCommand
 
         await invocation.Shell.Err.WriteLineAsync(
             $"{path ?? "This"} is a new token of {name}, and is never shown again. Programs send it as Authorization: Bearer TOKEN, "
-            + $"and flotilla with --token-file. {(made.Ends is { } end ? $"It expires at {end}. " : "")}Earlier tokens stay valid.");
-        if (invocation.Has(Ttl) && made.Ends is null)
+            + $"and flotilla with --token-file. {(token.Ends is { } end ? $"It expires at {end}. " : "")}Earlier tokens stay valid.");
+        if (invocation.Has(Ttl) && token.Ends is null)
         {
             await invocation.Shell.Err.WriteLineAsync(
                 $"It never expires, because that node runs an earlier release: "
@@ -233,27 +255,27 @@ internal sealed class UserCommand : CliCommand
         return ExitCode.Done;
     }
 
-    private static void Deliver(Invocation invocation, TokenDocument made, WholeFile? file)
+    private static void Deliver(Invocation invocation, TokenDocument token, WholeFile? file)
     {
         if (file is not null)
         {
-            file.Save(made.Token + "\n");
+            file.Save(token.Token + "\n");
             return;
         }
 
         if (CommonFlags.Json(invocation))
         {
-            Json.WriteLine(invocation.Shell.Out, made);
+            Json.WriteLine(invocation.Shell.Out, token);
         }
         else
         {
-            invocation.Shell.Out.WriteLine(made.Token);
+            invocation.Shell.Out.WriteLine(token.Token);
         }
 
         invocation.Shell.SyncOut();
     }
 
-    private static int End(Invocation invocation, WriteResult result, string done)
+    private static int Report(Invocation invocation, WriteResult result, string done)
     {
         if (result.Outcome != CallOutcome.Ok)
         {

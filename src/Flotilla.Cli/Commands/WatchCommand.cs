@@ -36,16 +36,17 @@ internal sealed class WatchCommand : CliCommand
     {
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
-        var left = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
+        var remaining = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
         var types = new TypeNotice(shell);
-        using var watch = Begin(invocation);
+        using var watch = StartWatch(invocation);
         try
         {
             await foreach (var change in watch.ReadAsync(shell.Stop))
             {
                 Write(shell, change, json, types);
                 await shell.Out.FlushAsync(CancellationToken.None);
-                if (--left == 0)
+                remaining--;
+                if (remaining == 0)
                 {
                     break;
                 }
@@ -64,15 +65,15 @@ internal sealed class WatchCommand : CliCommand
         }
         catch (WatchEndedException e)
         {
-            SayWhere(shell, watch);
+            PrintResumeCursor(shell, watch);
             return CommonFlags.Explain(invocation, e.Outcome, e.Error);
         }
 
-        SayWhere(shell, watch);
+        PrintResumeCursor(shell, watch);
         return ExitCode.Done;
     }
 
-    private FlotillaWatch Begin(Invocation invocation)
+    private FlotillaWatch StartWatch(Invocation invocation)
     {
         var options = CommonFlags.ClientOptions(invocation);
         var from = invocation.TryGet(From, out var cursor) ? cursor : null;
@@ -109,7 +110,7 @@ internal sealed class WatchCommand : CliCommand
                 : $"{change.Kind}\t{key}\t{value}\t{record.Version}");
     }
 
-    private static void SayWhere(Shell shell, FlotillaWatch watch)
+    private static void PrintResumeCursor(Shell shell, FlotillaWatch watch)
     {
         if (watch.Cursor is { } cursor)
         {

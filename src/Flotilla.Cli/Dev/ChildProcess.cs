@@ -14,15 +14,15 @@ internal sealed class ChildProcess : IDisposable
     private readonly StreamWriter _log;
     private readonly Lock _gate = new();
     private readonly Queue<string> _tail = new();
-    private readonly Task _pumps;
+    private readonly Task _outputLogged;
 
     private ChildProcess(DevProcess plan, Process process, StreamWriter log)
     {
         Plan = plan;
         _process = process;
         _log = log;
-        _pumps = Processes.ReadLinesAsync(process, Log);
-        Ended = EndAsync();
+        _outputLogged = Processes.ReadLinesAsync(process, Log);
+        Ended = WaitForExitAsync();
     }
 
     /// <summary>How the process was started.</summary>
@@ -163,10 +163,10 @@ internal sealed class ChildProcess : IDisposable
         }
     }
 
-    private async Task<int> EndAsync()
+    private async Task<int> WaitForExitAsync()
     {
         await _process.WaitForExitAsync(CancellationToken.None);
-        await _pumps;
+        await _outputLogged;
         return _process.ExitCode;
     }
 

@@ -7,19 +7,24 @@ namespace Flotilla.Cli.Dev;
 
 /// <summary>
 /// Runs the processes of a development cluster until it is asked to stop, and reports what happens to them. Processes can be started and
-/// stopped meanwhile. Thread-safe.
+/// stopped meanwhile. When a child process exits, the user may restart it by hand in another terminal. It is then no longer a child, so
+/// this class can only notice it by polling its HTTP port. Thread-safe.
 /// </summary>
 internal sealed class DevCluster(
-    IReadOnlyList<DevProcess> plan, string logDir, TextWriter say, FlotillaClientOptions options) : IDisposable
+    IReadOnlyList<DevProcess> plan, string logDir, TextWriter log, FlotillaClientOptions options) : IDisposable
 {
-    private static readonly TimeSpan EndTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan ExitTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan ProbeTimeout = TimeSpan.FromMilliseconds(500);
     private readonly Lock _gate = new();
 
     // Wakes WatchAsync when a process was started, or when one that was restarted by hand has appeared or exited.
     private readonly SemaphoreSlim _changed = new(0);
+
+    // The names of the processes that Kill has stopped, and that have not been started again yet.
     private readonly HashSet<string> _killedForRestart = new(StringComparer.Ordinal);
+
+    // The children that EndAsync has stopped permanently. Their exits are not reported.
     private readonly HashSet<ChildProcess> _removed = [];
     private List<ChildProcess> _children = [];
     private string? _lineForAllChildren;
@@ -48,9 +53,9 @@ internal sealed class DevCluster(
             var child = ChildProcess.Start(process, LogOf(process), Time);
             _ = _killedForRestart.Remove(process.Name);
             Volatile.Write(ref _children, [.. _children, child]);
-            if (_lineForAllChildren is { } word)
+            if (_lineForAllChildren is { } line)
             {
-                child.Tell(word);
+                child.Tell(line);
             }
         }
 
@@ -71,9 +76,10 @@ internal sealed class DevCluster(
         {
             lock (_gate)
             {
-                var latest = Children.Where(static child => IsNode(child.Plan))
-                    .GroupBy(static child => child.Plan.Name, StringComparer.Ordinal).Select(static same => same.Last());
-                return [.. latest.Where(child => !_removed.Contains(child)).Select(static child => child.Plan)];
+                // A node that was restarted has several children, of which the last one counts.
+                var latestPerNode = Children.Where(static child => IsNode(child.Plan))
+                    .GroupBy(static child => child.Plan.Name, StringComparer.Ordinal).Select(static starts => starts.Last());
+                return [.. latestPerNode.Where(child => !_removed.Contains(child)).Select(static child => child.Plan)];
             }
         }
     }
@@ -98,7 +104,7 @@ internal sealed class DevCluster(
         }
 
         child.RequestExit();
-        if (!await EndsInTimeAsync(child.Ended))
+        if (!await ExitsInTimeAsync(child.Ended))
         {
             child.Kill();
             _ = await child.Ended;
@@ -123,6 +129,7 @@ internal sealed class DevCluster(
         var waiting = children.ToDictionary(c => c, c => ReadyAsync(c.Plan, deadline.Token));
         while (waiting.Count > 0)
         {
+            // Wake up when a process is ready or has timed out, or when any child exits.
             _ = await Task.WhenAny(waiting.Values.Concat(children.Select(c => (Task)c.Ended)));
             if (children.Find(c => c.Ended.IsCompleted) is { } gone && !stop.IsCancellationRequested)
             {
@@ -164,7 +171,7 @@ internal sealed class DevCluster(
             _ = await Task.WhenAny(alive.Select(c => (Task)c.Ended).Append(stopped.Task).Append(change));
             if (stopped.Task.IsCompleted)
             {
-                await Task.WhenAll(exited.Select(static one => one.Followed));
+                await Task.WhenAll(exited.Select(static process => process.Monitoring));
                 return true;
             }
 
@@ -177,26 +184,23 @@ internal sealed class DevCluster(
             {
                 _ = reported.Add(gone);
                 _ = alive.Remove(gone);
-                lock (_gate)
+                if (WasRemoved(gone))
                 {
-                    if (_removed.Contains(gone))
-                    {
-                        continue;
-                    }
+                    continue;
                 }
 
                 await ReportExitAsync(gone);
-                var one = new ExitedProcess(gone.Plan);
-                one.Followed = FollowAsync(one, stop);
-                exited.Add(one);
+                var exitedProcess = new ExitedProcess(gone.Plan);
+                exitedProcess.Monitoring = ReportManualRestartsAsync(exitedProcess, stop);
+                exited.Add(exitedProcess);
             }
 
-            // Nodes that were restarted by hand also count, so the router continues.
-            if (!alive.Exists(static child => IsNode(child.Plan))
-                && !exited.Exists(static one => IsNode(one.Plan) && one.IsBack)
-                && !IsRestartExpected())
+            // A node that was restarted by hand is not a child, but it still needs the router, so it keeps the cluster running.
+            var hasNode = alive.Exists(static child => IsNode(child.Plan))
+                || exited.Exists(static process => IsNode(process.Plan) && process.IsBack);
+            if (!hasNode && !IsRestartExpected())
             {
-                await say.WriteLineAsync("No node is left.");
+                await log.WriteLineAsync("No node is left.");
                 return false;
             }
         }
@@ -215,11 +219,11 @@ internal sealed class DevCluster(
         await Task.WhenAll(externalNodes.Select(StopExternalNodeAsync));
 
         var all = Task.WhenAll(children.Select(c => c.Ended));
-        if (!await EndsInTimeAsync(all))
+        if (!await ExitsInTimeAsync(all))
         {
             foreach (var child in children.Where(c => !c.Ended.IsCompleted))
             {
-                await say.WriteLineAsync($"{child.Plan.Name} has not exited; killing it (what it acknowledged is on disk)");
+                await log.WriteLineAsync($"{child.Plan.Name} has not exited; killing it (what it acknowledged is on disk)");
                 child.Kill();
             }
 
@@ -241,7 +245,15 @@ internal sealed class DevCluster(
     /// <summary>The process ids by name, so that a user can kill one.</summary>
     public string PidOf(DevProcess process) => Find(process.Name)?.Id.ToString(CultureInfo.InvariantCulture) ?? "-";
 
-    /// <summary>True if <see cref="Kill"/> stopped the last nodes, so the caller intends to restart them.</summary>
+    private bool WasRemoved(ChildProcess child)
+    {
+        lock (_gate)
+        {
+            return _removed.Contains(child);
+        }
+    }
+
+    /// <summary>True if <see cref="Kill"/> has stopped a process that its caller has yet to restart.</summary>
     private bool IsRestartExpected()
     {
         lock (_gate)
@@ -250,9 +262,9 @@ internal sealed class DevCluster(
         }
     }
 
-    private async Task<bool> EndsInTimeAsync(Task ending)
+    private async Task<bool> ExitsInTimeAsync(Task ending)
     {
-        await ending.WaitAsync(EndTimeout, Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ending.WaitAsync(ExitTimeout, Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return ending.IsCompleted;
     }
 
@@ -266,9 +278,11 @@ internal sealed class DevCluster(
 
         Processes.Terminate(pid);
         var requested = Time.GetTimestamp();
+
+        // Each read of Pid looks at the node's data directory again, so it becomes null when the process has exited.
         while (node.Pid is not null)
         {
-            if (Time.GetElapsedTime(requested) > EndTimeout)
+            if (Time.GetElapsedTime(requested) > ExitTimeout)
             {
                 Processes.Kill(pid);
             }
@@ -287,37 +301,37 @@ internal sealed class DevCluster(
 
         // By the convention of Unix, a process that a signal has killed has the exit code 128 plus the signal's number.
         var how = code > 128 ? $"was killed by signal {code - 128}" : $"exited with code {code}";
-        await say.WriteLineAsync($"{gone.Plan.Name} (pid {gone.Id}) {how}; its log is {LogOf(gone.Plan)}");
+        await log.WriteLineAsync($"{gone.Plan.Name} (pid {gone.Id}) {how}; its log is {LogOf(gone.Plan)}");
         var hasFailedByItself = code is not (0 or > 128);
         if (hasFailedByItself)
         {
             foreach (var line in gone.Tail.TakeLast(5))
             {
-                await say.WriteLineAsync($"  {line}");
+                await log.WriteLineAsync($"  {line}");
             }
         }
 
-        await say.WriteLineAsync($"Start it again in another terminal:\n  {gone.Plan.CommandLine}");
+        await log.WriteLineAsync($"Start it again in another terminal:\n  {gone.Plan.CommandLine}");
     }
 
     /// <summary>Reports each time that a process is restarted in another terminal, and each time that it exits again.</summary>
-    private async Task FollowAsync(ExitedProcess one, CancellationToken stop)
+    private async Task ReportManualRestartsAsync(ExitedProcess exitedProcess, CancellationToken stop)
     {
         // If Find has a process of that name, this class has restarted it as a child, and WatchAsync monitors it instead.
-        while (await ReadyAsync(one.Plan, stop) && Find(one.Plan.Name) is null)
+        while (await ReadyAsync(exitedProcess.Plan, stop) && Find(exitedProcess.Plan.Name) is null)
         {
-            one.IsBack = true;
+            exitedProcess.IsBack = true;
             _ = _changed.Release();
-            await say.WriteLineAsync($"{one.Plan.Name} is back");
-            if (!await GoneAsync(one.Plan.Http, stop))
+            await log.WriteLineAsync($"{exitedProcess.Plan.Name} is back");
+            if (!await WaitUntilGoneAsync(exitedProcess.Plan.Http, stop))
             {
                 return;
             }
 
-            await say.WriteLineAsync(
-                $"{one.Plan.Name} is gone again: nothing listens at {one.Plan.Http}. "
-                    + $"Start it again in another terminal:\n  {one.Plan.CommandLine}");
-            one.IsBack = false;
+            await log.WriteLineAsync(
+                $"{exitedProcess.Plan.Name} is gone again: nothing listens at {exitedProcess.Plan.Http}. "
+                    + $"Start it again in another terminal:\n  {exitedProcess.Plan.CommandLine}");
+            exitedProcess.IsBack = false;
             _ = _changed.Release();
         }
     }
@@ -325,7 +339,7 @@ internal sealed class DevCluster(
     /// <summary>
     /// Waits until the process accepts no connection. A node that is slow or has no quorum still accepts them. False if cancelled before.
     /// </summary>
-    private async Task<bool> GoneAsync(HostPort address, CancellationToken cancel)
+    private async Task<bool> WaitUntilGoneAsync(HostPort address, CancellationToken cancel)
     {
         try
         {
@@ -391,7 +405,7 @@ internal sealed class DevCluster(
             set => _isBack = value;
         }
 
-        /// <summary>The task of <see cref="FollowAsync"/> for this process.</summary>
-        public Task Followed { get; set; } = Task.CompletedTask;
+        /// <summary>The task of <see cref="ReportManualRestartsAsync"/> for this process.</summary>
+        public Task Monitoring { get; set; } = Task.CompletedTask;
     }
 }

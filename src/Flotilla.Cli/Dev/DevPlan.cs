@@ -18,15 +18,20 @@ internal sealed record DevProcess(
     /// <summary>
     /// The process that uses the node's data directory, even if it was started elsewhere. Null if there is none, and for a router.
     /// </summary>
-    public int? Pid => Arguments.IndexOf("--data-dir") is >= 0 and var index && Arguments[index + 1] is var directory
-        ? NodeDirectory.PidIn(directory, directory)
-        : null;
+    public int? Pid => ValueOf("--data-dir") is { } directory ? NodeDirectory.PidIn(directory, directory) : null;
 
     /// <summary>The node's zone; null if it has none.</summary>
-    public string? Zone => Arguments.IndexOf("--zone") is >= 0 and var index ? Arguments[index + 1] : null;
+    public string? Zone => ValueOf("--zone");
 
     /// <summary>The command line that starts the process by hand.</summary>
     public string CommandLine => ShellLine.Program + " " + string.Join(' ', Arguments.Select(ShellLine.Word));
+
+    /// <summary>The argument that follows a flag; null if the process does not have the flag.</summary>
+    private string? ValueOf(string flag)
+    {
+        var index = Arguments.IndexOf(flag);
+        return index < 0 ? null : Arguments[index + 1];
+    }
 }
 
 /// <summary>Plans the processes of a development cluster.</summary>
@@ -85,22 +90,7 @@ internal static class DevPlan
         var deadline = time.MonotonicMs() + (long)timeout.TotalMilliseconds;
         while (true)
         {
-            string? busy = null;
-            foreach (var process in processes)
-            {
-                foreach (var (port, purpose, flag) in process.Ports)
-                {
-                    if (busy is null && !IsFree(port))
-                    {
-                        busy = process.Pid is { } pid
-                            ? $"{process.Name} is already running, as process {pid}: stop it (`kill {pid}`). Nothing was started."
-                            : $"port {port}, needed for {process.Name}'s {purpose}, is in use: "
-                                + $"stop the process on it (`{ShellLine.WhoListens(port)}` shows it, perhaps another `flotilla dev`), "
-                                + $"or choose other ports with {flag}. Nothing was started.";
-                    }
-                }
-            }
-
+            var busy = DescribeFirstBusyPort(processes);
             if (busy is null || time.MonotonicMs() >= deadline)
             {
                 return busy;
@@ -111,15 +101,43 @@ internal static class DevPlan
     }
 
     /// <summary>Gives a node one of the zones a, b, c …, by its number. Without a count of zones it gets none.</summary>
-    public static DevProcess InZone(DevProcess node, int? zones) => zones is { } count
-        ? node with { Arguments = node.Arguments.AddRange("--zone", $"{(char)('a' + ((NumberOf(node) - 1) % count))}") }
-        : node;
+    public static DevProcess InZone(DevProcess node, int? zones)
+    {
+        if (zones is not { } zoneCount)
+        {
+            return node;
+        }
+
+        var zoneIndex = (NumberOf(node) - 1) % zoneCount; // Nodes are numbered from 1.
+        var zone = (char)('a' + zoneIndex);
+        return node with { Arguments = node.Arguments.AddRange("--zone", $"{zone}") };
+    }
 
     /// <summary>The number in a node's name.</summary>
     public static int NumberOf(DevProcess node) => int.Parse(node.Name.AsSpan(1), CultureInfo.InvariantCulture);
 
     /// <summary>A port of this machine as an address.</summary>
     public static string At(int port) => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{port}");
+
+    private static string? DescribeFirstBusyPort(IReadOnlyList<DevProcess> processes)
+    {
+        foreach (var process in processes)
+        {
+            foreach (var (port, purpose, flag) in process.Ports)
+            {
+                if (!IsFree(port))
+                {
+                    return process.Pid is { } pid
+                        ? $"{process.Name} is already running, as process {pid}: stop it (`kill {pid}`). Nothing was started."
+                        : $"port {port}, needed for {process.Name}'s {purpose}, is in use: "
+                            + $"stop the process on it (`{ShellLine.WhoListens(port)}` shows it, perhaps another `flotilla dev`), "
+                            + $"or choose other ports with {flag}. Nothing was started.";
+                }
+            }
+        }
+
+        return null;
+    }
 
     private static bool IsFree(int port)
     {

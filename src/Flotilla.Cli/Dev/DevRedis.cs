@@ -10,10 +10,10 @@ namespace Flotilla.Cli.Dev;
 /// The Redis ports of a development cluster. Another program may be using one, or take it at any moment. So each node tries to bind its
 /// ports itself, and reports afterwards which ones it got.
 /// </summary>
-/// <param name="firstPort">Node i gets this port + i, and its other ports at fixed offsets above; null for none.</param>
+/// <param name="basePort">Node i gets this port + i, and its other ports at fixed offsets above; null for none.</param>
 /// <param name="reservedPorts">The other ports of the cluster, which must not be used for Redis.</param>
 /// <param name="masterName">The master's name for clients of Redis Sentinel; null for the default.</param>
-internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> reservedPorts, string? masterName)
+internal sealed class DevRedis(int? basePort, IReadOnlySet<int> reservedPorts, string? masterName)
 {
     /// <summary>The offset of a node's Redis Cluster port from its standalone Redis port.</summary>
     public const int ClusterOffset = 100;
@@ -23,18 +23,18 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> reservedPorts, 
     /// </summary>
     private const int SentinelOffset = 200;
 
-    private const string SingleFlag = "--resp";
+    private const string StandaloneFlag = "--resp";
     private const string SentinelFlag = "--resp-sentinel";
 
     private readonly Dictionary<string, NodeDocument> _reportedByNode = new(StringComparer.Ordinal);
 
     /// <summary>Adds the flags for its Redis ports to a node's command line.</summary>
-    public DevProcess Serve(DevProcess node)
+    public DevProcess AddPortFlags(DevProcess node)
     {
-        var ports = PortsOf(node).FindAll(one => !reservedPorts.Contains(one.Port));
-        if (!ports.Exists(static one => one.Flag == SingleFlag))
+        var ports = PortsOf(node).FindAll(entry => !reservedPorts.Contains(entry.Port));
+        if (!ports.Exists(static entry => entry.Flag == StandaloneFlag))
         {
-            ports.RemoveAll(static one => one.Flag == SentinelFlag); // A node refuses a Sentinel port without a standalone port.
+            ports.RemoveAll(static entry => entry.Flag == SentinelFlag); // A node refuses a Sentinel port without a standalone port.
         }
 
         if (ports.Count == 0)
@@ -42,7 +42,7 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> reservedPorts, 
             return node;
         }
 
-        List<string> flags = [.. ports.SelectMany(static one => new[] { one.Flag, DevPlan.At(one.Port) })];
+        List<string> flags = [.. ports.SelectMany(static entry => new[] { entry.Flag, DevPlan.At(entry.Port) })];
         if (masterName is not null && flags.Contains(SentinelFlag))
         {
             flags.AddRange([NodeCommand.RespSentinelName.Name, masterName]);
@@ -51,15 +51,21 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> reservedPorts, 
         return node with { Arguments = [.. node.Arguments, .. flags, NodeCommand.RespIfFree.Name] };
     }
 
-    /// <summary>Asks running nodes for their ports.</summary>
-    public async Task RequestAsync(IEnumerable<DevProcess> nodes, FlotillaClientOptions options, CancellationToken cancel)
+    /// <summary>Asks running nodes which ports they got. The methods below return what the nodes have reported.</summary>
+    public async Task QueryBoundPortsAsync(IEnumerable<DevProcess> nodes, FlotillaClientOptions options, CancellationToken cancel)
     {
-        foreach (var node in firstPort is null ? [] : nodes)
+        if (basePort is null)
+        {
+            return;
+        }
+
+        foreach (var node in nodes)
         {
             using var client = new FlotillaClient(options with { Endpoints = [node.Http] });
-            if ((await client.ConfigAsync(cancel)).Document?.Nodes.FirstOrDefault(one => one.Id == node.Name) is { } own)
+            var config = (await client.ConfigAsync(cancel)).Document;
+            if (config?.Nodes.FirstOrDefault(entry => entry.Id == node.Name) is { } reported)
             {
-                _reportedByNode[node.Name] = own;
+                _reportedByNode[node.Name] = reported;
             }
         }
     }
@@ -77,19 +83,26 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> reservedPorts, 
         _reportedByNode.GetValueOrDefault(node.Name)?.RespSentinel is { } text ? HostPort.Parse(text) : null;
 
     /// <summary>The ports that a node was assigned, but did not get.</summary>
-    public IEnumerable<int> MissingOf(DevProcess node) => !_reportedByNode.ContainsKey(node.Name) ? []
-        : PortsOf(node).Select(static one => one.Port)
-            .Where(port => port != SingleOf(node)?.Port && port != ClusterOf(node)?.Port && port != SentinelOf(node)?.Port);
-
-    private List<(string Flag, int Port)> PortsOf(DevProcess node)
+    public IEnumerable<int> SkippedPortsOf(DevProcess node)
     {
-        if (firstPort is null)
+        if (!_reportedByNode.ContainsKey(node.Name))
         {
             return [];
         }
 
-        var port = firstPort.Value + DevPlan.NumberOf(node);
-        List<(string Flag, int Port)> ports = [(SingleFlag, port), ("--resp-cluster", port + ClusterOffset)];
+        int?[] boundPorts = [SingleOf(node)?.Port, ClusterOf(node)?.Port, SentinelOf(node)?.Port];
+        return PortsOf(node).Select(static entry => entry.Port).Where(port => !boundPorts.Contains(port));
+    }
+
+    private List<(string Flag, int Port)> PortsOf(DevProcess node)
+    {
+        if (basePort is null)
+        {
+            return [];
+        }
+
+        var port = basePort.Value + DevPlan.NumberOf(node);
+        List<(string Flag, int Port)> ports = [(StandaloneFlag, port), ("--resp-cluster", port + ClusterOffset)];
         if (port + SentinelOffset <= IPEndPoint.MaxPort)
         {
             ports.Add((SentinelFlag, port + SentinelOffset));

@@ -52,14 +52,11 @@ internal sealed class DevSecurity
         var isRouter = process.Arguments[0] is "router";
         var identity = new Identity(isRouter ? IdentityKind.Router : IdentityKind.Node, process.Name);
         var (folder, _) = _certificates.AddProcess(identity, Hosts, Days);
-        return process with
-        {
-            Arguments =
-            [
-                .. process.Arguments, "--certs", folder,
-                .. process.Arguments.Contains("--join", StringComparer.Ordinal) ? ["--join-token-file", TokenFile] : Array.Empty<string>(),
-            ],
-        };
+
+        // With the administrator's token, a joining node may receive replicas immediately.
+        var joins = process.Arguments.Contains("--join", StringComparer.Ordinal);
+        string[] joinFlags = joins ? ["--join-token-file", TokenFile] : [];
+        return process with { Arguments = [.. process.Arguments, "--certs", folder, .. joinFlags] };
     }
 
     /// <summary>Creates the token, unless an earlier start did. Returns null, or the reason for a failure.</summary>

@@ -23,9 +23,9 @@ internal static class DevToken
     public static string? Of(string dataDir)
     {
         var path = Path.Combine(dataDir, FileName);
-        if (File.Exists(path) && File.ReadAllText(path).Trim() is { Length: > 0 } kept)
+        if (File.Exists(path) && File.ReadAllText(path).Trim() is { Length: > 0 } saved)
         {
-            return kept;
+            return saved;
         }
 
         var hasCluster = Directory.Exists(dataDir)
@@ -34,7 +34,7 @@ internal static class DevToken
     }
 
     /// <summary>Stores a token for later starts. Call it before the nodes start.</summary>
-    public static void Keep(string dataDir, string token)
+    public static void Save(string dataDir, string token)
     {
         FileSync.CreateDirectory(dataDir);
         WholeFile.Write(Path.Combine(dataDir, FileName), token + "\n");

@@ -21,6 +21,7 @@ internal static class EarlierStart
         {
             try
             {
+                // The cluster ID is 0 while a node does not belong to a cluster yet.
                 if (Has(dataDir, number) && IdentityFile.Read(new FileDisk(DirectoryOf(dataDir, number))) is { ClusterId: not 0 } identity)
                 {
                     return identity.Genesis;

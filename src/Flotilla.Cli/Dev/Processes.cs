@@ -15,7 +15,10 @@ internal static class Processes
 
     private static int ContinueSignal => OperatingSystem.IsLinux() ? 18 : 19;
 
-    /// <summary>Removes the variables that stand for flags from a child's environment: its command line has all its flags.</summary>
+    /// <summary>
+    /// Removes the variables that stand for flags from a child's environment, because its command line has all its flags. FLOTILLA_POLLER
+    /// stays, because it has no flag.
+    /// </summary>
     public static void ForgetSettings(ProcessStartInfo start)
     {
         var settings = start.Environment.Keys.Where(static name => name.StartsWith("FLOTILLA_", StringComparison.Ordinal));
@@ -26,8 +29,8 @@ internal static class Processes
     }
 
     /// <summary>Passes on each line of a child's output and errors, from two threads. Completes after the last line.</summary>
-    public static Task ReadLinesAsync(Process child, Action<string> take) =>
-        Task.WhenAll(ReadLinesAsync(child.StandardOutput.BaseStream, take), ReadLinesAsync(child.StandardError.BaseStream, take));
+    public static Task ReadLinesAsync(Process child, Action<string> onLine) =>
+        Task.WhenAll(ReadLinesAsync(child.StandardOutput.BaseStream, onLine), ReadLinesAsync(child.StandardError.BaseStream, onLine));
 
     /// <summary>Stops all threads of a process, if it exists. Windows counts these calls, so don't pause a paused process.</summary>
     public static void Pause(int id) => Signal(id, StopSignal, static process => _ = NtSuspendProcess(process.SafeHandle));
@@ -61,13 +64,13 @@ internal static class Processes
     }
 
     // On Windows even an asynchronous read of such a pipe blocks a thread, and a few children would block the whole pool.
-    private static Task ReadLinesAsync(Stream pipe, Action<string> take) => Task.Factory.StartNew(
+    private static Task ReadLinesAsync(Stream pipe, Action<string> onLine) => Task.Factory.StartNew(
         () =>
         {
             using var reader = new StreamReader(pipe);
             while (reader.ReadLine() is { } line)
             {
-                take(line);
+                onLine(line);
             }
         },
         CancellationToken.None,

@@ -19,7 +19,7 @@ internal sealed class ConfigFile
     public static ConfigFile Read(string path, IEnumerable<string> known)
     {
         var file = new ConfigFile(path);
-        var names = known.ToDictionary(Fold, n => n, StringComparer.Ordinal);
+        var names = known.ToDictionary(Normalize, n => n, StringComparer.Ordinal);
         try
         {
             using var document = JsonDocument.Parse(
@@ -32,7 +32,7 @@ internal sealed class ConfigFile
 
             foreach (var property in document.RootElement.EnumerateObject())
             {
-                if (!names.TryGetValue(Fold(property.Name), out var name))
+                if (!names.TryGetValue(Normalize(property.Name), out var name))
                 {
                     throw new UsageException(
                         $"{path}: there is no setting '{property.Name}'{Suggestions.Clause(property.Name, [.. names.Values])}");
@@ -62,11 +62,17 @@ internal sealed class ConfigFile
     {
         JsonValueKind.String => value.GetString(),
         JsonValueKind.Number or JsonValueKind.True or JsonValueKind.False => value.GetRawText(),
-        JsonValueKind.Array =>
-            value.EnumerateArray().Select(TextOf).ToArray() is var parts && !parts.Contains(null) ? string.Join(',', parts) : null,
+        JsonValueKind.Array => TextOfList(value),
         _ => null,
     };
 
-    private static string Fold(string name) =>
+    /// <summary>The elements joined with commas, as on a command line. Null if an element is of a kind that no setting can have.</summary>
+    private static string? TextOfList(JsonElement list)
+    {
+        var elements = list.EnumerateArray().Select(TextOf).ToArray();
+        return elements.Contains(null) ? null : string.Join(',', elements);
+    }
+
+    private static string Normalize(string name) =>
         name.Replace("-", "", StringComparison.Ordinal).Replace("_", "", StringComparison.Ordinal).ToLowerInvariant();
 }

@@ -20,8 +20,14 @@ internal static class EnvironmentFile
             }
 
             // A backslash at the end continues the setting on the next line.
-            while (line.EndsWith('\\') && ++i < lines.Length)
+            while (line.EndsWith('\\'))
             {
+                i++;
+                if (i == lines.Length)
+                {
+                    break;
+                }
+
                 line = line[..^1] + lines[i];
             }
 

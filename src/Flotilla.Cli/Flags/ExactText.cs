@@ -16,10 +16,12 @@ internal static class ExactText
 
     /// <summary>Throws <see cref="UsageException"/> if the text differs from the original bytes.</summary>
     /// <param name="text">An argument or a variable, as the framework has decoded it.</param>
-    /// <param name="given">The file with the original bytes: <see cref="Arguments"/> or <see cref="Environment"/>.</param>
-    public static void Check(string text, string given)
+    /// <param name="originalFile">The file with the original bytes: <see cref="Arguments"/> or <see cref="Environment"/>.</param>
+    public static void Check(string text, string originalFile)
     {
-        if (text.Contains('\uFFFD', StringComparison.Ordinal) && File.Exists(given) && !Utf8.IsValid(File.ReadAllBytes(given)))
+        // The user may really have typed U+FFFD, so the original bytes decide.
+        var hasReplacementCharacter = text.Contains('\uFFFD', StringComparison.Ordinal);
+        if (hasReplacementCharacter && File.Exists(originalFile) && !Utf8.IsValid(File.ReadAllBytes(originalFile)))
         {
             throw new UsageException(
                 $"'{text}' is not valid UTF-8. Write it in UTF-8; other bytes may come from a file: a value with --file, "

@@ -6,9 +6,13 @@ using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Cli.Flags;
 
-/// <summary>Readers for the values of settings: numbers, durations, sizes, addresses, choices.</summary>
+/// <summary>
+/// Readers for the values of settings: numbers, durations, sizes, addresses, choices. A reader returns false for invalid text. Its
+/// <c>expected</c> then says what a valid value looks like, for the error message; after a success, <c>expected</c> has no meaning.
+/// </summary>
 internal static class Readers
 {
+    // In both tables the first matching suffix wins, so "ms" must come before "s", and "KiB" before "B".
     private static readonly (string Suffix, double Milliseconds)[] TimeUnits =
         [("ms", 1), ("us", 0.001), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
     private static readonly (string Suffix, long Bytes)[] SizeUnits =
@@ -135,9 +139,9 @@ internal static class Readers
     /// <summary><c>HOST:PORT</c>.</summary>
     public static bool Address(string text, out HostPort value, out string expected)
     {
-        var good = HostPort.TryParse(text, out value, out _);
+        var isValid = HostPort.TryParse(text, out value, out _);
         expected = "an address HOST:PORT such as 127.0.0.1:8001 is needed";
-        return good;
+        return isValid;
     }
 
     /// <summary>Addresses separated by commas; each may begin with <c>http://</c>.</summary>
@@ -159,9 +163,14 @@ internal static class Readers
                 return false;
             }
 
-            // A URL without a port gets the default port, if there is one.
-            if (!HostPort.TryParse(plain, out var address, out _)
-                && !(isUrl && defaultPort is not null && HostPort.TryParse($"{plain}:{defaultPort}", out address, out _)))
+            var isValid = HostPort.TryParse(plain, out var address, out _);
+            if (!isValid && isUrl && defaultPort is not null)
+            {
+                // The URL may lack a port.
+                isValid = HostPort.TryParse($"{plain}:{defaultPort}", out address, out _);
+            }
+
+            if (!isValid)
             {
                 expected = "addresses such as http://127.0.0.1:8001 or 127.0.0.1:8001 (several with commas) are needed";
                 return false;
@@ -217,7 +226,7 @@ internal static class Readers
     /// </summary>
     public static bool Members(string text, out IReadOnlyList<(string Node, HostPort Address)> value, out string expected)
     {
-        var list = new List<(string, HostPort)>();
+        var list = new List<(string Node, HostPort Address)>();
         value = list;
         expected = "nodes with addresses such as A=127.0.0.1:50051,B=127.0.0.1:50052 are needed";
         foreach (var part in text.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries))
@@ -243,7 +252,7 @@ internal static class Readers
                 return false;
             }
 
-            if (list.Exists(m => string.Equals(m.Item1, node, StringComparison.Ordinal)))
+            if (list.Exists(member => string.Equals(member.Node, node, StringComparison.Ordinal)))
             {
                 expected = $"each node may be named once ('{node}' is named twice)";
                 return false;
@@ -266,7 +275,7 @@ internal static class Readers
             && text.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-');
     }
 
-    /// <summary>Reads the name of a Sentinel's master. Events separate their words by spaces, so the name has none.</summary>
+    /// <summary>Reads the master name for Redis Sentinel. It has no spaces, because spaces separate the fields of its events.</summary>
     public static bool MasterName(string text, out string value, out string expected)
     {
         value = text;

@@ -3,27 +3,30 @@ namespace Flotilla.Cli.Flags;
 /// <summary>Suggests names for a misspelt word.</summary>
 internal static class Suggestions
 {
-    private const int FewestLetters = 3;
+    private const int MinPrefixLength = 3;
 
-    /// <summary>The most similar name, if it is similar enough for a typing error.</summary>
+    /// <summary>
+    /// The most similar name, if it is similar enough for a typing error. Among equally similar names, one that begins with the word wins.
+    /// </summary>
     public static string? Nearest(string word, IEnumerable<string> names) =>
-        names.Select(name => (name, distance: Distance(word, name)))
-            .Where(c => c.distance <= Math.Max(1, Math.Min(word.Length, c.name.Length) / 3))
-            .OrderBy(c => c.distance)
-            .ThenBy(c => !c.name.StartsWith(word, StringComparison.Ordinal))
-            .ThenBy(c => c.name, StringComparer.Ordinal)
-            .Select(c => c.name).FirstOrDefault();
+        names.Select(name => (Name: name, Distance: Distance(word, name)))
+            .Where(candidate => candidate.Distance <= MaxTypingErrors(word, candidate.Name))
+            .OrderBy(candidate => candidate.Distance)
+            .ThenByDescending(candidate => candidate.Name.StartsWith(word, StringComparison.Ordinal))
+            .ThenBy(candidate => candidate.Name, StringComparer.Ordinal)
+            .Select(candidate => candidate.Name).FirstOrDefault();
 
     /// <summary>
     /// "; did you mean …?" with the most similar name, or the shortest one that begins with the word. Empty if there is none.
     /// </summary>
     public static string Clause(string word, IReadOnlyCollection<string> names)
     {
-        var isLongEnough = word.TrimStart('-').Length >= FewestLetters;
-        var suggestion = Nearest(word, names)
-            ?? (isLongEnough
-                ? names.Where(name => name.StartsWith(word, StringComparison.Ordinal)).MinBy(static name => name.Length)
-                : null);
+        var suggestion = Nearest(word, names);
+        if (suggestion is null && word.TrimStart('-').Length >= MinPrefixLength)
+        {
+            suggestion = names.Where(name => name.StartsWith(word, StringComparison.Ordinal)).MinBy(static name => name.Length);
+        }
+
         return suggestion is null ? "" : Clause(suggestion);
     }
 
@@ -48,9 +51,12 @@ internal static class Suggestions
                     continue;
                 }
 
-                var cost = a[i - 1] == b[j - 1] ? 0 : 1;
-                table[i, j] = Math.Min(Math.Min(table[i - 1, j], table[i, j - 1]) + 1, table[i - 1, j - 1] + cost);
-                if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
+                var byInsertionOrDeletion = Math.Min(table[i - 1, j], table[i, j - 1]) + 1;
+                var byReplacement = table[i - 1, j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1);
+                table[i, j] = Math.Min(byInsertionOrDeletion, byReplacement);
+
+                var areLastTwoLettersSwapped = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
+                if (areLastTwoLettersSwapped)
                 {
                     table[i, j] = Math.Min(table[i, j], table[i - 2, j - 2] + 1);
                 }
@@ -59,4 +65,7 @@ internal static class Suggestions
 
         return table[a.Length, b.Length];
     }
+
+    /// <summary>One error for every three letters of the shorter word, but at least one.</summary>
+    private static int MaxTypingErrors(string word, string name) => Math.Max(1, Math.Min(word.Length, name.Length) / 3);
 }

@@ -13,10 +13,7 @@ internal sealed partial class Variables
     {
         foreach (var (name, value) in environment)
         {
-            // For a service called "flotilla", Kubernetes sets FLOTILLA_PORT=tcp://10.0.0.1:8001 and the like in every container.
-            if (name.StartsWith(Prefix, StringComparison.Ordinal) && value.Length > 0
-                && !value.StartsWith("tcp://", StringComparison.Ordinal) && !value.StartsWith("udp://", StringComparison.Ordinal)
-                && !OfKubernetes().IsMatch(name))
+            if (name.StartsWith(Prefix, StringComparison.Ordinal) && value.Length > 0 && !IsSetByKubernetes(name, value))
             {
                 _values[name] = Unquoted(value);
             }
@@ -30,6 +27,12 @@ internal sealed partial class Variables
     /// <param name="known">The variables of all settings.</param>
     public IEnumerable<(string Name, string? Suggestion)> Unknown(IReadOnlyCollection<string> known) =>
         _values.Keys.Except(known, StringComparer.Ordinal).Order(StringComparer.Ordinal).Select(name => (name, SuggestionFor(name, known)));
+
+    // For a service called "flotilla", Kubernetes sets FLOTILLA_PORT=tcp://10.0.0.1:8001 and the like in every container.
+    private static bool IsSetByKubernetes(string name, string value) =>
+        value.StartsWith("tcp://", StringComparison.Ordinal)
+        || value.StartsWith("udp://", StringComparison.Ordinal)
+        || KubernetesServiceVariable().IsMatch(name);
 
     // Names are compared without their common prefix, which would make all of them look similar.
     private static string? SuggestionFor(string name, IReadOnlyCollection<string> known)
@@ -49,5 +52,5 @@ internal sealed partial class Variables
     [GeneratedRegex(
         "_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$|_PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$",
         RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: 1000)]
-    private static partial Regex OfKubernetes();
+    private static partial Regex KubernetesServiceVariable();
 }

@@ -68,7 +68,9 @@ internal sealed record BatchInput
 
     /// <summary>Reads a command.</summary>
     /// <exception cref="JsonException">A member has a value of the wrong type.</exception>
-    /// <exception cref="FormatException">The version is null, or an expire has no time: these would remove something.</exception>
+    /// <exception cref="FormatException">
+    /// "ifVersion" is null, which would silently drop the condition. Or an expire lacks "ttlSeconds", which would remove the expiry.
+    /// </exception>
     public static BatchInput Of(JsonElement command)
     {
         if (command.ValueKind == JsonValueKind.Object && command.TryGetProperty("ifVersion", out var version)
@@ -90,15 +92,19 @@ internal sealed record BatchInput
     /// <exception cref="FormatException">The command is invalid; the message says what is needed.</exception>
     public BatchCommand ToCommand()
     {
-        // Refuse members that the operation does not use, because one could be a condition. To find them, each case compares this command
-        // with a bare copy plus the members that the operation allows.
+        // Refuse members that the operation does not use, because ignoring one could drop a condition. `bare` has only the operation and
+        // the key. So `this == bare with { X = X }` is true if the command has no other member than these and X.
         var bare = new BatchInput { Op = Op, Key = Key, KeyBase64 = KeyBase64 };
         TimeSpan? timeToLive = TtlSeconds is { } seconds ? TimeOf(seconds) : null;
         var hasExactlyOneCondition = (IfVersion is not null) != (IfAbsent is true);
+        var hasBothConditions = IfVersion is not null && IfAbsent is not null;
+        if (Op is not null && Unknown is not null)
+        {
+            throw new FormatException($"\"{Unknown.Keys.First()}\" is not known");
+        }
+
         switch (Op)
         {
-            case not null when Unknown is not null:
-                throw new FormatException($"\"{Unknown.Keys.First()}\" is not known");
             case "get" when this == bare:
                 return BatchCommand.Get(KeyBytes());
             case "delete" when this == bare with { IfVersion = IfVersion }:
@@ -111,8 +117,7 @@ internal sealed record BatchInput
                 return BatchCommand.Check(KeyBytes(), IfVersion);
             case "put" when ShownValue.IsSummary(BytesOf(Value, ValueBase64)):
                 throw new FormatException($"the value {TypeNotice.OnlySummary}");
-            case "put" when Increment is null && BytesOf(Value, ValueBase64) is { } value
-                && (IfVersion is null || IfAbsent is null):
+            case "put" when Increment is null && BytesOf(Value, ValueBase64) is { } value && !hasBothConditions:
                 var options = new PutOptions
                 {
                     IfVersion = IfVersion,
@@ -161,7 +166,7 @@ internal sealed record BatchOutput(
             },
             result.Version,
             hasValue && isText ? Encoding.UTF8.GetString(result.Value.Span) : null,
-            !hasValue || isText ? null : Convert.ToBase64String(result.Value.Span),
+            hasValue && !isText ? Convert.ToBase64String(result.Value.Span) : null,
             result.Type,
             result.ExpiresAt?.ToUnixTimeMilliseconds(),
             result.Error?.Code,

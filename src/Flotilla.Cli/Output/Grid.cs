@@ -6,6 +6,11 @@ namespace Flotilla.Cli.Output;
 /// <summary>Rows with a header: a table on a terminal, otherwise tab-separated lines for tools such as <c>cut</c> and <c>awk</c>.</summary>
 internal sealed class Grid(string title, params string[] columns)
 {
+    private const int LeftBorderWidth = 1;
+
+    /// <summary>Each column has a space on both sides, and a border on its right.</summary>
+    private const int ColumnFrameWidth = 3;
+
     private readonly List<string[]> _rows = [];
 
     /// <summary>Columns to hide on a narrow terminal, in the order in which they are hidden.</summary>
@@ -43,9 +48,7 @@ internal sealed class Grid(string title, params string[] columns)
             .ToList();
         foreach (var spare in Spare)
         {
-            // Each column takes a border and two spaces.
-            var tableWidth = 1 + shown.Sum(static column =>
-                3 + Math.Max(column.Name.Length, column.Cells.Select(static cell => cell.Length).DefaultIfEmpty().Max()));
+            var tableWidth = LeftBorderWidth + shown.Sum(static column => WidthOf(column.Name, column.Cells));
             if (tableWidth <= width)
             {
                 break;
@@ -69,6 +72,9 @@ internal sealed class Grid(string title, params string[] columns)
 
         return table;
     }
+
+    private static int WidthOf(string heading, List<string> cells) =>
+        ColumnFrameWidth + cells.Append(heading).Max(static text => text.Length);
 
     // In a column of numbers, "-" stands for a missing number, and "~" marks an estimate.
     private static bool IsNumber(string cell) => cell is "-" || !cell.AsSpan().TrimStart('~').ContainsAnyExceptInRange('0', '9');

@@ -12,30 +12,30 @@ internal static class Prose
     public static string Wrap(string text, int width, int indent = 0)
     {
         var wrapped = new StringBuilder(text.Length + 16);
-        var line = 0;
-        foreach (var (i, paragraph) in text.Split('\n').Index())
+        var lineLength = 0;
+        foreach (var (paragraphIndex, paragraph) in text.Split('\n').Index())
         {
-            if (i > 0)
+            if (paragraphIndex > 0)
             {
                 wrapped.Append('\n');
-                line = 0;
+                lineLength = 0;
             }
 
-            foreach (var (index, word) in paragraph.Split(' ').Index())
+            foreach (var (wordIndex, word) in paragraph.Split(' ').Index())
             {
-                if (index > 0 && line + 1 + word.Length > width)
+                if (wordIndex > 0 && lineLength + 1 + word.Length > width)
                 {
                     wrapped.Append('\n').Append(' ', indent);
-                    line = indent;
+                    lineLength = indent;
                 }
-                else if (index > 0)
+                else if (wordIndex > 0)
                 {
                     wrapped.Append(' ');
-                    line++;
+                    lineLength++;
                 }
 
                 wrapped.Append(word);
-                line += word.Length;
+                lineLength += word.Length;
             }
         }
 

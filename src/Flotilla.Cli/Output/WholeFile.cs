@@ -3,13 +3,15 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Cli.Output;
 
-/// <summary>A file that appears under its name only when it is complete and durable, or never. For one caller.</summary>
+/// <summary>
+/// Writes a file atomically: the content goes to a temporary file, which is renamed once it is complete and durable. Not thread-safe.
+/// </summary>
 internal sealed class WholeFile : IDisposable
 {
     private const UnixFileMode Owner = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 
     private readonly string _path;
-    private readonly string _draft;
+    private readonly string _temporaryPath;
     private readonly FileStream _content;
 
     /// <summary>Creates an empty file under another name in the same folder.</summary>
@@ -19,14 +21,14 @@ internal sealed class WholeFile : IDisposable
     public WholeFile(string path, bool isSecret)
     {
         _path = path;
-        _draft = $"{path}.{Path.GetRandomFileName()}";
+        _temporaryPath = $"{path}.{Path.GetRandomFileName()}";
         var options = new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0 };
         if (!OperatingSystem.IsWindows())
         {
             options.UnixCreateMode = isSecret ? Owner : Owner | UnixFileMode.GroupRead | UnixFileMode.OtherRead;
         }
 
-        _content = new FileStream(_draft, options);
+        _content = new FileStream(_temporaryPath, options);
     }
 
     private string Folder => Path.GetDirectoryName(Path.GetFullPath(_path))!;
@@ -54,7 +56,7 @@ internal sealed class WholeFile : IDisposable
 
         foreach (var (file, _) in files)
         {
-            File.Move(file._draft, file._path, replaces);
+            File.Move(file._temporaryPath, file._path, replaces);
         }
 
         _ = FileSync.TrySyncDirectory(files[0].File.Folder);
@@ -68,6 +70,6 @@ internal sealed class WholeFile : IDisposable
     public void Dispose()
     {
         _content.Dispose();
-        File.Delete(_draft);
+        File.Delete(_temporaryPath);
     }
 }

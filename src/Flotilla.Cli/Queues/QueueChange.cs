@@ -15,7 +15,7 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
     private Shell Shell => invocation.Shell;
 
     /// <summary>Enqueues the selected dead jobs again.</summary>
-    public Task<int> RetryAsync() => RunAsync("retried", cursor => client.RetryJobsAsync(jobs, cursor, Shell.Stop));
+    public Task<int> RetryAsync() => ChangeAllPagesAsync("retried", cursor => client.RetryJobsAsync(jobs, cursor, Shell.Stop));
 
     /// <summary>Deletes the selected jobs, after asking unless <paramref name="isConfirmed"/>.</summary>
     public async Task<int> PurgeAsync(bool isConfirmed)
@@ -25,7 +25,7 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
             return ExitCode.Failed;
         }
 
-        return await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop));
+        return await ChangeAllPagesAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop));
     }
 
     private async Task<string> PurgeWarningAsync()
@@ -47,7 +47,7 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
         return warning + "\n";
     }
 
-    private async Task<int> RunAsync(string done, Func<string?, ValueTask<DocumentResult<JobChangeDocument>>> changePage)
+    private async Task<int> ChangeAllPagesAsync(string pastTense, Func<string?, ValueTask<DocumentResult<JobChangeDocument>>> changePage)
     {
         var changed = 0;
         string? cursor = null;
@@ -58,7 +58,7 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
             {
                 if (changed > 0)
                 {
-                    Shell.Tell($"{done} {Count(changed)} before the following error; repeat the command for the others");
+                    Shell.Tell($"{pastTense} {Count(changed)} before the following error; repeat the command for the others");
                 }
 
                 return CommonFlags.Explain(invocation, outcome, error, ifUnknown: "repeat the command");
@@ -75,7 +75,7 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
         }
         else if (changed > 0)
         {
-            Shell.Out.WriteLine($"{done} {Count(changed)}");
+            Shell.Out.WriteLine($"{pastTense} {Count(changed)}");
         }
 
         if (changed == 0 && jobs.State == JobState.Running)

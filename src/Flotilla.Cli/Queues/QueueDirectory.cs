@@ -6,10 +6,13 @@ using Flotilla.Server;
 
 namespace Flotilla.Cli.Queues;
 
-/// <summary>Finds queues and jobs, and explains to an operator why a command has found none.</summary>
+/// <summary>
+/// Finds job queues and their jobs, and explains to an operator why a command has found none. Each application keeps its queues under a key
+/// prefix of its own, so a queue is identified by that prefix and its name.
+/// </summary>
 internal sealed class QueueDirectory(Shell shell, FlotillaClient client)
 {
-    // Each request waits a second for the node's count.
+    // A node counts the jobs in the background, and each request waits up to a second for the result.
     private const int MaxRequestsForCount = 30;
     private const int MaxSuggestions = 10;
 
@@ -60,8 +63,10 @@ internal sealed class QueueDirectory(Shell shell, FlotillaClient client)
     public async Task<int> ExplainNoJobsAsync(JobSelection jobs)
     {
         var queue = WordsOf(jobs.Prefix, jobs.Queue);
-        if ((await client.QueuesAsync(jobs.Prefix, cancel: shell.Stop)).Document is { Cursor: null, Queues: var siblings }
-            && !siblings.Any(sibling => sibling.Name == jobs.Queue))
+
+        // The queue is certainly missing only if the first page is the whole list, which a null cursor shows.
+        var firstPage = (await client.QueuesAsync(jobs.Prefix, cancel: shell.Stop)).Document;
+        if (firstPage is { Cursor: null, Queues: var siblings } && !siblings.Any(sibling => sibling.Name == jobs.Queue))
         {
             var others = siblings.Count > 0 ? siblings : (await SearchAsync(under: "")).Document?.Queues ?? [];
             var names = others.Take(MaxSuggestions).Select(static other => WordsOf(other.Prefix, other.Name));
@@ -82,11 +87,12 @@ internal sealed class QueueDirectory(Shell shell, FlotillaClient client)
         return ExitCode.NotFound;
     }
 
-    // Looks for a job in the other states.
+    // Looks for the selected job in the other states. Returns the name of the state that has it, or null.
     private async Task<string?> StateOfAsync(JobSelection job)
     {
         foreach (var state in Enum.GetValues<JobState>().Where(state => state != job.State))
         {
+            // A page can be empty although more pages follow, so continue until one has the job or the list ends.
             JobsDocument? page = null;
             do
             {

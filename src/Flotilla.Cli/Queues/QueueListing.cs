@@ -120,31 +120,36 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
 
     private void Print(JobSelection selection, List<JobDocument> jobs)
     {
-        var time = MeaningOfTime(selection.State);
+        var timeLabel = MeaningOfTime(selection.State);
         if (CommonFlags.Json(invocation))
         {
             jobs.ForEach(job => Json.WriteLine(Shell.Out, job));
         }
         else if (selection.Id is not null)
         {
-            jobs.ForEach(job => PrintDetails(job, time));
+            jobs.ForEach(job => PrintDetails(job, timeLabel));
         }
         else
         {
-            var grid = new Grid($"The {JobKey.NameOf(selection.State)} jobs of {selection.Queue}", "job", "attempts", time, "error")
+            var grid = new Grid($"The {JobKey.NameOf(selection.State)} jobs of {selection.Queue}", "job", "attempts", timeLabel, "error")
             {
                 Caption = "--id ID shows a job's payload and stack trace",
             };
-            jobs.ForEach(job => grid.Add(job.Id, $"{job.Attempts}", TimeOf(job.AtMs), job.Error?.Split('\n')[0].TrimEnd() ?? "-"));
+            foreach (var job in jobs)
+            {
+                var firstLineOfError = job.Error?.Split('\n')[0].TrimEnd();
+                grid.Add(job.Id, $"{job.Attempts}", TimeOf(job.AtMs), firstLineOfError ?? "-");
+            }
+
             grid.Write(Shell);
         }
     }
 
-    private void PrintDetails(JobDocument job, string time)
+    private void PrintDetails(JobDocument job, string timeLabel)
     {
         Shell.Out.WriteLine($"job: {Printable.Field(job.Id)}");
         Shell.Out.WriteLine($"enqueued: {TimeOf(job.EnqueuedAtMs)}");
-        Shell.Out.WriteLine($"{time}: {TimeOf(job.AtMs)}");
+        Shell.Out.WriteLine($"{timeLabel}: {TimeOf(job.AtMs)}");
         Shell.Out.WriteLine($"attempts: {job.Attempts}");
         Shell.Out.WriteLine($"payload: {Printable.Lines(job.Payload)}");
         Shell.Out.WriteLine($"error: {Printable.Lines(job.Error?.ReplaceLineEndings("\n") ?? "-")}");

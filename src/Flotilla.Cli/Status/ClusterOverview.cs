@@ -5,7 +5,14 @@ using Flotilla.Server.Status;
 
 namespace Flotilla.Cli.Status;
 
-/// <summary>The state of the cluster: what one node reports about it, and what each node reports about its own replicas.</summary>
+/// <summary>The state of the cluster: what the queried process reports about it, and what each node reports about its replicas.</summary>
+/// <param name="Asked">The name of the queried process: the node or router that answered the request for the cluster's status.</param>
+/// <param name="Router">True if the queried process is a router.</param>
+/// <param name="ClusterId">The cluster's ID.</param>
+/// <param name="TopologyAgeMs">The age of the queried process's view of the cluster.</param>
+/// <param name="Nodes">All nodes, including those that did not answer.</param>
+/// <param name="Shards">All shards.</param>
+/// <param name="Warnings">The warnings of all processes, without duplicates.</param>
 internal sealed record ClusterOverview(
     string Asked, bool Router, string ClusterId, long TopologyAgeMs, IReadOnlyList<NodeOverview> Nodes, IReadOnlyList<ShardOverview> Shards,
     IReadOnlyList<string> Warnings)
@@ -51,13 +58,18 @@ internal sealed record ClusterOverview(
                 status.Error ?? new CallError("bad_answer", "the answer to /status is not valid: is this a Flotilla node?", 200));
         }
 
+        // This request runs in parallel with those to the nodes.
         var quotas = cluster.Quotas is null ? null : client.QuotasAsync(cancel).AsTask();
+
+        // A node always gets at least one second, even if no time is left.
         var timeLeft = waitsForSlowNodes ? client.Options.Timeout - time.GetElapsedTime(began) : TimeSpan.Zero;
         var answers = await Task.WhenAll(cluster.Nodes.Select(
             node => NodeAnswer.QueryAsync(client, cluster.ClusterId, node, node.Alive ? timeLeft : timeLeft / 10, cancel)));
-        var replicas = answers.Where(a => a.Raft is not null)
-            .SelectMany(a => a.Raft!.Shards.Select(replica => (a.Node.Id, Replica: replica))).ToLookup(r => r.Replica.Shard);
-        var shards = cluster.Shards.Select(shard => ShardOverview.Of(shard, [.. replicas[shard.Id]])).ToList();
+
+        var replicasByShard = answers.Where(answer => answer.Raft is not null)
+            .SelectMany(answer => answer.Raft!.Shards.Select(replica => (answer.Node.Id, Replica: replica)))
+            .ToLookup(report => report.Replica.Shard);
+        var shards = cluster.Shards.Select(shard => ShardOverview.Of(shard, [.. replicasByShard[shard.Id]])).ToList();
         var nodes = answers.Select(answer => OverviewOf(answer, shards)).ToList();
         var warnings = answers.SelectMany(a => a.Raft?.Warnings ?? [])
             .Concat(cluster.Warnings ?? [])
@@ -106,17 +118,29 @@ internal sealed record ClusterOverview(
             Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
         };
 
-        // The problems that the processes report themselves, and the nodes that did not answer this command.
-        var isQueriedProcessAmongAnswers = answers.Any(a => a.Raft?.Node == cluster.Node);
-        var reported = answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings))
-            .Concat(isQueriedProcessAmongAnswers ? [] : ClusterProblems.WarningsOf(cluster))
-            .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []);
+        // The problems that the processes report themselves. The queried process is added unless it has also answered as a node.
+        var reported = answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings));
+        if (!answers.Any(a => a.Raft?.Node == cluster.Node))
+        {
+            reported = reported.Concat(ClusterProblems.WarningsOf(cluster));
+        }
 
-        // Pairs of a node and a peer that it does not hear from. If a peer's certificate is refused, that is reported instead.
-        var unheard = answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(peer => (Node: a.Node.Id, Peer: peer)))
-            .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, Peer: a.Node.Id)))
-            .Where(pair => !answers.Any(a => a.Node.Id == pair.Peer && a.IsRefused && waitsForSlowNodes));
-        return ClusterProblems.Of(corrected, answers.SelectMany(static a => a.Raft?.Shards ?? []), reported, unheard);
+        // Pairs of a process and a peer that it does not hear from: by the nodes' own reports, and by the queried process's view.
+        var unheardByNodes = answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(peer => (Node: a.Node.Id, Peer: peer)));
+        var unheardByQueriedProcess = answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, Peer: a.Node.Id));
+        var unheard = unheardByNodes.Concat(unheardByQueriedProcess);
+
+        // A missing answer counts as a problem only if the node was given enough time.
+        if (waitsForSlowNodes)
+        {
+            reported = reported.Concat(answers.Select(static a => a.Problem).OfType<StatusProblem>());
+
+            // A refused certificate is now among the reported problems, and it explains why nobody hears from that peer.
+            unheard = unheard.Where(pair => !answers.Any(a => a.Node.Id == pair.Peer && a.IsRefused));
+        }
+
+        var replicas = answers.SelectMany(static a => a.Raft?.Shards ?? []);
+        return ClusterProblems.Of(corrected, replicas, reported, unheard);
     }
 
     // Earlier releases report only warnings, without suggested commands.

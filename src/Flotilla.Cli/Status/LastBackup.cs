@@ -11,7 +11,9 @@ internal static class LastBackup
     /// <param name="client">The cluster.</param>
     /// <param name="backup">The backup's ID and folder.</param>
     /// <param name="bytes">The length of the backup's file.</param>
-    /// <param name="series">The ID that marks this cluster's backups in a folder, if the backup has begun a new one; else null.</param>
+    /// <param name="series">
+    /// The new series that this backup has begun; null if it has begun none. A series is the ID that marks a cluster's backups in a folder.
+    /// </param>
     /// <param name="replaces">The series that the cluster had recorded before; null for none.</param>
     public static async Task ReportAsync(
         Shell shell, FlotillaClient client, BegunBackupDocument backup, long bytes, string? series, string? replaces)

@@ -48,22 +48,26 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         var time = client.Options.TimeProvider;
         var timeout = allowed > MinTimeout ? allowed : MinTimeout;
         using var timeLimit = new TimeLimit(timeout, time, cancel);
-        List<Task<NodeAnswer>> requested = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, timeLimit.Token), isDirect: false)];
-        await ((Task)requested[0]).WaitAsync(DirectQueryDelay, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        var hasEndpointAnswered = requested[0].IsCompleted && await requested[0] is { Raft: not null };
+        var viaEndpoint = AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, timeLimit.Token), isDirect: false);
+        List<Task<NodeAnswer>> queries = [viaEndpoint];
+
+        // Give the endpoint a head start. If that wait times out, it does not throw.
+        await ((Task)viaEndpoint).WaitAsync(DirectQueryDelay, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var hasEndpointAnswered = viaEndpoint.IsCompleted && await viaEndpoint is { Raft: not null };
         if (!hasEndpointAnswered && HostPort.TryParse(node.Http, out var address, out _))
         {
-            // A node that the cluster does not hear from may have been bootstrapped again, with the same name and address.
+            // A node that the cluster does not hear from may have been bootstrapped into another cluster, with the same name and address.
+            // So check its cluster ID. Null skips that check.
             var expectedClusterId = node.Alive ? null : clusterId;
-            requested.Add(AnswerAsync(
+            queries.Add(AnswerAsync(
                 node, () => QueryDirectlyAsync(address, expectedClusterId, client.Options, timeout, timeLimit.Token), isDirect: true));
         }
 
         // The first report wins. Without any report, a refusal at least explains why there is none.
         var best = new NodeAnswer(node, Raft: null, Refusal: null);
-        await foreach (var one in Task.WhenEach(requested))
+        await foreach (var completed in Task.WhenEach(queries))
         {
-            var answer = await one;
+            var answer = await completed;
             if (answer.Raft is not null)
             {
                 best = answer;
@@ -83,7 +87,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
     }
 
     private static async ValueTask<DocumentResult<RaftStatusDocument>> QueryDirectlyAsync(
-        HostPort address, string? clusterId, FlotillaClientOptions options, TimeSpan timeout, CancellationToken cancel)
+        HostPort address, string? expectedClusterId, FlotillaClientOptions options, TimeSpan timeout, CancellationToken cancel)
     {
         using var client = new FlotillaClient(options with
         {
@@ -93,8 +97,13 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
             ReadAttemptTimeout = timeout,
         });
         var replicas = await client.RaftStatusAsync(cancel);
-        if (clusterId is not null && replicas.Document is not null
-            && (await client.StatusAsync(cancel)).Document?.ClusterId is { } found && found != clusterId)
+        if (expectedClusterId is null || replicas.Document is null)
+        {
+            return replicas;
+        }
+
+        var actualClusterId = (await client.StatusAsync(cancel)).Document?.ClusterId;
+        if (actualClusterId is not null && actualClusterId != expectedClusterId)
         {
             var error = new CallError("other_cluster", $"the process at {address} does not belong to this cluster", 0);
             return new DocumentResult<RaftStatusDocument>(CallOutcome.Failed, null, error);
@@ -103,7 +112,6 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         return replicas;
     }
 
-    // Checks the node's name in the response, because another node may be listening at the address.
     private static async Task<NodeAnswer> AnswerAsync(
         NodeDocument node, Func<ValueTask<DocumentResult<RaftStatusDocument>>> send, bool isDirect)
     {
@@ -113,7 +121,10 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
 
             // Status 0 means that no HTTP response arrived. Only in a direct query does that say something about this node.
             var refusal = isDirect && outcome == CallOutcome.Failed && error is { Status: 0 } ? error.Message : null;
-            return new(node, document is { Shards: not null } && document.Node == node.Id ? document : null, refusal)
+
+            // Check the name in the response, because another node may be listening at the address.
+            var isThisNodesReport = document is { Shards: not null } && document.Node == node.Id;
+            return new(node, isThisNodesReport ? document : null, refusal)
             {
                 IsRefused = refusal is not null && error is { IsCertificateRefused: true },
             };

@@ -53,40 +53,60 @@ internal sealed record ShardOverview(
     /// <summary>Combines what the asked node reports about a shard with what its replicas report.</summary>
     public static ShardOverview Of(ShardDocument shard, IReadOnlyList<(string Node, ReplicaDocument Replica)> replicas)
     {
-        // The leader's own report is newer than what the asked node has heard. The highest term is the newest.
-        var leading = replicas.Where(r => string.Equals(r.Replica.Role, "leader", StringComparison.Ordinal))
+        // Several replicas may claim to lead, and the one with the highest term is the newest. Both values are null if none claims it.
+        var (claimedLeader, leaderReport) = replicas.Where(r => string.Equals(r.Replica.Role, "leader", StringComparison.Ordinal))
             .OrderByDescending(r => r.Replica.Term)
             .FirstOrDefault();
-        var leader = leading.Replica is not null && leading.Replica.Term >= shard.Term ? leading.Node : shard.Leader;
+
+        // The leader's own report wins over what the queried node has heard, unless that node knows a later term.
+        var leader = leaderReport is not null && leaderReport.Term >= shard.Term ? claimedLeader : shard.Leader;
         var commit = replicas.Count == 0 ? 0 : replicas.Max(r => r.Replica.CommitIndex);
         var mostCurrent = replicas.Select(static r => r.Replica)
             .OrderByDescending(static r => r.LastApplied)
             .ThenByDescending(KeysOf)
             .FirstOrDefault();
-        var bestInformed = leading.Replica ?? mostCurrent;
+        var bestInformed = leaderReport ?? mostCurrent;
         var epoch = bestInformed?.Epoch;
-
-        // The counters of transactions are summed over all replicas. The open transactions are those that the best informed one reports.
-        var counts = replicas.Select(static r => r.Replica.Transactions).OfType<TransactionsDocument>().ToList();
         return new ShardOverview(
             shard.Id, shard.State, shard.Mode, shard.Open,
             Switching: epoch is { Phase: not "open" } ? epoch.Phase : null,
             WaitsFor: epoch is { Phase: "sealing" } ? epoch.Missing : null,
-            leader, Math.Max(shard.Term, leading.Replica?.Term ?? 0), shard.Voters ?? [], shard.Learners ?? [],
-            InSyncOf(shard.Mode, leader, shard.InSync ?? []),
-            shard.Slots, commit,
+            Leader: leader,
+            Term: Math.Max(shard.Term, leaderReport?.Term ?? 0),
+            Voters: shard.Voters ?? [],
+            Learners: shard.Learners ?? [],
+            InSync: InSyncOf(shard.Mode, leader, shard.InSync ?? []),
+            Slots: shard.Slots,
+            CommitIndex: commit,
             Keys: mostCurrent is null ? 0 : KeysOf(mostCurrent),
             Bytes: mostCurrent is null ? 0 : Math.Max(mostCurrent.Bytes, mostCurrent.Epoch?.Bytes ?? 0),
             Approximate: mostCurrent?.Epoch is { Keys: > 0 },
-            [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))], shard.Moves ?? [])
+            Replicas: [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))],
+            Moves: shard.Moves ?? [])
         {
             Transfers = shard.Transfers,
             Databases = mostCurrent?.Databases,
-            Transactions = counts.Count == 0 ? null : (bestInformed?.Transactions ?? new(0, 0, 0)) with
-            {
-                Committed = counts.Sum(static count => count.Committed),
-                Conflicts = counts.Sum(static count => count.Conflicts),
-            },
+            Transactions = TransactionsOf(replicas.Select(static r => r.Replica), bestInformed),
+        };
+    }
+
+    /// <summary>
+    /// Sums the transaction counters of all replicas, and takes the open transactions from the best informed replica alone. Null if no
+    /// replica reports transactions.
+    /// </summary>
+    private static TransactionsDocument? TransactionsOf(IEnumerable<ReplicaDocument> replicas, ReplicaDocument? bestInformed)
+    {
+        var reports = replicas.Select(static replica => replica.Transactions).OfType<TransactionsDocument>().ToList();
+        if (reports.Count == 0)
+        {
+            return null;
+        }
+
+        var withOpenTransactions = bestInformed?.Transactions ?? new(0, 0, 0);
+        return withOpenTransactions with
+        {
+            Committed = reports.Sum(static report => report.Committed),
+            Conflicts = reports.Sum(static report => report.Conflicts),
         };
     }
 
@@ -128,9 +148,9 @@ internal sealed record ShardOverview(
     /// <summary>The replicas that lag, as <c>n3:12</c> (entries), and the voters that do not answer, as <c>n2:?</c>.</summary>
     public string LagText()
     {
-        var parts = Replicas.Where(r => r.Lag > 0 && r.Role is not "removed").Select(r => $"{r.Node}:{r.Lag}")
-            .Concat(Voters.Where(v => !Replicas.Any(r => string.Equals(r.Node, v, StringComparison.Ordinal))).Select(v => $"{v}:?"));
-        return string.Join(' ', parts) is { Length: > 0 } text ? text : "0";
+        var lagging = Replicas.Where(r => r.Lag > 0 && r.Role is not "removed").Select(r => $"{r.Node}:{r.Lag}");
+        var silent = Voters.Where(v => !Replicas.Any(r => string.Equals(r.Node, v, StringComparison.Ordinal))).Select(v => $"{v}:?");
+        return string.Join(' ', lagging.Concat(silent)) is { Length: > 0 } text ? text : "0";
     }
 }
 

@@ -21,8 +21,8 @@ internal static class Workers
         using var remaining = items.GetEnumerator();
         var gate = new Lock();
         ExceptionDispatchInfo? failure = null;
-        var count = items.TryGetNonEnumeratedCount(out var itemCount) ? Math.Min(itemCount, maxWorkers) : maxWorkers;
-        await Waits.All(Enumerable.Range(0, count).Select(_ => Machine.Current.Pool.Run(WorkAsync)));
+        var workerCount = items.TryGetNonEnumeratedCount(out var itemCount) ? Math.Min(itemCount, maxWorkers) : maxWorkers;
+        await Waits.All(Enumerable.Range(0, workerCount).Select(_ => Machine.Current.Pool.Run(WorkAsync)));
         failure?.Throw();
         stop.ThrowIfCancellationRequested();
 

@@ -43,7 +43,7 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
     {
         var head = NewHead();
         await using var upload = new PipeUpload(pipe);
-        return await WriteAsync(upload, name, head, hasIndex: false, earlier: null);
+        return await WriteAsync(upload, name, head, hasIndex: false, baseBackup: null);
     }
 
     /// <summary>Writes a full backup to a standalone file, which is verified before it replaces an older file of that name.</summary>
@@ -51,7 +51,7 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
     {
         var head = NewHead();
         await using var upload = await store.CreateCheckedAsync(name, cluster.ExpectedBytes, RequireIntactAsync, stop);
-        return await WriteAsync(upload, store.PathOf(name), head, hasIndex: false, earlier: null);
+        return await WriteAsync(upload, store.PathOf(name), head, hasIndex: false, baseBackup: null);
 
         async Task RequireIntactAsync(IStoredFile file)
         {
@@ -65,12 +65,12 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
     /// <summary>Writes a backup into a folder of backups, with an index that lets later backups build on it. Does not verify it.</summary>
     /// <param name="store">The folder.</param>
     /// <param name="name">The name of the new file.</param>
-    /// <param name="earlier">The base of an incremental backup; null for a full backup.</param>
-    public async Task<BackupSummary> WriteToFolderAsync(IStore store, string name, StoredBackup? earlier)
+    /// <param name="baseBackup">The base of an incremental backup; null for a full backup.</param>
+    public async Task<BackupSummary> WriteToFolderAsync(IStore store, string name, StoredBackup? baseBackup)
     {
         var head = NewHead();
         await using var upload = await store.CreateAsync(name, cluster.ExpectedBytes, stop);
-        return await WriteAsync(upload, store.PathOf(name), head, hasIndex: true, earlier);
+        return await WriteAsync(upload, store.PathOf(name), head, hasIndex: true, baseBackup);
     }
 
     /// <summary>Verifies a backup and all backups that it builds on.</summary>
@@ -78,9 +78,9 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
 
     private BackupHead NewHead() => new(_clusterId, _time.UtcMs(), cluster.Shards.Count);
 
-    private async Task<BackupSummary> WriteAsync(IUpload upload, string path, BackupHead head, bool hasIndex, StoredBackup? earlier)
+    private async Task<BackupSummary> WriteAsync(IUpload upload, string path, BackupHead head, bool hasIndex, StoredBackup? baseBackup)
     {
-        using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex, earlier, stop);
+        using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex, baseBackup, stop);
         using var source = new ShardSource(client.Options)
         {
             UsesFingerprints = cluster.FormatLevel >= FormatLevel.Fingerprints && !IgnoresTransactions,
@@ -95,7 +95,7 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
 
         backup.IgnoresTransactions = IgnoresTransactions;
         await backup.CompleteAsync(stop);
-        var summary = BackupSummary.Of(path, head, backup.Shards, source.Cover, backup.Bytes, earlier?.Path);
+        var summary = BackupSummary.Of(path, head, backup.Shards, source.Cover, backup.Bytes, baseBackup?.Path);
         return summary with { IgnoresTransactions = IgnoresTransactions };
     }
 
@@ -119,7 +119,8 @@ internal sealed class BackupRun(IClusterTransport client, BackupSource cluster, 
         var hasTransactions = cluster.FormatLevel >= FormatLevel.Transactions;
         if (!hasTransactions || IgnoresTransactions)
         {
-            // "none" asks a node for the current state of a shard. Nodes without transactions may not know the parameter.
+            // The snapshot ID "none" asks a node for the current state of a shard. Nodes without transactions may not know the parameter
+            // for a snapshot ID, so it is left out for them.
             var snapshotId = hasTransactions ? "none" : null;
             var separate = new SeparateFetcher(client, source, backup, OnlyNode, snapshotId);
             var failure = await separate.FetchAsync(_clusterId, [.. cluster.Shards.Order()], stop);

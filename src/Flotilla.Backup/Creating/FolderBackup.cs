@@ -11,26 +11,29 @@ namespace Flotilla.Backup.Creating;
 /// backups of its own series.
 /// </summary>
 /// <param name="store">The folder.</param>
-/// <param name="own">The backups that the cluster has begun.</param>
+/// <param name="ownBackups">The backups that the cluster has begun.</param>
 /// <param name="id">The <see cref="BackupName.Id"/> of the new backup.</param>
 /// <param name="reporter">Receives warnings, and learns what was stored and deleted.</param>
 /// <param name="stop">Cancels the work.</param>
-internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IReporter reporter, CancellationToken stop)
+internal sealed class FolderBackup(IStore store, OwnBackups ownBackups, string id, IReporter reporter, CancellationToken stop)
 {
     /// <summary>The name of the new backup; null until it is stored and verified.</summary>
     private BackupName? _newBackup;
 
     /// <summary>The series of the new backup if it differs from the one that the cluster has recorded; otherwise null.</summary>
-    public string? NewSeries => _newBackup?.Series == own.Series ? null : _newBackup?.Series;
+    public string? NewSeries => _newBackup?.Series == ownBackups.Series ? null : _newBackup?.Series;
 
     /// <summary>Writes the backup, and verifies it.</summary>
     /// <param name="run">Fetches the records.</param>
-    /// <param name="folder">The listing of the folder. It must be older than the cluster's record of its backups.</param>
+    /// <param name="folder">
+    /// The listing of the folder. It must have been read before the cluster's record of its backups. Otherwise a backup that began in
+    /// between would appear to be foreign.
+    /// </param>
     /// <param name="longestChain">The maximum number of backups in a chain; 1 for a full backup.</param>
     public Task<BackupSummary> AddAsync(BackupRun run, BackupFolder folder, int longestChain)
     {
-        var series = own.Series;
-        if (folder.Names.LastOrDefault(name => name.Series == series && !own.Has(name)) is { } foreign)
+        var series = ownBackups.Series;
+        if (folder.Names.LastOrDefault(name => name.Series == series && !ownBackups.Has(name)) is { } foreign)
         {
             reporter.Warn(
                 $"this cluster has no record of {store.PathOf(foreign.Text)}, perhaps because a cluster was cloned from disk images. "
@@ -62,7 +65,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
                 reporter.Report(new Notice.OlderBackupsDeleted(deleted));
             }
 
-            await store.DeleteUnfinishedAsync(IsReplaced, stop);
+            await store.DeleteUnfinishedAsync(IsSuperseded, stop);
         }
         catch (Exception problem) when (problem is StoreException or IOException or UnauthorizedAccessException)
         {
@@ -70,8 +73,8 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         }
 
         // The new backup supersedes these unfinished ones. If one of them is still running, it will fail.
-        bool IsReplaced(string file) =>
-            BackupName.Parse(file) is { } name && own.Has(name)
+        bool IsSuperseded(string file) =>
+            BackupName.Parse(file) is { } name && ownBackups.Has(name)
             && (name.Chain, name.Step).CompareTo((newBackup.Chain, newBackup.Step)) <= 0;
     }
 
@@ -79,8 +82,8 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
     private async Task<BackupSummary> AddToSeriesAsync(BackupRun run, BackupFolder folder, string series, int longestChain)
     {
         var next = await folder.NextAsync(series, id, longestChain, reporter.Warn, stop);
-        using var earlier = next.Base;
-        var summary = await run.WriteToFolderAsync(store, next.Name.Text, earlier);
+        using var baseBackup = next.Base;
+        var summary = await run.WriteToFolderAsync(store, next.Name.Text, baseBackup);
         var check = await run.CheckAsync(store, next.Name.Text);
         if (check.Damage is not { } damage)
         {
@@ -90,7 +93,7 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         }
 
         await DeleteAsync([next.Name]);
-        if (earlier is null)
+        if (baseBackup is null)
         {
             throw BackupRun.FailedCheck(damage);
         }
@@ -113,23 +116,27 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
         var kept = 0;
         foreach (var chain in chains)
         {
-            // A chain's Key is its number. Its backups are ordered newest first, so verifying restorable[0] verifies its bases too.
-            var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, newBackup.Chain) && other.All(IsOwn));
+            // A chain's Key is its number. A chain may be deleted only if it is older than both this chain and the new backup, and if all
+            // its backups are the cluster's own.
+            var olderChains = chains.FindAll(other => other.Key < Math.Min(chain.Key, newBackup.Chain) && other.All(IsOwn));
             var restorable = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
-            if (older.Count == 0 || restorable.Count == 0)
+            if (olderChains.Count == 0 || restorable.Count == 0)
             {
                 continue;
             }
 
+            // Verifying the chain's newest backup also verifies all backups that it builds on.
+            var newest = restorable[0];
+
             var isOldestKept = kept + restorable.Count >= keep;
             var needsCheck = chain.Key != newBackup.Chain && (isOldestKept || restorable.Count < longestChain);
-            if (needsCheck && await run.CheckAsync(store, restorable[0].Text) is { Damage: { } damage })
+            if (needsCheck && await run.CheckAsync(store, newest.Text) is { Damage: { } damage })
             {
-                reporter.Warn($"--keep does not count {restorable[0].Text} and the backups that it builds on: {damage}");
+                reporter.Warn($"--keep does not count {newest.Text} and the backups that it builds on: {damage}");
             }
             else if (isOldestKept)
             {
-                return older.AsEnumerable().Reverse();
+                return olderChains.AsEnumerable().Reverse();
             }
             else
             {
@@ -139,10 +146,11 @@ internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IRep
 
         return [];
 
-        bool IsOwn(BackupName name) => name == newBackup || own.Has(name);
+        bool IsOwn(BackupName name) => name == newBackup || ownBackups.Has(name);
     }
 
-    // Returns the number of deleted backups. Stops at a backup that can't be deleted, because it depends on the rest of the list.
+    // Returns the number of deleted backups. The list begins with the newest. Stops at a backup that can't be deleted, because that backup
+    // needs the older ones to remain restorable.
     private async Task<int> DeleteAsync(IEnumerable<BackupName> chain)
     {
         var deleted = 0;

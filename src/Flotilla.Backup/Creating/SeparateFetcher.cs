@@ -15,10 +15,10 @@ namespace Flotilla.Backup.Creating;
 /// <param name="client">Looks up the shards and their nodes.</param>
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
-/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
+/// <param name="onlyNode">If not null, shards that have a replica on this node are read only from this node.</param>
 /// <param name="snapshotId">The value of the <c>view</c> parameter; null for nodes that may not know this parameter.</param>
 internal sealed class SeparateFetcher(
-    IClusterTransport client, ShardSource source, BackupWriter backup, string? only, string? snapshotId)
+    IClusterTransport client, ShardSource source, BackupWriter backup, string? onlyNode, string? snapshotId)
 {
     /// <summary>While slots keep moving, the backup gives up after reading this many times as many images as there are shards.</summary>
     private const int MaxRounds = 8;
@@ -31,7 +31,8 @@ internal sealed class SeparateFetcher(
     /// </summary>
     public async Task<string?> FetchAsync(ulong clusterId, IReadOnlyList<int> shards, CancellationToken stop)
     {
-        var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
+        var time = client.Options.TimeProvider;
+        var timeout = client.Options.Timeout;
         var maxImages = MaxRounds * shards.Count;
         var lastFetchedMs = time.MonotonicMs();
         while (true)
@@ -57,7 +58,7 @@ internal sealed class SeparateFetcher(
                 return $"{missing.Count} slots kept moving while the shards were read: try again when flotilla status shows no moves";
             }
 
-            // The slot moved away before its shard was read, or it was frozen. Another shard owns it now, or will in a moment.
+            // Each missing slot has moved to a shard that was already read, or was frozen for a move. Read the slots' present owners again.
             await Task.Delay(RetryPause, time, stop);
             var status = RefusedException.Check(await client.StatusAsync(stop));
             shards = status.Document is { } document
@@ -76,8 +77,9 @@ internal sealed class SeparateFetcher(
     /// </summary>
     private async Task<string?> FetchShardAsync(BackupShard shard, CancellationToken stop)
     {
-        var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
-        var begun = time.MonotonicMs();
+        var time = client.Options.TimeProvider;
+        var timeout = client.Options.Timeout;
+        var begunMs = time.MonotonicMs();
         while (true)
         {
             var reason = "no node is known that has it";
@@ -87,7 +89,7 @@ internal sealed class SeparateFetcher(
                 return null;
             }
 
-            var candidates = status.Document is { } document ? Candidates(document, shard.Shard, only) : [];
+            var candidates = status.Document is { } document ? Candidates(document, shard.Shard, onlyNode) : [];
             foreach (var node in candidates)
             {
                 reason = await source.TryFetchAsync(node.Id, node.Http, shard, snapshotId, backup, stop);
@@ -99,7 +101,7 @@ internal sealed class SeparateFetcher(
                 reason = $"node {node.Id}: {reason}";
             }
 
-            if (time.MonotonicMs() - Math.Max(begun, source.LastReceivedMs) > timeout.TotalMilliseconds)
+            if (time.MonotonicMs() - Math.Max(begunMs, source.LastReceivedMs) > timeout.TotalMilliseconds)
             {
                 return $"shard {shard.Shard} could not be read: {status.Error?.Message ?? reason}";
             }
@@ -110,18 +112,27 @@ internal sealed class SeparateFetcher(
 
     /// <summary>
     /// The voters of a shard, the leader first, because it has the newest state and need not ask for a read index. If
-    /// <paramref name="only"/> is a voter, returns just that node.
+    /// <paramref name="onlyNode"/> is a voter, returns just that node.
     /// </summary>
-    private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard, string? only)
+    private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard, string? onlyNode)
     {
         var known = status.Shards.FirstOrDefault(s => s.Id == shard);
         var voters = known?.Voters ?? [];
-        voters = only is not null && voters.Contains(only, StringComparer.Ordinal) ? [only] : voters;
-        return status.Nodes
-            .Where(n => voters.Contains(n.Id, StringComparer.Ordinal))
-            .OrderByDescending(n => string.Equals(n.Id, known?.Leader, StringComparison.Ordinal)).ThenByDescending(n => n.Alive)
-            .Select(n => (n.Id, Parsed: HostPort.TryParse(n.Http, out var http, out _) ? http : (HostPort?)null))
-            .Where(n => n.Parsed is not null)
-            .Select(n => (n.Id, n.Parsed!.Value));
+        if (onlyNode is not null && voters.Contains(onlyNode, StringComparer.Ordinal))
+        {
+            voters = [onlyNode];
+        }
+
+        var nodes = status.Nodes
+            .Where(node => voters.Contains(node.Id, StringComparer.Ordinal))
+            .OrderByDescending(node => string.Equals(node.Id, known?.Leader, StringComparison.Ordinal))
+            .ThenByDescending(node => node.Alive);
+        foreach (var node in nodes)
+        {
+            if (HostPort.TryParse(node.Http, out var http, out _))
+            {
+                yield return (node.Id, http);
+            }
+        }
     }
 }

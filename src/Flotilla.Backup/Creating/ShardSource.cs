@@ -66,7 +66,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// </summary>
     /// <exception cref="RefusedException">The request was refused, and a retry would not help.</exception>
     public async Task<string?> TryFetchAsync(
-        string node, HostPort http, BackupShard shard, string? snapshotId, BackupWriter into, CancellationToken cancel)
+        string node, HostPort http, BackupShard shard, string? snapshotId, BackupWriter backup, CancellationToken cancel)
     {
         IsSnapshotGone = false;
         var path = $"/backup?shard={shard.Shard}{(snapshotId is null ? "" : $"&view={snapshotId}")}";
@@ -82,8 +82,9 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var errors = new List<CallError>();
         foreach (var endpoint in endpoints.Where(endpoint => !_unreachable.Contains(endpoint)).ToList())
         {
+            // The parameter names the node that must answer. Only a direct request without a backup snapshot goes without it.
             var nodeParameter = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
-            if (await TryFetchViaAsync(endpoint, path + nodeParameter, shard, into, cancel) is not { } failure)
+            if (await TryFetchViaAsync(endpoint, path + nodeParameter, shard, backup, cancel) is not { } failure)
             {
                 return null;
             }
@@ -116,28 +117,28 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
     /// <summary>Fetches a shard through one address. Returns null if the whole image is in the file.</summary>
     private async Task<NodeFailure?> TryFetchViaAsync(
-        HostPort from, string path, BackupShard shard, BackupWriter into, CancellationToken cancel)
+        HostPort from, string path, BackupShard shard, BackupWriter backup, CancellationToken cancel)
     {
         var url = $"http://{from}{path}";
         var recordsBefore = _records;
-        var isWhole = false;
+        var isComplete = false;
         try
         {
-            var fetchesFingerprints = UsesFingerprints && into.HasBaseOf(shard.Shard);
-            var blocks = await FetchImageAsync(url, shard, into, hasValues: !fetchesFingerprints, cancel);
+            var fetchesFingerprints = UsesFingerprints && backup.HasBaseOf(shard.Shard);
+            var blocks = await FetchImageAsync(url, shard, backup, hasValues: !fetchesFingerprints, cancel);
 
             // If many values have changed, downloading the whole shard again is cheaper than fetching them by key.
-            if (into.MissingValues > Math.Max(FewValues, blocks.Records / RecordsPerLookup))
+            if (backup.MissingValues > Math.Max(FewValues, blocks.Records / RecordsPerLookup))
             {
-                into.DropImage();
+                backup.DropImage();
                 Volatile.Write(ref _records, recordsBefore);
-                blocks = await FetchImageAsync(url, shard, into, hasValues: true, cancel);
+                blocks = await FetchImageAsync(url, shard, backup, hasValues: true, cancel);
             }
 
-            await into.EndImageAsync(cancel);
+            await backup.EndImageAsync(cancel);
             Cover.End(blocks.Owned, blocks.Frozen);
             Level = Math.Max(Level, blocks.Level);
-            isWhole = true;
+            isComplete = true;
             return null;
         }
         catch (NodeFailure failure)
@@ -156,7 +157,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         }
         finally
         {
-            if (!isWhole)
+            if (!isComplete)
             {
                 Volatile.Write(ref _records, recordsBefore);
             }
@@ -165,16 +166,17 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
     /// <summary>Streams one image into the backup. Without <paramref name="hasValues"/>, the node sends fingerprints instead.</summary>
     private async Task<ShardBlocks> FetchImageAsync(
-        string url, BackupShard shard, BackupWriter into, bool hasValues, CancellationToken cancel)
+        string url, BackupShard shard, BackupWriter backup, bool hasValues, CancellationToken cancel)
     {
-        await into.BeginImageAsync(shard.Shard, hasValues ? null : keys => FetchValuesAsync(url, keys, cancel), cancel);
+        ValueSource? changedValues = hasValues ? null : keys => FetchValuesAsync(url, keys, cancel);
+        await backup.BeginImageAsync(shard.Shard, changedValues, cancel);
         Cover.Begin();
-        using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={into.Salt:x16}");
+        using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={backup.Salt:x16}");
         await using var body = await SendAsync(request, cancel);
         var frames = new BackupFrameReader(body);
-        var first = await AsNodeFailure(NextAsync(frames, cancel), cancel);
-        first.Require(
-            first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
+        var firstFrame = await AsNodeFailure(NextAsync(frames, cancel), cancel);
+        firstFrame.Require(
+            firstFrame.Kind == BackupFrameKind.Shard && BackupShard.Decode(firstFrame) == shard,
             "the node sent another shard, or the shard of another cluster");
         using var digest = new ContentDigest();
 
@@ -183,7 +185,9 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
         {
             records.Add(Change.Of(key, value, expiresAtMs));
-            into.ModeEpoch = Math.Max(into.ModeEpoch, version.ModeEpoch);
+            backup.ModeEpoch = Math.Max(backup.ModeEpoch, version.ModeEpoch);
+
+            // Hidden records, such as the pages of collections, are stored but not counted.
             if (!HiddenRange.Contains(key))
             {
                 Cover.Add(Slot.Of(key), hasValues && !SkipsDigest ? digest.Of(key, value) : 0);
@@ -201,12 +205,12 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
             if (blocks.IsInHead)
             {
-                await into.AddHeadAsync(frame.Content, cancel);
+                await backup.AddHeadAsync(frame.Content, cancel);
             }
 
             foreach (var record in records)
             {
-                await into.AddAsync(record, cancel);
+                await backup.AddAsync(record, cancel);
             }
 
             records.Clear();
@@ -234,6 +238,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         }
     }
 
+    /// <summary>Reads one length-prefixed value. Returns null at the end of the response.</summary>
     private static async Task<byte[]?> ReadValueAsync(Stream body, CancellationToken cancel)
     {
         var head = new byte[sizeof(uint)];
@@ -243,7 +248,12 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         }
 
         var length = BinaryPrimitives.ReadUInt32LittleEndian(head);
-        var value = length <= SectionReader.LongestItemBytes ? new byte[length] : throw new NodeFailure("it sent a value that is too long");
+        if (length > SectionReader.LongestItemBytes)
+        {
+            throw new NodeFailure("it sent a value that is too long");
+        }
+
+        var value = new byte[length];
         await body.ReadExactlyAsync(value, cancel);
         return value;
     }
@@ -251,8 +261,8 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>Returns the body of a successful response. Disposing the stream ends the request.</summary>
     private async Task<Stream> SendAsync(HttpRequestMessage request, CancellationToken cancel)
     {
-        using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
-        var answer = await AsNodeFailure(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, silence.Token), cancel);
+        using var idleTimeout = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
+        var answer = await AsNodeFailure(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, idleTimeout.Token), cancel);
         if (answer.IsSuccessStatusCode)
         {
             return new ReadTimeoutStream(await answer.Content.ReadAsStreamAsync(cancel), options.Timeout, options.TimeProvider);
@@ -261,7 +271,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         using (answer)
         {
             IsSnapshotGone = answer.StatusCode == HttpStatusCode.NotFound;
-            var error = await AsNodeFailure(RefusedException.ErrorOfAsync(answer, silence.Token), cancel);
+            var error = await AsNodeFailure(RefusedException.ErrorOfAsync(answer, idleTimeout.Token), cancel);
             throw new NodeFailure($"{error.Message} ({error.Code})") { Error = error };
         }
     }

@@ -17,8 +17,8 @@ namespace Flotilla.Backup.Creating;
 /// <param name="client">Looks up the addresses of the nodes.</param>
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
-/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
-internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource source, BackupWriter backup, string? only) : IDisposable
+/// <param name="onlyNode">If not null, shards that have a replica on this node are read only from this node.</param>
+internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource source, BackupWriter backup, string? onlyNode) : IDisposable
 {
     /// <summary>
     /// The maximum number of attempts. The backup starts over if all nodes that hold a shard's backup snapshot restart or fail.
@@ -52,7 +52,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
         {
             if (await CreateAsync(stop) is not var (snapshot, endpoint))
             {
-                break;
+                break; // No endpoint could create a backup snapshot.
             }
 
             using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
@@ -86,7 +86,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     private async Task<(BackupViewDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
     {
         _reason = null;
-        var begun = NowMs;
+        var begunMs = NowMs;
         for (var turn = 0; ; turn++)
         {
             _status = RefusedException.Check(await client.StatusAsync(stop)).Document ?? _status;
@@ -111,7 +111,7 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
             _reason ??= $"{endpoint} does not answer";
 
             // One unresponsive node may use up the whole timeout, so a second node is always tried.
-            if (turn > 0 && NowMs - begun > _options.Timeout.TotalMilliseconds)
+            if (turn > 0 && NowMs - begunMs > _options.Timeout.TotalMilliseconds)
             {
                 return null;
             }
@@ -124,14 +124,12 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
     private async ValueTask<bool> TryFetchAsync(
         ulong clusterId, BackupViewDocument snapshot, KeptShardDocument shard, CancellationToken stop)
     {
-        // Use the requested node if it is a voter of the shard, or if no status is known that could tell.
-        var usesRequestedNode = only is not null
-            && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
-        List<string> nodes = usesRequestedNode ? [only!] : [.. shard.Nodes];
+        var usesRequestedNode = onlyNode is not null && MayBeVoter(onlyNode, shard.Shard);
+        List<string> nodes = usesRequestedNode ? [onlyNode!] : [.. shard.Nodes];
 
         // Keep trying until all these nodes have lost the backup snapshot, or no data has arrived for the length of the timeout.
-        var begun = NowMs;
-        while (nodes.Count > 0 && NowMs - Math.Max(begun, source.LastReceivedMs) <= _options.Timeout.TotalMilliseconds)
+        var begunMs = NowMs;
+        while (nodes.Count > 0 && NowMs - Math.Max(begunMs, source.LastReceivedMs) <= _options.Timeout.TotalMilliseconds)
         {
             foreach (var node in nodes.ToArray())
             {
@@ -155,19 +153,24 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
         return false;
     }
 
+    // Without a status that could tell, the node is assumed to be a voter.
+    private bool MayBeVoter(string node, int shard) =>
+        _status is null || _status.Shards.Any(known => known.Id == shard && known.Voters.Contains(node, StringComparer.Ordinal));
+
     // Nodes renew a backup snapshot only while they send it, but a slow store may also delay the backup between two shards.
-    private async Task RenewAsync(BackupViewDocument snapshot, HostPort first, PeriodicTimer timer)
+    private async Task RenewAsync(BackupViewDocument snapshot, HostPort creator, PeriodicTimer timer)
     {
         while (await timer.WaitForNextTickAsync())
         {
-            await NotifyNodesAsync(HttpMethod.Post, snapshot, first);
+            await NotifyNodesAsync(HttpMethod.Post, snapshot, creator);
         }
     }
 
     // Renews (POST) or releases (DELETE) a backup snapshot, even after Ctrl+C. If the request fails, the snapshot expires by itself.
-    private async Task NotifyNodesAsync(HttpMethod method, BackupViewDocument snapshot, HostPort first)
+    private async Task NotifyNodesAsync(HttpMethod method, BackupViewDocument snapshot, HostPort creator)
     {
-        foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))
+        // Try the endpoint that has created the snapshot, and then one other.
+        foreach (var endpoint in Endpoints.Prepend(creator).Distinct().Take(2))
         {
             using var answer = await SendAsync(method, $"http://{endpoint}/backup?view={snapshot.View}", NotifyTimeout, default);
             if (answer is { IsSuccessStatusCode: true })
@@ -203,6 +206,6 @@ internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource sour
         }
     }
 
-    private IEnumerable<HostPort> AddressesOf(Func<NodeDocument, bool> which) => (_status?.Nodes ?? []).Where(which)
+    private IEnumerable<HostPort> AddressesOf(Func<NodeDocument, bool> filter) => (_status?.Nodes ?? []).Where(filter)
         .Select(static node => HostPort.TryParse(node.Http, out var http, out _) ? http : (HostPort?)null).OfType<HostPort>();
 }

@@ -29,12 +29,14 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
     public string Id => Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(store.PathOf(""))))[..16];
 
     /// <summary>Lists a folder. Files with other names are never touched.</summary>
-    public static async Task<BackupFolder> ListAsync(IStore store, CancellationToken stop) => new(store,
-    [
-        .. (await store.ListAsync(stop)).Select(static file => (Name: BackupName.Parse(file.Name)!, file.Bytes))
+    public static async Task<BackupFolder> ListAsync(IStore store, CancellationToken stop)
+    {
+        var files = await store.ListAsync(stop);
+        var backups = files.Select(static file => (Name: BackupName.Parse(file.Name)!, file.Bytes))
             .Where(static file => file.Name is not null)
-            .OrderBy(static file => file.Name.Chain).ThenBy(static file => file.Name.Text, StringComparer.Ordinal),
-    ]);
+            .OrderBy(static file => file.Name.Chain).ThenBy(static file => file.Name.Text, StringComparer.Ordinal);
+        return new(store, [.. backups]);
+    }
 
     /// <summary>Whether an error says that a backup is damaged, missing or unreadable, rather than that its store is unavailable.</summary>
     public static bool IsDamage(Exception problem) =>
@@ -67,27 +69,32 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
     {
         if (Names.LastOrDefault(name => name.Series == series) is { } last && last.Step + 1 < longestChain)
         {
-            StoredBackup? earlier = null;
+            StoredBackup? baseBackup = null;
             try
             {
-                earlier = await StoredBackup.OpenAsync(store, last.Text, stop);
-                await earlier.CheckIndexAsync(stop);
-                return (BackupName.Of(last.Chain, last.Step + 1, id, series), earlier);
+                baseBackup = await StoredBackup.OpenAsync(store, last.Text, stop);
+                await baseBackup.CheckIndexAsync(stop);
+                return (BackupName.Of(last.Chain, last.Step + 1, id, series), baseBackup);
             }
             catch (Exception problem) when (IsDamage(problem))
             {
-                earlier?.Dispose();
+                baseBackup?.Dispose();
                 warn($"this is a full backup, since the last one can't be used: {Describe(problem)}");
             }
         }
 
-        return (BackupName.Of((Names.LastOrDefault()?.Chain ?? 0) + 1, 0, id, series), null);
+        var highestChain = Names.LastOrDefault()?.Chain ?? 0;
+        return (BackupName.Of(highestChain + 1, step: 0, id, series), Base: null);
     }
 
     /// <summary>Whether the folder has a backup and all earlier backups of its chain, which a restore needs too.</summary>
-    public bool IsWhole(BackupName backup) => Names.Contains(backup)
-        && Names.Where(name => (name.Series, name.Chain) == (backup.Series, backup.Chain) && name.Step < backup.Step)
-            .DistinctBy(static name => name.Step).Count() == backup.Step;
+    public bool IsWhole(BackupName backup)
+    {
+        // A backup with step N needs the N steps from 0 to N - 1.
+        var earlierSteps = Names.Where(name => name.Series == backup.Series && name.Chain == backup.Chain && name.Step < backup.Step)
+            .DistinctBy(static name => name.Step);
+        return Names.Contains(backup) && earlierSteps.Count() == backup.Step;
+    }
 
     /// <summary>The chains of a series, keyed by chain number. The chains and their backups are ordered newest first.</summary>
     public List<IGrouping<int, BackupName>> ChainsOf(string series) =>

@@ -25,7 +25,10 @@ internal sealed partial record BackupName(string Text, int Chain, int Step, Date
     private const string Extension = ".flotilla";
 
     /// <summary>The ID by which a cluster remembers a backup: the start time and the random part, as 16 hexadecimal digits.</summary>
-    public string Id => $"{Begun.ToUnixTimeSeconds():x10}{Text[..^Extension.Length][^RandomDigits..]}";
+    public string Id => $"{Begun.ToUnixTimeSeconds():x10}{RandomPart}";
+
+    /// <summary>The random digits at the end of the name, before the extension.</summary>
+    private string RandomPart => Text[..^Extension.Length][^RandomDigits..];
 
     /// <summary>Generates a new <see cref="Id"/> for a backup that begins at the given time.</summary>
     public static string NewId(DateTimeOffset begun) =>
@@ -44,10 +47,17 @@ internal sealed partial record BackupName(string Text, int Chain, int Step, Date
     /// <summary>Parses a file name. Returns null if it is not the name of a backup.</summary>
     public static BackupName? Parse(string text)
     {
-        var (parts, plain) = (Pattern().Match(text).Groups, CultureInfo.InvariantCulture);
-        return DateTimeOffset.TryParseExact(parts["time"].Value, TimeFormat, plain, DateTimeStyles.AssumeUniversal, out var begun)
-            ? new(text, int.Parse(parts["chain"].Value, plain), int.Parse(parts["step"].Value, plain), begun, parts["series"].Value)
-            : null;
+        // If the pattern does not match, the time is empty, and can't be parsed.
+        var parts = Pattern().Match(text).Groups;
+        var invariant = CultureInfo.InvariantCulture;
+        if (!DateTimeOffset.TryParseExact(parts["time"].Value, TimeFormat, invariant, DateTimeStyles.AssumeUniversal, out var begun))
+        {
+            return null;
+        }
+
+        var chain = int.Parse(parts["chain"].Value, invariant);
+        var step = int.Parse(parts["step"].Value, invariant);
+        return new(text, chain, step, begun, parts["series"].Value);
     }
 
     [GeneratedRegex(

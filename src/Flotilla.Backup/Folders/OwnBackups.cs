@@ -38,6 +38,8 @@ internal sealed class OwnBackups
     {
         Series = last.Series;
         _remembered = last.Begun?.Backups ?? [];
+
+        // The cluster records a backup's folder only when the backup is complete.
         _witness = listed.FirstOrDefault(name => name.Series == Series && RecordOf(name)?.Folder is not null);
         if (_witness is not null)
         {
@@ -65,8 +67,8 @@ internal sealed class OwnBackups
         }
 
         var begunMs = name.Begun.ToUnixTimeMilliseconds();
-        var isWitnessed = _witness is not null && (name.Chain, name.Step).CompareTo((_witness.Chain, _witness.Step)) < 0;
-        var isForgotten = isWitnessed && begunMs <= _forgottenUntilMs;
+        var isBeforeWitness = _witness is not null && (name.Chain, name.Step).CompareTo((_witness.Chain, _witness.Step)) < 0;
+        var isForgotten = isBeforeWitness && begunMs <= _forgottenUntilMs;
         return name.Series == Series && (isForgotten || begunMs <= _withoutIdsUntilMs);
     }
 

@@ -25,19 +25,23 @@ internal sealed class BackupWriter : IDisposable
     private readonly SectionWriter _section;
     private readonly List<StoredImage> _images = [];
 
-    // The index of an image follows its records, so that it can be read without them.
+    // In the backup, the index of an image follows the image's records, so that it can be read without them. Until the records have ended,
+    // the index collects in this temporary file. Null if the backup has no index.
     private readonly (FileStream File, SectionWriter Section)? _index;
 
     private OpenImage? _image;
 
     /// <summary>The changes whose values must still be fetched; null if the current image's records arrive with their values.</summary>
-    private ChangedKeys? _changed;
+    private ChangedKeys? _changedKeys;
     private int _abandoned;
 
-    private BackupWriter(IUpload upload, BackupHead head, bool hasIndex, StoredBackup? earlier)
+    private BackupWriter(IUpload upload, BackupHead head, bool hasIndex, StoredBackup? baseBackup)
     {
-        (_upload, _head, _base) = (upload, head, earlier);
-        (_fingerprints, _section) = (new Fingerprints(Salt), new SectionWriter(_id, WriteAsync));
+        _upload = upload;
+        _head = head;
+        _base = baseBackup;
+        _fingerprints = new Fingerprints(Salt); // The salt depends on _base.
+        _section = new SectionWriter(_id, WriteAsync);
         if (hasIndex)
         {
             var file = TemporaryFile.Create();
@@ -61,7 +65,7 @@ internal sealed class BackupWriter : IDisposable
     public bool IgnoresTransactions { get; set; }
 
     /// <summary>How many values the current image has yet to fetch.</summary>
-    public long MissingValues => _changed?.Values ?? 0;
+    public long MissingValues => _changedKeys?.Values ?? 0;
 
     /// <summary>The salt of the <see cref="Fingerprints"/>.</summary>
     public ulong Salt => _base?.Contents!.Salt ?? _id;
@@ -70,12 +74,12 @@ internal sealed class BackupWriter : IDisposable
     /// <param name="upload">The file.</param>
     /// <param name="head">The header, which names the cluster and the time.</param>
     /// <param name="hasIndex">Whether later backups can build on it.</param>
-    /// <param name="earlier">The base of an incremental backup, or null.</param>
+    /// <param name="baseBackup">The base of an incremental backup, or null.</param>
     /// <param name="stop">Cancels the writing.</param>
     public static async Task<BackupWriter> BeginAsync(
-        IUpload upload, BackupHead head, bool hasIndex, StoredBackup? earlier, CancellationToken stop)
+        IUpload upload, BackupHead head, bool hasIndex, StoredBackup? baseBackup, CancellationToken stop)
     {
-        var writer = new BackupWriter(upload, head, hasIndex, earlier);
+        var writer = new BackupWriter(upload, head, hasIndex, baseBackup);
         await writer.WriteAsync(head.EncodeStart(), stop);
         return writer;
     }
@@ -104,8 +108,8 @@ internal sealed class BackupWriter : IDisposable
         _section.Reset();
         _index?.Section.Reset();
         _index?.File.SetLength(0);
-        _changed?.Dispose();
-        _changed = values is null ? null : new ChangedKeys(values, _fingerprints);
+        _changedKeys?.Dispose();
+        _changedKeys = values is null ? null : new ChangedKeys(values, _fingerprints);
         var baseIndex = _base?.IndexOf(shard, stop) ?? AsyncEnumerable.Empty<Change>();
         _image = new OpenImage(shard, Bytes, baseIndex.GetAsyncEnumerator(stop));
         await _image.NextBaseEntryAsync();
@@ -118,14 +122,16 @@ internal sealed class BackupWriter : IDisposable
     public async ValueTask AddAsync(Change record, CancellationToken stop)
     {
         var image = await WriteUpToAsync(record, stop);
-        var fingerprint = _changed is null
+
+        // If values are fetched later, the node has sent the fingerprint in place of the value.
+        var fingerprint = _changedKeys is null
             ? _fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs)
             : ChangedKeys.FingerprintIn(record);
         image.FingerprintSum += fingerprint;
-        if (image.BaseEntry is { } old && old.CompareKeys(record) == 0)
+        if (image.BaseEntry is { } baseEntry && baseEntry.CompareKeys(record) == 0)
         {
             await image.NextBaseEntryAsync();
-            if (old.Fingerprint == fingerprint)
+            if (baseEntry.Fingerprint == fingerprint)
             {
                 return; // The record is unchanged since the base, so this backup need not store it.
             }
@@ -138,7 +144,7 @@ internal sealed class BackupWriter : IDisposable
     public async Task EndImageAsync(CancellationToken stop)
     {
         var image = await WriteUpToAsync(null, stop);
-        await foreach (var change in _changed?.FetchAsync() ?? AsyncEnumerable.Empty<Change>())
+        await foreach (var change in _changedKeys?.FetchAsync() ?? AsyncEnumerable.Empty<Change>())
         {
             await _section.AddAsync(change.Bytes, stop);
         }
@@ -158,11 +164,14 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Ends the file, and makes it durable under its name.</summary>
     public async Task CompleteAsync(CancellationToken stop)
     {
-        var earlier = _base is null ? null : new BaseBackup(_base.Name, _base.Id);
-        var contents = new Contents(Salt, ModeEpoch, earlier, _images, IgnoresTransactions);
+        var baseBackup = _base is null ? null : new BaseBackup(_base.Name, _base.Id);
+        var contents = new Contents(Salt, ModeEpoch, baseBackup, _images, IgnoresTransactions);
         _section.Reset();
         await _section.AddAsync(JsonSerializer.SerializeToUtf8Bytes(contents, ContentsJson.Default.Contents), stop);
-        var end = new BackupEnd(_id, (await EndSectionAsync(stop)).Offset);
+        var contentsSection = await EndSectionAsync(stop);
+
+        // The last frame tells a reader where the table of contents begins.
+        var end = new BackupEnd(_id, contentsSection.Offset);
         var frame = new ArrayBufferWriter<byte>();
         new BackupFrameWriter(_head.ChecksumBehind()).Write(frame, BackupFrameKind.End, end.Encode());
         await WriteAsync(frame.WrittenMemory, stop);
@@ -173,7 +182,7 @@ internal sealed class BackupWriter : IDisposable
     public void Dispose()
     {
         _fingerprints.Dispose();
-        _changed?.Dispose();
+        _changedKeys?.Dispose();
         _index?.File.Dispose();
     }
 
@@ -185,9 +194,9 @@ internal sealed class BackupWriter : IDisposable
     {
         var image = _image!;
         image.Head ??= await EndSectionAsync(stop);
-        while (image.BaseEntry is { } old && (record is null || old.CompareKeys(record.Value) < 0))
+        while (image.BaseEntry is { } baseEntry && (record is null || baseEntry.CompareKeys(record.Value) < 0))
         {
-            await StoreChangeAsync(old.Deleted(), old.Deleted(), stop);
+            await StoreChangeAsync(baseEntry.Deleted(), baseEntry.Deleted(), stop);
             await image.NextBaseEntryAsync();
         }
 
@@ -197,13 +206,13 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Stores a change and its index entry. If values are fetched later, the change waits until the image ends.</summary>
     private async ValueTask StoreChangeAsync(Change change, Change indexed, CancellationToken stop)
     {
-        if (_changed is null)
+        if (_changedKeys is null)
         {
             await _section.AddAsync(change.Bytes, stop);
         }
         else
         {
-            _changed.Add(change);
+            _changedKeys.Add(change);
         }
 
         if (_index is var (_, index))

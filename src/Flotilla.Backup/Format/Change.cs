@@ -37,6 +37,8 @@ internal readonly record struct Change(byte[] Bytes)
     {
         Span<byte> expiry = stackalloc byte[sizeof(long)];
         BinaryPrimitives.WriteInt64LittleEndian(expiry, expiresAtMs);
+
+        // The first two bytes are the key's length, little-endian.
         return new([(byte)key.Length, (byte)(key.Length >> 8), .. key, .. expiry, .. value]);
     }
 
@@ -44,19 +46,25 @@ internal readonly record struct Change(byte[] Bytes)
     public static async IAsyncEnumerable<Change> ApplyAsync(
         IAsyncEnumerable<Change> earlier, IAsyncEnumerable<Change> changes, [EnumeratorCancellation] CancellationToken stop)
     {
-        await using var old = earlier.GetAsyncEnumerator(stop);
-        var hasOld = await old.MoveNextAsync();
+        await using var earlierItems = earlier.GetAsyncEnumerator(stop);
+        var hasEarlier = await earlierItems.MoveNextAsync();
         await foreach (var change in changes.WithCancellation(stop))
         {
             // Pass on the earlier items with smaller keys, and drop the one that this change replaces.
-            while (hasOld && old.Current.CompareKeys(change) is <= 0 and var order)
+            while (hasEarlier)
             {
-                if (order < 0)
+                var order = earlierItems.Current.CompareKeys(change);
+                if (order > 0)
                 {
-                    yield return old.Current;
+                    break;
                 }
 
-                hasOld = await old.MoveNextAsync();
+                if (order < 0)
+                {
+                    yield return earlierItems.Current;
+                }
+
+                hasEarlier = await earlierItems.MoveNextAsync();
             }
 
             if (!change.IsDeletion)
@@ -65,9 +73,10 @@ internal readonly record struct Change(byte[] Bytes)
             }
         }
 
-        for (; hasOld; hasOld = await old.MoveNextAsync())
+        while (hasEarlier)
         {
-            yield return old.Current;
+            yield return earlierItems.Current;
+            hasEarlier = await earlierItems.MoveNextAsync();
         }
     }
 
@@ -77,6 +86,6 @@ internal readonly record struct Change(byte[] Bytes)
     /// <summary>Creates the item that deletes this item's key.</summary>
     public Change Deleted() => new(Bytes[..KeyEnd]);
 
-    /// <summary>Creates the entry of an index for this item's key.</summary>
+    /// <summary>Creates the index entry for this item's key. It is encoded like a record whose expiry is the fingerprint.</summary>
     public Change Indexed(ulong fingerprint) => Of(Key, [], (long)fingerprint);
 }

@@ -82,6 +82,7 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
         return request.WrittenMemory;
     }
 
+    /// <summary>Reads the changes back from the temporary file, in batches whose keys fit into one request.</summary>
     private IEnumerable<List<Change>> Batches()
     {
         _file.Position = 0;
@@ -89,7 +90,8 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
         var bytes = 0;
         for (var read = 0L; read < _count; read++)
         {
-            var change = new Change(Read(BitConverter.ToInt32(Read(sizeof(int)))));
+            var length = BitConverter.ToInt32(Read(sizeof(int)));
+            var change = new Change(Read(length));
             if (bytes + change.KeyWithLength.Length > ValueRequest.MaxBytes)
             {
                 yield return batch;

@@ -14,6 +14,8 @@ internal sealed class SectionReader(BackupFrameReader frames)
     private readonly byte[] _chunk = new byte[SectionWriter.ChunkBytes];
     private readonly byte[] _length = new byte[sizeof(int)];
     private Memory<byte> _unread;
+
+    // The frame of the current chunk. It is kept so that an error can name its offset.
     private BackupFrame _frame;
 
     /// <summary>The next item, or null at the end.</summary>
@@ -68,7 +70,8 @@ internal sealed class SectionReader(BackupFrameReader frames)
         {
             frame.Require(frame.Kind == BackupFrameKind.Chunk, "a chunk should follow");
             frame.Require(BrotliDecoder.TryDecompress(frame.Content.Span, _chunk, out var length) && length > 0, "a chunk is malformed");
-            (_frame, _unread) = (frame, _chunk.AsMemory(0, length));
+            _frame = frame;
+            _unread = _chunk.AsMemory(0, length);
         }
 
         return !_unread.IsEmpty;

@@ -22,8 +22,8 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
     private readonly byte[] _length = new byte[sizeof(int)];
     private readonly ArrayBufferWriter<byte> _frame = new();
     private readonly BackupFrameWriter _frames = new((uint)id);
-    private int _filled;
-    private long _bytes;
+    private int _chunkLength;
+    private long _sectionBytes;
 
     /// <summary>Adds an item.</summary>
     public async ValueTask AddAsync(ReadOnlyMemory<byte> item, CancellationToken stop)
@@ -37,22 +37,28 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
     public async ValueTask<long> EndAsync(CancellationToken stop)
     {
         await FlushAsync(stop);
-        var bytes = _bytes;
+        var bytes = _sectionBytes;
         Reset();
         return bytes;
     }
 
     /// <summary>Discards the buffered bytes, and begins the next section.</summary>
-    public void Reset() => (_filled, _bytes, _frames.Checksum) = (0, 0, (uint)id);
+    public void Reset()
+    {
+        _chunkLength = 0;
+        _sectionBytes = 0;
+        _frames.Checksum = (uint)id;
+    }
 
     private async ValueTask AppendAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
     {
         while (!bytes.IsEmpty)
         {
-            var count = Math.Min(bytes.Length, ChunkBytes - _filled);
-            bytes[..count].CopyTo(_chunk.AsMemory(_filled));
-            (bytes, _filled) = (bytes[count..], _filled + count);
-            if (_filled == ChunkBytes)
+            var count = Math.Min(bytes.Length, ChunkBytes - _chunkLength);
+            bytes[..count].CopyTo(_chunk.AsMemory(_chunkLength));
+            bytes = bytes[count..];
+            _chunkLength += count;
+            if (_chunkLength == ChunkBytes)
             {
                 await FlushAsync(stop);
             }
@@ -61,19 +67,20 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
 
     private ValueTask FlushAsync(CancellationToken stop)
     {
-        if (_filled == 0)
+        if (_chunkLength == 0)
         {
             return default;
         }
 
-        if (!BrotliEncoder.TryCompress(_chunk.AsSpan(0, _filled), _compressed, out var length, Quality, WindowBits))
+        if (!BrotliEncoder.TryCompress(_chunk.AsSpan(0, _chunkLength), _compressed, out var length, Quality, WindowBits))
         {
             throw new UnreachableException("A compressed chunk is longer than a frame.");
         }
 
         _frame.ResetWrittenCount();
         _frames.Write(_frame, BackupFrameKind.Chunk, _compressed.AsSpan(0, length));
-        (_filled, _bytes) = (0, _bytes + _frame.WrittenCount);
+        _chunkLength = 0;
+        _sectionBytes += _frame.WrittenCount;
         return write(_frame.WrittenMemory, stop);
     }
 }

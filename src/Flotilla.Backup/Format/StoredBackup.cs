@@ -20,7 +20,11 @@ internal sealed class StoredBackup : IDisposable
 
     private readonly IStoredFile _file;
 
-    private StoredBackup(string path, IStoredFile file) => (Path, _file) = (path, file);
+    private StoredBackup(string path, IStoredFile file)
+    {
+        Path = path;
+        _file = file;
+    }
 
     /// <summary>The backup's path or URL, as the user would write it.</summary>
     public string Path { get; }
@@ -104,20 +108,22 @@ internal sealed class StoredBackup : IDisposable
 
     /// <summary>The items of a section.</summary>
     public IAsyncEnumerable<byte[]> ItemsOf(Section section, CancellationToken stop) =>
-        ItemsOf(section, together: 1, static item => item, stop);
+        ItemsOf(section, openSections: 1, static item => item, stop);
 
     /// <summary>All records of an image, including the unchanged ones from the backups that this one builds on.</summary>
-    public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) => Merged(image, static one => one.Records, stop);
+    public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) =>
+        Merged(image, static stored => stored.Records, stop);
 
     /// <summary>All records of several images, merged in key order. Each record comes with the position of its image in the list.</summary>
     public IAsyncEnumerable<(int Image, Change Record)> RecordsOf(IReadOnlyList<StoredImage> images, CancellationToken stop) =>
-        KeyMerge.OfAsync(images.Select(image => Merged(image, static one => one.Records, stop, images.Count)), stop);
+        KeyMerge.OfAsync(images.Select(image => Merged(image, static stored => stored.Records, stop, images.Count)), stop);
 
     /// <summary>Whether the backup has an image of a shard.</summary>
-    public bool Has(int shard) => LastOf(shard) is not null;
+    public bool Has(int shard) => LastImageOf(shard) is not null;
 
     /// <summary>The keys of a shard with their fingerprints.</summary>
-    public IAsyncEnumerable<Change> IndexOf(int shard, CancellationToken stop) => Merged(LastOf(shard), static image => image.Index, stop);
+    public IAsyncEnumerable<Change> IndexOf(int shard, CancellationToken stop) =>
+        Merged(LastImageOf(shard), static image => image.Index, stop);
 
     /// <summary>Checks that an incremental backup can build on this one.</summary>
     public async Task CheckIndexAsync(CancellationToken stop)
@@ -126,7 +132,7 @@ internal sealed class StoredBackup : IDisposable
         foreach (var image in Contents.Images)
         {
             var index = Merged(image, static image => image.Index, stop);
-            var sum = await index.AggregateAsync(0UL, static (sum, key) => sum + key.Fingerprint, stop);
+            var sum = await index.AggregateAsync(0UL, static (sum, entry) => sum + entry.Fingerprint, stop);
             Require(sum == image.Sum, $"the index of shard {image.Shard} does not match its records", image.Records.Offset);
         }
     }
@@ -151,15 +157,16 @@ internal sealed class StoredBackup : IDisposable
         Base?.Dispose();
     }
 
-    private StoredImage? LastOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
+    // A shard has several images if it was read again because slots moved during the backup.
+    private StoredImage? LastImageOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
 
     /// <summary>Reads the records or the index of an image, and applies them as changes to those of the same shard in the base.</summary>
     /// <param name="image">The image; null gives no items.</param>
     /// <param name="sectionOf">Chooses between the records and the index of an image.</param>
     /// <param name="stop">Cancels the reading.</param>
-    /// <param name="together">The number of sections of this file that are read at the same time.</param>
+    /// <param name="openSections">The number of sections of this file that are read at the same time.</param>
     private IAsyncEnumerable<Change> Merged(
-        StoredImage? image, Func<StoredImage, Section?> sectionOf, CancellationToken stop, int together = 1)
+        StoredImage? image, Func<StoredImage, Section?> sectionOf, CancellationToken stop, int openSections = 1)
     {
         if (image is null)
         {
@@ -168,23 +175,29 @@ internal sealed class StoredBackup : IDisposable
 
         var section = sectionOf(image);
         Require(section is not null, "it has no index", 0);
-        var earlier = Base?.LastOf(image.Shard);
-        var changes = ItemsOf(section, together, Parse, stop);
-        return earlier is null ? changes : Change.ApplyAsync(Base!.Merged(earlier, sectionOf, stop, together), changes, stop);
+        var earlier = Base?.LastImageOf(image.Shard);
+        var changes = ItemsOf(section, openSections, Parse, stop);
+        if (earlier is null)
+        {
+            return changes;
+        }
+
+        var baseItems = Base!.Merged(earlier, sectionOf, stop, openSections);
+        return Change.ApplyAsync(baseItems, changes, stop);
 
         Change Parse(byte[] item)
         {
             var change = new Change(item);
 
             // A deletion is valid only if the base has an image to delete from.
-            var isSound = change.IsWellFormed && (earlier is not null || !change.IsDeletion);
-            return isSound ? change : throw Named(new("a record is malformed", section.Offset));
+            var isValid = change.IsWellFormed && (earlier is not null || !change.IsDeletion);
+            return isValid ? change : throw Named(new("a record is malformed", section.Offset));
         }
     }
 
-    // `together` is the number of sections of this file that are read at the same time.
+    // openSections is the number of sections of this file that are read at the same time.
     private async IAsyncEnumerable<T> ItemsOf<T>(
-        Section section, int together, Func<byte[], T> parse, [EnumeratorCancellation] CancellationToken stop)
+        Section section, int openSections, Func<byte[], T> parse, [EnumeratorCancellation] CancellationToken stop)
     {
         Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
 
@@ -192,7 +205,7 @@ internal sealed class StoredBackup : IDisposable
         await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes)
         {
             ReadsAhead = Base is null,
-            Together = together,
+            Together = openSections,
         };
         var reader = new SectionReader(new BackupFrameReader(bytes, (uint)Id, section.Offset));
         while (true)
@@ -238,16 +251,18 @@ internal sealed class StoredBackup : IDisposable
     {
         await using var start = new RangeStream(_file, 0, Math.Min(Bytes, 1024));
         var magic = new byte[BackupFormat.Magic.Length];
-        var got = await start.ReadAtLeastAsync(magic, magic.Length, throwOnEndOfStream: false, stop);
+        var magicBytesRead = await start.ReadAtLeastAsync(magic, magic.Length, throwOnEndOfStream: false, stop);
         if (RdbFile.Begins(magic))
         {
             throw new IOException($"this is not a Flotilla backup: {RdbFile.Advice}");
         }
 
-        Require(BackupFormat.Magic.StartsWith(magic.AsSpan(0, got)), "it is not a Flotilla backup, or its beginning is damaged", 0);
-        var frame = await new BackupFrameReader(start, Crc32C.Compute(0, magic), got).ReadAsync(stop);
-        Require(frame is not null, "it is truncated", got);
-        Require(frame.Value.Kind == BackupFrameKind.Head, "its header is missing", got);
+        // A file that ends inside the magic number passes this check, and is reported as truncated below.
+        var hasMagic = BackupFormat.Magic.StartsWith(magic.AsSpan(0, magicBytesRead));
+        Require(hasMagic, "it is not a Flotilla backup, or its beginning is damaged", 0);
+        var frame = await new BackupFrameReader(start, Crc32C.Compute(0, magic), magicBytesRead).ReadAsync(stop);
+        Require(frame is not null, "it is truncated", magicBytesRead);
+        Require(frame.Value.Kind == BackupFrameKind.Head, "its header is missing", magicBytesRead);
         return BackupHead.Decode(frame.Value);
     }
 
@@ -257,7 +272,8 @@ internal sealed class StoredBackup : IDisposable
         long contentsOffset;
         try
         {
-            (Id, contentsOffset) = BackupEnd.Decode(await FramesOf(offset, Bytes, Head.ChecksumBehind()).ReadAsync(stop) ?? default);
+            var lastFrame = await FramesOf(offset, Bytes, Head.ChecksumBehind()).ReadAsync(stop);
+            (Id, contentsOffset) = BackupEnd.Decode(lastFrame ?? default);
         }
         catch (BackupDamagedException)
         {

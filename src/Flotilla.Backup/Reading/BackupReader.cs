@@ -124,7 +124,10 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             await foreach (var hashed in HashedRecords.OfAsync(backup.RecordsOf(image, stop), selection, contents.Salt, stop))
             {
                 sum += hashed.Sum;
-                hashed.Selected.ForEach(one => Count(one.Record.Key, one.Record.Value, one.Record.ExpiresAtMs, one.Digest));
+                foreach (var (record, digest) in hashed.Selected)
+                {
+                    Count(record.Key, record.Value, record.ExpiresAtMs, digest);
+                }
             }
 
             backup.Require(sum == image.Sum, $"the records of shard {image.Shard} are not those that were backed up", image.Records.Offset);
@@ -176,23 +179,29 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     // Formats 1 to 3 store each shard exactly as its node sent it.
     private async Task ReadFramesAsync(BackupFrameReader frames, CancellationToken stop)
     {
-        var (head, blockCount, recordCount) = (backup.Head, 0L, 0L);
-        BackupFrame frame;
-        while ((frame = await NextAsync()).Kind != BackupFrameKind.Foot)
+        var head = backup.Head;
+        var blockCount = 0L;
+        var recordCount = 0L;
+        var frame = await NextAsync();
+        while (frame.Kind != BackupFrameKind.Foot)
         {
             frame.Require(frame.Kind == BackupFrameKind.Shard, "the blocks of a shard, or the end, should follow");
             var shard = BackupShard.Decode(frame);
             frame.Require(shard.ClusterId == head.ClusterId, "a shard is of another cluster");
             frame.Require(!_shards.Contains(shard.Shard) || head.Format > 1, "a shard is there twice");
             var blocks = BeginImage(shard.Shard);
+
+            // Take returns true for the frame that ends the shard's image.
             while (!blocks.Take(await NextAsync()))
             {
                 await AfterBlock();
             }
 
-            (blockCount, recordCount) = (blockCount + blocks.Blocks, recordCount + blocks.Records);
+            blockCount += blocks.Blocks;
+            recordCount += blocks.Records;
             EndImage(blocks);
             await AfterImage();
+            frame = await NextAsync();
         }
 
         frame.Require(head.Format > 1 || _shards.Count == head.Shards, $"it should have {head.Shards} shards, but has {_shards.Count}");

@@ -10,7 +10,7 @@ namespace Flotilla.Backup.Reading;
 /// <param name="BegunAt">When the backup began, as ISO 8601 in UTC. The backup has every write that was acknowledged before.</param>
 /// <param name="Shards">How many shards the cluster had.</param>
 /// <param name="Records">
-/// Number of records. Includes records that have expired since; excludes records that a later image of their slot replaces.
+/// The number of records, including those that have expired since. If a slot moved and was read twice, its records count only once.
 /// </param>
 /// <param name="Bytes">Length of the file.</param>
 /// <param name="Content">A digest of keys and values; the same for any number of shards.</param>
@@ -32,9 +32,14 @@ internal sealed record BackupSummary(
     }
 
     /// <summary>The summary of a backup that was written or read to its end.</summary>
-    public static BackupSummary Of(string file, BackupHead head, int shards, SlotCover cover, long bytes, string? earlier) => new(
-        file, head.ClusterId.ToString("x16", CultureInfo.InvariantCulture),
-        DateTimeOffset.FromUnixTimeMilliseconds(Math.Min(head.BegunAtMs, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds()))
-            .ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture),
-        shards, cover.Records, bytes, ContentDigest.Show(cover.Content), earlier);
+    public static BackupSummary Of(string file, BackupHead head, int shards, SlotCover cover, long bytes, string? earlier)
+    {
+        var clusterId = head.ClusterId.ToString("x16", CultureInfo.InvariantCulture);
+
+        // The time comes from the file, so it may be too large for a DateTimeOffset.
+        var begunAtMs = Math.Min(head.BegunAtMs, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds());
+        var begunAt = DateTimeOffset.FromUnixTimeMilliseconds(begunAtMs)
+            .ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture);
+        return new(file, clusterId, begunAt, shards, cover.Records, bytes, ContentDigest.Show(cover.Content), earlier);
+    }
 }

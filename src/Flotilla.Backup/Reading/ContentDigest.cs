@@ -20,7 +20,15 @@ internal sealed class ContentDigest : IDisposable
         BinaryPrimitives.WriteInt32LittleEndian(buffer, key.Length);
         _hash.AppendData(buffer[..sizeof(int)]);
         _hash.AppendData(key);
-        _hash.AppendData(CollectionRestorer.RootOf(value) is { } root ? [(byte)root.Type, .. BitConverter.GetBytes(root.Length)] : value);
+        if (CollectionRestorer.RootOf(value) is { } collection)
+        {
+            _hash.AppendData([(byte)collection.Type, .. BitConverter.GetBytes(collection.Length)]);
+        }
+        else
+        {
+            _hash.AppendData(value);
+        }
+
         _hash.GetHashAndReset(buffer);
         return BinaryPrimitives.ReadUInt128LittleEndian(buffer);
     }

@@ -7,8 +7,10 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Backup.Reading;
 
 /// <summary>A batch of a backup's records, with the hashes that the verification of the backup needs.</summary>
-/// <param name="Selected">The selected records without the hidden ones, each with its <see cref="ContentDigest"/>.</param>
-/// <param name="Sum">The sum of the fingerprints of all records.</param>
+/// <param name="Selected">
+/// The selected records that clients can see (not the pages of collections), each with its <see cref="ContentDigest"/>.
+/// </param>
+/// <param name="Sum">The sum of the fingerprints (salted hashes) of all records, which is compared with the sum in the backup.</param>
 internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selected, ulong Sum)
 {
     private const int MaxRecords = 1024;
@@ -28,7 +30,8 @@ internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selec
         {
             batch.Add(record);
             bytes += record.Bytes.Length;
-            if (batch.Count < MaxRecords && bytes < MaxBytes)
+            var isBatchFull = batch.Count >= MaxRecords || bytes >= MaxBytes;
+            if (!isBatchFull)
             {
                 continue;
             }
@@ -38,18 +41,18 @@ internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selec
                 yield return await underWay.Dequeue();
             }
 
-            underWay.Enqueue(Begin(batch));
+            underWay.Enqueue(StartHashing(batch));
             batch = [];
             bytes = 0;
         }
 
-        underWay.Enqueue(Begin(batch));
+        underWay.Enqueue(StartHashing(batch));
         foreach (var hashing in underWay)
         {
             yield return await hashing;
         }
 
-        Task<HashedRecords> Begin(List<Change> full) => Machine.Current.Pool.Run(() => Task.FromResult(Of(full, selection, salt)));
+        Task<HashedRecords> StartHashing(List<Change> full) => Machine.Current.Pool.Run(() => Task.FromResult(Of(full, selection, salt)));
     }
 
     private static HashedRecords Of(List<Change> records, Selection selection, ulong salt)

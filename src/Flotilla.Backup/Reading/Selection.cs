@@ -16,7 +16,17 @@ internal readonly record struct Selection(ReadOnlyMemory<byte> Prefix, bool IsSh
     public Selection Destination => NewPrefix is null ? this : new(NewPrefix, IsShardedDatabase: false);
 
     /// <summary>Whether a client-visible key is selected.</summary>
-    public bool Has(ReadOnlySpan<byte> key) => key.StartsWith(Prefix.Span) && !(IsShardedDatabase && RedisDatabase.PrefixLength(key) > 0);
+    public bool Has(ReadOnlySpan<byte> key)
+    {
+        if (!key.StartsWith(Prefix.Span))
+        {
+            return false;
+        }
+
+        // The keys of all other Redis databases begin with a prefix that names their database.
+        var isInOtherDatabase = IsShardedDatabase && RedisDatabase.PrefixLength(key) > 0;
+        return !isInOtherDatabase;
+    }
 
     /// <summary>Whether any selected key could begin with the given prefix.</summary>
     public bool Overlaps(string prefix)

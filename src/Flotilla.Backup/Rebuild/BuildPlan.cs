@@ -25,7 +25,7 @@ internal sealed record BuildPart(byte[] Key, List<ReadOnlyMemory<byte>[]> Comman
 /// <param name="maxKeyBytes">The longest key that the cluster accepts.</param>
 internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expiresAtMs, int maxKeyBytes)
 {
-    /// <summary>The maximum number of steps in a transaction.</summary>
+    /// <summary>The maximum number of steps in a transaction. A step adds one element, or one piece of a stream's state.</summary>
     public const int MaxSteps = 900;
 
     private const int MaxBytes = 256 << 10;
@@ -34,7 +34,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     private const int ArgumentBytes = 16;
 
     // The time to live of a temporary key, so that an interrupted build leaves nothing behind.
-    private const int PartialLifeMs = 3_600_000;
+    private const int PartialTtlMs = 3_600_000;
     private const int ShortestPartialKey = 12;
 
     // The default of --max-key, which is long enough for the longest prefix of a permission.
@@ -47,14 +47,16 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     public static byte[] PartialKeyOf(byte[] key, int maxKeyBytes)
     {
         var slot = KeySlot.Of(key);
-        var space = Math.Clamp(maxKeyBytes, ShortestPartialKey, LongestPartialKey);
+        var maxLength = Math.Clamp(maxKeyBytes, ShortestPartialKey, LongestPartialKey);
 
         // Try one suffix after another until the key hashes to the right slot. Key and suffix are cut to fit the length limit.
         for (var number = Crc32C.Compute(0, key); ; number++)
         {
             var suffix = Encoding.ASCII.GetBytes($".partial-{number:x8}");
-            suffix = suffix[Math.Max(0, suffix.Length - space)..];
-            byte[] partial = [.. key.AsSpan(0, Math.Min(key.Length, space - suffix.Length)), .. suffix];
+            var excessSuffixBytes = Math.Max(0, suffix.Length - maxLength);
+            suffix = suffix[excessSuffixBytes..];
+            var keptKeyBytes = Math.Min(key.Length, maxLength - suffix.Length);
+            byte[] partial = [.. key.AsSpan(0, keptKeyBytes), .. suffix];
             if (KeySlot.Of(partial) == slot)
             {
                 return partial;
@@ -65,7 +67,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     /// <summary>Reads the source, and returns the transactions in their order.</summary>
     public async IAsyncEnumerable<BuildPart> PartsAsync(int maxSteps = MaxSteps)
     {
-        var expire = expiresAtMs == 0 ? Command("PERSIST", key) : Command("PEXPIREAT", key, $"{expiresAtMs}");
+        var finalExpiry = expiresAtMs == 0 ? Command("PERSIST", key) : Command("PEXPIREAT", key, $"{expiresAtMs}");
 
         // The key under which the collection is built. It is chosen with the first batch, which shows whether more will follow.
         byte[]? target = null;
@@ -79,7 +81,7 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
             }
 
             commands.AddRange(CommandsOf(target, steps));
-            var setExpiry = target == key ? expire : Command("PEXPIRE", target, $"{PartialLifeMs}");
+            var setExpiry = target == key ? finalExpiry : Command("PEXPIRE", target, $"{PartialTtlMs}");
 
             // An entry of a stream may need all arguments of a transaction. The partial key then keeps its earlier expiry.
             if (commands.Sum(static command => command.Length) + setExpiry.Length <= RedisBatch.MaxArguments)
@@ -93,15 +95,22 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
         // A collection that was built under the partial key gets its final key and its real expiry in one last transaction.
         if (target != key)
         {
-            yield return new(target!, [[.. Command("RENAME", target), key], expire]);
+            ReadOnlyMemory<byte>[] rename = [.. Command("RENAME", target), key];
+            yield return new(target!, [rename, finalExpiry]);
         }
     }
 
     /// <summary>The commands for a batch. Except in a stream, all steps have the same command, so they are merged into one.</summary>
-    private IEnumerable<ReadOnlyMemory<byte>[]> CommandsOf(byte[] target, List<BuildStep> steps) =>
-        source.Type == RecordType.Stream || steps.Count == 0
-            ? steps.Select(step => step.CommandFor(target))
-            : [[.. Command(steps[0].Name, target), .. steps.SelectMany(static step => step.Arguments)]];
+    private IEnumerable<ReadOnlyMemory<byte>[]> CommandsOf(byte[] target, List<BuildStep> steps)
+    {
+        if (source.Type == RecordType.Stream || steps.Count == 0)
+        {
+            return steps.Select(step => step.CommandFor(target));
+        }
+
+        ReadOnlyMemory<byte>[] merged = [.. Command(steps[0].Name, target), .. steps.SelectMany(static step => step.Arguments)];
+        return [merged];
+    }
 
     private async IAsyncEnumerable<(List<BuildStep> Steps, bool IsLast)> BatchesAsync(int maxSteps)
     {

@@ -38,8 +38,12 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
     public CollectionSource Open(RecordType type, byte[] key, CancellationToken stop) => new(type, key, async command =>
     {
         var result = await SendAsync(key, [command], null, stop);
-        return result.Error is not { } error ? RespReplyReader.ReadAll(result.Value.Span)[0]
-            : throw new CopyException($"Flotilla refuses to read {Printable.Field(key)}: {error.Message} ({error.Code})");
+        if (result.Error is { } error)
+        {
+            throw new CopyException($"Flotilla refuses to read {Printable.Field(key)}: {error.Message} ({error.Code})");
+        }
+
+        return RespReplyReader.ReadAll(result.Value.Span)[0];
     });
 
     /// <summary>Replaces a record by a copy of a collection. Returns null, or why the cluster refuses it.</summary>
@@ -56,8 +60,11 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
                 // Short elements between long ones may exceed the limits of a command or a transaction. So start over with smaller
                 // transactions: 900 steps become 30, and then 1.
                 maxSteps /= 30;
+                continue;
             }
-            else if (error?.Code is not "version_mismatch" || attempt >= MaxAttempts)
+
+            var startsOver = error?.Code is "version_mismatch" && attempt < MaxAttempts;
+            if (!startsOver)
             {
                 return error;
             }
@@ -93,6 +100,7 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
 
         return null;
 
+        // The error of the request, or else the first error among the replies to the transaction's commands.
         static CallError? ErrorOf(GetResult result) => result.Error
             ?? RespReplyReader.ReadAll(result.Value.Span).Where(static reply => reply.Kind == RespReplyKind.Error)
                 .Select(static reply => new CallError("bad_request", Printable.Field(reply.Text), 0)).FirstOrDefault();

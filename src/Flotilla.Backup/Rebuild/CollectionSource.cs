@@ -15,8 +15,8 @@ namespace Flotilla.Backup.Rebuild;
 /// <param name="Call">Runs a command on the server.</param>
 internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall Call) : ICollectionSource
 {
-    private const int FirstCount = 16;
-    private const int PendingCount = 200;
+    private const int FirstPageElements = 16;
+    private const int PendingPageSize = 200;
     private const int PageBytes = 256 << 10;
 
     /// <summary>
@@ -31,11 +31,13 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     /// <summary>Reads all elements page by page. The number of elements in a page adapts, so that a page has about 256 KiB.</summary>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync()
     {
-        var count = FirstCount;
-        for (var cursor = ElementPage.First; cursor is not null;)
+        var count = FirstPageElements;
+        var cursor = ElementPage.First;
+        while (cursor is not null)
         {
-            (var elements, cursor, var error) = await ElementPage.ReadAsync(Call, Type, Key, cursor, count);
+            var (elements, nextCursor, error) = await ElementPage.ReadAsync(Call, Type, Key, cursor, count);
             ThrowIfFailed(error);
+            cursor = nextCursor;
             var bytes = 1L; // Starts at 1, so that an empty page causes no division by zero.
             foreach (var element in elements)
             {
@@ -67,6 +69,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     {
         foreach (var group in ByName(await RequestAsync("XINFO GROUPS")))
         {
+            // -1 means that the number of entries read is unknown.
             var read = Field(group.Items, "entries-read") is { Kind: RespReplyKind.Integer } count ? count.Integer : -1;
             yield return new(NameOf(group), Field(group.Items, "last-delivered-id")!.Text, read);
         }
@@ -98,15 +101,17 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
             yield break;
         }
 
-        for (var from = ElementPage.First; from is not null;)
+        var from = ElementPage.First;
+        while (from is not null)
         {
-            var page = await RequestAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last} {PendingCount}")]);
+            // Each entry of the reply is [ID, consumer, idle milliseconds, deliveries].
+            var page = await RequestAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last} {PendingPageSize}")]);
             foreach (var entry in page.Select(static entry => entry.Items))
             {
                 yield return new(Id: entry[0].Text, Consumer: entry[1].Bytes, Deliveries: entry[3].Integer, $"IDLE {entry[2].Integer}");
             }
 
-            from = page.Count < PendingCount ? null : ElementPage.IdAfter(page[^1].Items[0].Text);
+            from = page.Count < PendingPageSize ? null : ElementPage.IdAfter(page[^1].Items[0].Text);
         }
     }
 

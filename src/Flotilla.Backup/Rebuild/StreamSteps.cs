@@ -33,9 +33,12 @@ internal static class StreamSteps
         }
 
         // A negative entries-added counter has overflowed. Set it before the entries are added, which raise it to its final value.
-        foreach (var step in stream.Added < 0 ? CountAdded(stream.Added.Value - stream.Length) : [])
+        if (stream.Added < 0)
         {
-            yield return step;
+            foreach (var step in SetEntriesAdded(stream.Added.Value - stream.Length))
+            {
+                yield return step;
+            }
         }
 
         var last = IdOf(stream.LastId);
@@ -48,6 +51,7 @@ internal static class StreamSteps
         yield return new("XSETID", Words(stream.LastId), $"{added} MAXDELETEDID {stream.MaxDeletedId}");
     }
 
+    /// <summary>Creates a group with its consumers and pending entries. The stream is empty before and afterwards.</summary>
     private static async IAsyncEnumerable<BuildStep> GroupAsync(ICollectionSource source, GroupState group)
     {
         foreach (var step in CreateGroup(group))
@@ -64,6 +68,8 @@ internal static class StreamSteps
         {
             ReadOnlyMemory<byte>[] claim = [group.Name, pending.Consumer, .. Words($"0 {pending.Id}")];
             var deliveries = Settable(pending.Deliveries);
+
+            // Add a placeholder with the pending entry's ID, and let the consumer claim it.
             yield return new("XADD", Words($"MAXLEN 1 {pending.Id} - -"));
             yield return new("XCLAIM", [.. claim, .. Words($"FORCE JUSTID RETRYCOUNT {deliveries}")], pending.TimeOption);
 
@@ -81,6 +87,7 @@ internal static class StreamSteps
 
     private static IEnumerable<BuildStep> CreateGroup(GroupState group)
     {
+        // -1 means that the counter is unknown. An overflowed counter lies near the minimum instead.
         var hasOverflowed = group.EntriesRead < long.MinValue / 2;
         if (!hasOverflowed)
         {
@@ -92,7 +99,7 @@ internal static class StreamSteps
         return
         [
             new("XGROUP CREATE", [group.Name, .. Words("0")]),
-            .. CountAdded(unchecked(group.EntriesRead - 1)),
+            .. SetEntriesAdded(unchecked(group.EntriesRead - 1)),
             new("XADD", Words($"{group.LastId} - -")),
             new("XREADGROUP GROUP", Words(">")) { BeforeKey = [group.Name, .. Words("- NOACK STREAMS")] },
             new("XGROUP DELCONSUMER", [group.Name, .. Words("-")]),
@@ -102,7 +109,7 @@ internal static class StreamSteps
     }
 
     // Sets the entries-added counter of an empty stream.
-    private static IEnumerable<BuildStep> CountAdded(long added)
+    private static IEnumerable<BuildStep> SetEntriesAdded(long added)
     {
         yield return new("XSETID", Words($"0 ENTRIESADDED {Settable(added)}"));
         for (var count = Settable(added); count != added; count++)

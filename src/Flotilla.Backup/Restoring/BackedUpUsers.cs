@@ -39,6 +39,8 @@ internal sealed class BackedUpUsers
                 .Select(static page => JsonSerializer.Deserialize(page.Content.Span, UserDocumentsJson.Default.StoredUsersDocument))
                 .OfType<StoredUsersDocument>().ToArray();
             var users = documents.SelectMany(static page => page.Users ?? []).OrderBy(static user => user.Name, StringComparer.Ordinal);
+
+            // Pages that exist only for a setting, or for the record of the last backup, hold no real users.
             _users = UserChanges.HasOnlyLastBackup(pages) ? [] : [.. users];
             Quotas = UserChanges.QuotasIn(pages).All;
             foreach (var (identity, until) in documents.SelectMany(static page => page.Revoked ?? FrozenDictionary<string, long>.Empty))
@@ -86,9 +88,7 @@ internal sealed class BackedUpUsers
     public IEnumerable<string> Lines(DateTimeOffset now) => _users.Select(user =>
     {
         var tokens = (user.Tokens ?? []).Select(StoredToken.Parse).OfType<StoredToken>().Where(token => token.IsValidAt(now)).ToArray();
-        var list = string.Join("; ", tokens.Select(static token =>
-            $"made {token.Made?.UtcDateTime.ToString("yyyy-MM-dd HH:mm") ?? "long ago"}, "
-                + (token.Ends is { } end ? $"ends {end.UtcDateTime:yyyy-MM-dd HH:mm}" : "never ends")));
+        var list = string.Join("; ", tokens.Select(Describe));
         var permissions = user.Rights.Count == 0 ? "none" : string.Join(", ", user.Rights);
         var plural = tokens.Length == 1 ? "" : "s";
         var tokenText = tokens.Length == 0 ? "no token" : $"{tokens.Length} token{plural} ({list})";
@@ -98,8 +98,8 @@ internal sealed class BackedUpUsers
     /// <summary>Restores the quotas and users to a cluster. Returns the first failure, or null.</summary>
     public async Task<(CallOutcome Outcome, CallError? Error)?> RestoreAsync(IClusterTransport client, CancellationToken stop)
     {
-        // Nested quotas come first, because they may protect part of a cache from eviction. Users come last, because restoring them may
-        // remove the permissions of the user who runs the restore.
+        // The reverse order puts a nested quota before the quota that encloses it, because the nested one may protect part of a cache from
+        // eviction. Users come last, because restoring them may remove the permissions of the user who runs the restore.
         foreach (var (prefix, maxBytes, evicts) in Quotas.Reverse())
         {
             if (await client.SetQuotaAsync(new QuotaSetting(prefix, maxBytes, evicts), QuotaWait, stop) is { Document: null } failed)
@@ -113,16 +113,16 @@ internal sealed class BackedUpUsers
             return null;
         }
 
-        var present = await client.UsersAsync(stop);
-        if (present.Document is null)
+        var currentUsers = await client.UsersAsync(stop);
+        if (currentUsers.Document is null)
         {
-            return (present.Outcome, present.Error);
+            return (currentUsers.Outcome, currentUsers.Error);
         }
 
-        var admins = present.Document.Users.Where(static user => user.Rights.Contains("admin", StringComparer.Ordinal));
-        foreach (var part in RequestsInOrder(admins.Select(static user => user.Name).ToHashSet(StringComparer.Ordinal)))
+        var admins = currentUsers.Document.Users.Where(static user => user.Rights.Contains("admin", StringComparer.Ordinal));
+        foreach (var request in RequestsInOrder(admins.Select(static user => user.Name).ToHashSet(StringComparer.Ordinal)))
         {
-            var result = await client.RestoreUsersAsync(part, stop);
+            var result = await client.RestoreUsersAsync(request, stop);
             if (result.Outcome != CallOutcome.Ok)
             {
                 return (result.Outcome, result.Error);
@@ -132,6 +132,13 @@ internal sealed class BackedUpUsers
         return null;
     }
 
+    private static string Describe(StoredToken token)
+    {
+        var made = token.Made?.UtcDateTime.ToString("yyyy-MM-dd HH:mm") ?? "long ago";
+        var ends = token.Ends is { } end ? $"ends {end.UtcDateTime:yyyy-MM-dd HH:mm}" : "never ends";
+        return $"made {made}, {ends}";
+    }
+
     /// <summary>Divides users into documents that each fit into one request.</summary>
     private static IEnumerable<StoredUsersDocument> RequestsFor(IEnumerable<StoredUserDocument> users) =>
         users.Chunk(UsersAtOnce).SelectMany(Split);
@@ -139,9 +146,15 @@ internal sealed class BackedUpUsers
     /// <summary>Halves a list of users until each half is small enough, or has only one user.</summary>
     private static IEnumerable<StoredUsersDocument> Split(StoredUserDocument[] users)
     {
-        var part = new StoredUsersDocument(users, null);
-        var bytes = JsonSerializer.SerializeToUtf8Bytes(part, UserDocumentsJson.Default.StoredUsersDocument).Length;
-        return bytes <= UserBytesAtOnce || users.Length == 1 ? [part] : users.Chunk((users.Length + 1) / 2).SelectMany(Split);
+        var request = new StoredUsersDocument(users, null);
+        var bytes = JsonSerializer.SerializeToUtf8Bytes(request, UserDocumentsJson.Default.StoredUsersDocument).Length;
+        if (bytes <= UserBytesAtOnce || users.Length == 1)
+        {
+            return [request];
+        }
+
+        var half = (users.Length + 1) / 2;
+        return users.Chunk(half).SelectMany(Split);
     }
 
     // The current administrators and the revocations are sent last and together, because either may lock out the user who runs the restore.

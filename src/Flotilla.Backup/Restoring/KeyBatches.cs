@@ -27,10 +27,11 @@ internal sealed class KeyBatches(TimeProvider time)
 
         var (body, count) = _bySlot.TryGetValue(key.Slot, out var batch) ? batch : (new ArrayBufferWriter<byte>(), 0);
         body.Write(key.Encoded.Span);
-        _bySlot[key.Slot] = (body, ++count);
+        count++;
+        _bySlot[key.Slot] = (body, count);
         if (count == RestoredKeys.MaxPerCommand || body.WrittenCount >= RestoredKeys.FullBytes)
         {
-            Close(key.Slot);
+            FinishBatch(key.Slot);
         }
     }
 
@@ -47,13 +48,13 @@ internal sealed class KeyBatches(TimeProvider time)
     {
         foreach (var slot in _bySlot.Keys.ToArray())
         {
-            Close(slot);
+            FinishBatch(slot);
         }
 
         return TakeFull();
     }
 
-    private void Close(Slot slot)
+    private void FinishBatch(Slot slot)
     {
         _ = _bySlot.Remove(slot, out var batch);
         _full.Add(new KeyBatch(RestoredKeys.KeyIn(slot), batch.Body.WrittenSpan.ToArray(), batch.Count));

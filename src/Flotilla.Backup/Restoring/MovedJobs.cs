@@ -38,7 +38,7 @@ internal sealed class MovedJobs(RestorePlan plan, Selection selection, RetryBudg
         {
             foreach (var state in Enum.GetValues<JobState>())
             {
-                if (!await TryDeleteAsync(queue, state, stop))
+                if (!await TryDeleteInStateAsync(queue, state, stop))
                 {
                     return false;
                 }
@@ -67,7 +67,8 @@ internal sealed class MovedJobs(RestorePlan plan, Selection selection, RetryBudg
         {
             if (!_backedUp.TryGetValue(queue, out var jobs))
             {
-                _backedUp[queue] = jobs = [];
+                jobs = [];
+                _backedUp[queue] = jobs;
             }
 
             jobs[SerialOf(job)] = WithoutSerial(job);
@@ -75,7 +76,7 @@ internal sealed class MovedJobs(RestorePlan plan, Selection selection, RetryBudg
     }
 
     /// <summary>Lists the cluster's jobs in one state of a queue, and deletes the moved ones. A page that fails is listed again.</summary>
-    private async Task<bool> TryDeleteAsync(QueueKeys queue, JobState state, CancellationToken stop)
+    private async Task<bool> TryDeleteInStateAsync(QueueKeys queue, JobState state, CancellationToken stop)
     {
         var folder = Encoding.UTF8.GetBytes(queue.FolderOf(state));
         string? cursor = null;
@@ -106,7 +107,12 @@ internal sealed class MovedJobs(RestorePlan plan, Selection selection, RetryBudg
     {
         var movedKeys = page.Items.Select(RecordBytes.KeyOf).Where(key => HasMoved(queue, key));
         List<BatchCommand> deletes = [.. movedKeys.Select(static key => BatchCommand.Delete(key))];
-        foreach (var result in deletes.Count == 0 ? [] : await plan.Cluster.BatchAsync(deletes, stop))
+        if (deletes.Count == 0)
+        {
+            return true;
+        }
+
+        foreach (var result in await plan.Cluster.BatchAsync(deletes, stop))
         {
             if (result.Outcome is not (CallOutcome.Ok or CallOutcome.NotFound))
             {

@@ -17,9 +17,9 @@ namespace Flotilla.Backup.Restoring;
 internal static class NewVersions
 {
     /// <summary>How long the server waits for the shards before it responds with their progress.</summary>
-    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan ServerWait = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
     /// Whether the backup was made from this very cluster. If so, the cluster's log continues the one that was backed up, and no version
@@ -41,10 +41,12 @@ internal static class NewVersions
         // backup. A pipe or a standalone file has no backup ID in its name, and is recognized by the second in which it began.
         if (store is null || BackupName.Parse(backup.Name) is not { } name)
         {
-            return (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);
+            var begunSecond = backup.Head.BegunAtMs / 1000;
+            return (last.Begun?.Backups ?? []).Any(remembered => BackupName.BegunMsOf(remembered.Id) / 1000 == begunSecond);
         }
 
-        return new OwnBackups(last, (await BackupFolder.ListAsync(store, stop)).Names, client.Options.TimeProvider.UtcMs()).Has(name);
+        var folder = await BackupFolder.ListAsync(store, stop);
+        return new OwnBackups(last, folder.Names, client.Options.TimeProvider.UtcMs()).Has(name);
     }
 
     /// <summary>
@@ -64,7 +66,7 @@ internal static class NewVersions
         var started = time.GetTimestamp();
         while (true)
         {
-            var result = await client.RenewVersionsAsync(Math.Min(above, Renewal.MaxAbove), Wait, stop);
+            var result = await client.RenewVersionsAsync(Math.Min(above, Renewal.MaxAbove), ServerWait, stop);
             if (result.Document is { Done: true })
             {
                 return null;
@@ -79,7 +81,7 @@ internal static class NewVersions
             var isUnavailable = !isInProgress && (result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown);
             if ((isInProgress || isUnavailable) && time.GetElapsedTime(started) < timeout)
             {
-                await Task.Delay(Pause, time, stop);
+                await Task.Delay(RetryPause, time, stop);
                 continue;
             }
 

@@ -8,8 +8,9 @@ using Microsoft.Win32.SafeHandles;
 namespace Flotilla.Backup.Restoring;
 
 /// <summary>
-/// Holds the collections of a shard's image and their pages in temporary files, because a collection's record and its pages are far apart
-/// in the image. Memory use does not grow with their number. Any thread may read the <see cref="Collections"/>.
+/// Holds a shard's collections in temporary files while a restore reads the shard from a backup. A collection is a root record under its
+/// own key, and pages of elements under hidden keys, which lie far from the root in the backup. One file has the keys and values, and the
+/// other a sorted index, so memory use does not grow with the data. Any thread may read the <see cref="Collections"/>.
 /// </summary>
 internal sealed class RecordSpool : IDisposable
 {
@@ -26,7 +27,8 @@ internal sealed class RecordSpool : IDisposable
     {
         try
         {
-            _index.Write(MemoryMarshal.AsBytes([new IndexEntry(_records.Position, key.Length, value.Length, expiresAtMs)]));
+            var entry = new IndexEntry(_records.Position, key.Length, value.Length, expiresAtMs);
+            _index.Write(MemoryMarshal.AsBytes([entry]));
             _records.Write(key);
             _records.Write(value);
             _count++;
@@ -40,13 +42,13 @@ internal sealed class RecordSpool : IDisposable
     /// <summary>Returns the collections, each with the key that it gets in the cluster. No record may be added afterwards.</summary>
     public IEnumerable<BackedUpCollection> Collections(Selection selection)
     {
-        // A stream flushes when it is asked for its handle.
+        // Reads go through the handles, because these allow concurrent reads at any offset. Asking a stream for its handle also flushes it.
         _recordsHandle = _records.SafeFileHandle;
         _indexHandle = _index.SafeFileHandle;
         for (var index = 0L; index < _count; index++)
         {
             // Pages have hidden keys. Every other record is the root of a collection, which looks up its pages with Find.
-            var (entry, key) = At(index);
+            var (entry, key) = EntryAt(index);
             if (!HiddenRange.Contains(key))
             {
                 var stored = new StoredCollection(Root.Read(ValueAt(entry))!.Value, Find);
@@ -58,18 +60,26 @@ internal sealed class RecordSpool : IDisposable
     /// <summary>Finds the value of a key by binary search. Returns an empty value if the key was not added.</summary>
     public ReadOnlyMemory<byte> Find(byte[] key)
     {
-        var (low, high) = (0L, _count);
+        var low = 0L;
+        var high = _count;
         while (low < high)
         {
             var middle = (low + high) / 2;
-            var (entry, middleKey) = At(middle);
+            var (entry, middleKey) = EntryAt(middle);
             var order = middleKey.AsSpan().SequenceCompareTo(key);
             if (order == 0)
             {
                 return ValueAt(entry);
             }
 
-            (low, high) = order < 0 ? (middle + 1, high) : (low, middle);
+            if (order < 0)
+            {
+                low = middle + 1;
+            }
+            else
+            {
+                high = middle;
+            }
         }
 
         return default;
@@ -88,7 +98,7 @@ internal sealed class RecordSpool : IDisposable
         return RandomAccess.Read(file!, bytes, offset) == length ? bytes : throw new EndOfStreamException();
     }
 
-    private (IndexEntry IndexEntry, byte[] Key) At(long index)
+    private (IndexEntry IndexEntry, byte[] Key) EntryAt(long index)
     {
         var entry = MemoryMarshal.Read<IndexEntry>(Read(_indexHandle, index * EntryBytes, EntryBytes));
         return (entry, Read(_recordsHandle, entry.Offset, entry.KeyBytes));

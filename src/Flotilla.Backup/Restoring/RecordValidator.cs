@@ -34,9 +34,11 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
     /// </summary>
     public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
     {
-        var acceptsAll = selection.NewPrefix is null && !extremes.HasRedisTypes && target.MayWrite([])
-            && !BulkPuts.IsBeyondMaxTtl(extremes.ExpiresAtMs, _nowMs)
-            && extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
+        var fitsLimits = extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
+        var needsOnlyPuts = !extremes.HasRedisTypes && !BulkPuts.IsBeyondMaxTtl(extremes.ExpiresAtMs, _nowMs);
+        var keepsKeys = selection.NewPrefix is null; // A new prefix changes the lengths and the slots of the keys.
+        var mayWriteAllKeys = target.MayWrite(prefix: []);
+        var acceptsAll = fitsLimits && needsOnlyPuts && keepsKeys && mayWriteAllKeys;
         if (!acceptsAll)
         {
             return false;
@@ -81,11 +83,11 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
         }
         else
         {
-            NeedSpace(newKey, value.Length, expiresAtMs);
+            CountNeededSpace(newKey, value.Length, expiresAtMs);
         }
     }
 
-    private void NeedSpace(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
+    private void CountNeededSpace(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
     {
         if (RestoreCapacity.OutlastsRestore(expiresAtMs, _nowMs))
         {
@@ -126,11 +128,12 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
             }
             else
             {
-                NeedSpace(collection.Key, collection.Bytes, collection.ExpiresAtMs);
+                CountNeededSpace(collection.Key, collection.Bytes, collection.ExpiresAtMs);
             }
         }
     }
 
+    /// <summary>Plans the transactions that would build a collection. Returns why the cluster would refuse one of them, or null.</summary>
     private async Task<string?> BuildRefusalAsync(BackedUpCollection collection, CancellationToken stop)
     {
         var longest = 0;
@@ -139,7 +142,12 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
             await foreach (var part in new BuildPlan(collection, collection.Key, collection.ExpiresAtMs, target.MaxKeyBytes).PartsAsync())
             {
                 stop.ThrowIfCancellationRequested();
-                if ((part.IsTooLarge ? "an element does not fit into a command" : target.KeyRefusal(part.Key)) is { } refusal)
+                if (part.IsTooLarge)
+                {
+                    return "an element does not fit into a command";
+                }
+
+                if (target.KeyRefusal(part.Key) is { } refusal)
                 {
                     return refusal;
                 }
@@ -157,7 +165,7 @@ internal sealed class RecordValidator(RestoreTarget target, Selection selection,
 
     private static int LongestValueIn(ReadOnlyMemory<byte>[] command)
     {
-        var keys = DataCommand.Find(command[0].Span)!.KeysAmong(command);
-        return command.Where((_, at) => !keys.Contains(at)).Max(static word => word.Length);
+        var keyPositions = DataCommand.Find(command[0].Span)!.KeysAmong(command);
+        return command.Where((_, position) => !keyPositions.Contains(position)).Max(static word => word.Length);
     }
 }

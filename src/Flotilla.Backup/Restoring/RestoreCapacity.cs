@@ -33,8 +33,16 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     /// <summary>The size of all values that are restored.</summary>
     public long Bytes => _bytesBySlot.Sum();
 
-    private bool LacksMajority(ShardDocument shard) =>
-        BytesOf(shard) > 0 && shard.Voters.Any(LacksSpace) && 2 * shard.Voters.Count(LacksSpace) >= shard.Voters.Count;
+    private bool LacksMajority(ShardDocument shard)
+    {
+        if (BytesOf(shard) <= 0)
+        {
+            return false;
+        }
+
+        var votersWithoutSpace = shard.Voters.Count(LacksSpace);
+        return votersWithoutSpace > 0 && 2 * votersWithoutSpace >= shard.Voters.Count;
+    }
 
     // The node's existing data counts as free space, because all of it may be overwritten or already deleted.
     private bool LacksSpace(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;

@@ -47,7 +47,8 @@ internal sealed class RestoreTarget
             target.Level = Math.Min(target.Level, shard.FormatLevel ?? FormatLevel.First);
             foreach (var range in shard.Ranges)
             {
-                var (firstSlot, lastSlot) = (range[0], range[1]);
+                var firstSlot = range[0];
+                var lastSlot = range[1];
                 Array.Fill(target._owners, shard, firstSlot, lastSlot - firstSlot + 1);
             }
         }
@@ -112,7 +113,13 @@ internal sealed class RestoreTarget
     /// <summary>
     /// Returns null if the shard of a key can run Redis commands. Otherwise explains that it can't write <paramref name="what"/>.
     /// </summary>
-    public string? CommandRefusal(string what, ReadOnlySpan<byte> key) => _owners[KeySlot.Of(key)] is { Mode: "quorum" or "async" } shard
-        ? $"shard {shard.Id} is in mode {shard.Mode}, which can't write {what}: run flotilla mode raft"
-        : LevelRefusal(what, FormatLevel.Collections);
+    public string? CommandRefusal(string what, ReadOnlySpan<byte> key)
+    {
+        if (_owners[KeySlot.Of(key)] is { Mode: "quorum" or "async" } shard)
+        {
+            return $"shard {shard.Id} is in mode {shard.Mode}, which can't write {what}: run flotilla mode raft";
+        }
+
+        return LevelRefusal(what, FormatLevel.Collections);
+    }
 }

@@ -33,7 +33,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
     private CollectionRestorer? _collections;
     private long _keysStored;
     private long _keysLeftOut;
-    private bool _hasSkippedKeys;
+    private bool _hasSkippedIdempotencyKeys;
 
     /// <summary>The number of records that are stored so far. Thread-safe.</summary>
     public long Restored => (_puts?.Stored + _collections?.Stored) ?? 0;
@@ -61,13 +61,14 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         _collections = collections;
         puts.Start();
 
-        // An idempotency key must not confirm a write whose record is left out.
-        var restoresKeys = plan.SkippedKeys.Count == 0 && plan.Target.MayWrite([]);
+        // An idempotency key must not confirm a write whose record is left out. Restoring idempotency keys also needs the permission to
+        // write all keys, that is, the empty prefix.
+        var restoresIdempotencyKeys = plan.SkippedKeys.Count == 0 && plan.Target.MayWrite([]);
         using var reader = new BackupReader(plan.Backup.File, options.Selection, _time)
         {
             VerifiedCover = plan.Backup.Cover,
             MergesImages = HasOnlyStrings,
-            OnKey = restoresKeys ? _idempotencyKeys.Add : SkipKey,
+            OnKey = restoresIdempotencyKeys ? _idempotencyKeys.Add : SkipIdempotencyKey,
             OnRecord = (key, value, _, expiresAtMs) => AddRecord(key, value, expiresAtMs, collections),
             AfterBlock = () => SendBlockAsync(puts, halt),
             AfterImage = () => collections.BuildAsync(options.Workers, halt.Token),
@@ -75,9 +76,13 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         try
         {
             var mayOverwriteJobs = options.Overwrites && plan.Backup.Extremes.MayHaveJobs;
-            if (mayOverwriteJobs && !await new MovedJobs(plan, options.Selection, _budget).TryDeleteAsync(halt.Token))
+            if (mayOverwriteJobs)
             {
-                return;
+                var movedJobs = new MovedJobs(plan, options.Selection, _budget);
+                if (!await movedJobs.TryDeleteAsync(halt.Token))
+                {
+                    return;
+                }
             }
 
             await reader.ReadAsync(halt.Token);
@@ -111,7 +116,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         Repeated = _budget.Repeated,
         IdempotencyKeys = Interlocked.Read(ref _keysStored),
         IdempotencyKeysLeftOut = Interlocked.Read(ref _keysLeftOut),
-        HasSkippedIdempotencyKeys = _hasSkippedKeys,
+        HasSkippedIdempotencyKeys = _hasSkippedIdempotencyKeys,
         Failure = _budget.Failure ?? _collections?.Failure,
         Duration = duration,
     };
@@ -119,6 +124,7 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
     /// <summary>Adds a plain record to the current block, and hands a collection or one of its pages to the collection restorer.</summary>
     private void AddRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, CollectionRestorer collections)
     {
+        // The pages of a collection have hidden keys, which a new prefix does not change.
         var newKey = HiddenRange.Contains(key) ? key : options.Selection.NewKeyOf(key);
         if (plan.SkippedKeys.Count > 0 && plan.SkippedKeys.Contains(Convert.ToBase64String(newKey)))
         {
@@ -147,7 +153,8 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         _block.Clear();
     }
 
-    private void SkipKey(RestoredKey key) => _hasSkippedKeys |= key.DueMs > _time.UtcMs();
+    // Skipping an idempotency key counts only if the key has not expired yet.
+    private void SkipIdempotencyKey(RestoredKey key) => _hasSkippedIdempotencyKeys |= key.DueMs > _time.UtcMs();
 
     private bool OnPutEnded(OutgoingRecord record, CallError? error)
     {

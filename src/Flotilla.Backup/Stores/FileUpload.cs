@@ -46,7 +46,7 @@ internal sealed class FileUpload : IUpload
                 Warn($"the file system of {folder} does not support syncs, so a loss of power may damage the backup");
             }
 
-            // If the folder can't be synced, find that out before an older backup is replaced.
+            // Sync the folder once before the rename, so that a failing sync is noticed before an older backup is replaced.
             _ = SyncFolder(folder);
         }
         catch (IOException problem)
@@ -77,10 +77,10 @@ internal sealed class FileUpload : IUpload
     /// <summary>Renames the file durably. If the folder's sync fails, the older backup gets its name back.</summary>
     private void Publish(string folder)
     {
-        var older = $"{_path}.older{Partial}";
+        var olderPath = $"{_path}.older{Partial}";
         var hasOlder = File.Exists(_path);
-        var keepsOlder = hasOlder && TryReplaceAndKeep(older);
-        if (!keepsOlder)
+        var canRestoreOlder = hasOlder && TryReplaceAndKeep(olderPath);
+        if (!canRestoreOlder)
         {
             File.Move(_file.Name, _path, overwrite: true);
         }
@@ -90,15 +90,15 @@ internal sealed class FileUpload : IUpload
         {
             _ = SyncFolder(folder);
         }
-        catch (IOException problem) when (hasOlder && !keepsOlder)
+        catch (IOException problem) when (hasOlder && !canRestoreOlder)
         {
             throw new StoreException($"{_path} is replaced, but a loss of power may undo that, so it is not recorded: {problem.Message}");
         }
         catch (IOException problem)
         {
-            if (keepsOlder)
+            if (canRestoreOlder)
             {
-                File.Move(older, _path, overwrite: true);
+                File.Move(olderPath, _path, overwrite: true);
             }
             else
             {
@@ -108,14 +108,14 @@ internal sealed class FileUpload : IUpload
             throw NotWritten(problem);
         }
 
-        if (keepsOlder)
+        if (canRestoreOlder)
         {
-            File.Delete(older);
+            File.Delete(olderPath);
         }
     }
 
-    /// <summary>Replaces the older backup, which keeps a second name. False if the file system has no hard links.</summary>
-    private bool TryReplaceAndKeep(string older)
+    /// <summary>Replaces the older backup, but keeps it under a second name. False if the file system has no hard links.</summary>
+    private bool TryReplaceAndKeep(string olderPath)
     {
         if (OperatingSystem.IsWindows())
         {
@@ -124,7 +124,7 @@ internal sealed class FileUpload : IUpload
 
         try
         {
-            File.Replace(_file.Name, _path, older);
+            File.Replace(_file.Name, _path, olderPath);
             return true;
         }
         catch (Exception problem) when (problem is IOException or UnauthorizedAccessException)

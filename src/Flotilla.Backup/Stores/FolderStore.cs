@@ -51,9 +51,11 @@ internal sealed class FolderStore(string folder) : IStore
     }
 
     /// <inheritdoc/>
-    public Task DeleteUnfinishedAsync(Func<string, bool> which, CancellationToken stop)
+    public Task DeleteUnfinishedAsync(Func<string, bool> isUnneeded, CancellationToken stop)
     {
-        foreach (var file in Files.Where(file => file.Extension == FileUpload.Partial && which(file.Name[..^file.Extension.Length])))
+        // The predicate gets the name that the file would have had when it was complete.
+        var unfinished = Files.Where(static file => file.Extension == FileUpload.Partial);
+        foreach (var file in unfinished.Where(file => isUnneeded(file.Name[..^file.Extension.Length])))
         {
             file.Delete();
         }

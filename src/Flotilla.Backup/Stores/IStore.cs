@@ -26,7 +26,7 @@ internal interface IStore : IDisposable
     Task DeleteAsync(string name, CancellationToken stop);
 
     /// <summary>Deletes the unfinished files that killed processes left behind, if their names match the predicate.</summary>
-    Task DeleteUnfinishedAsync(Func<string, bool> which, CancellationToken stop);
+    Task DeleteUnfinishedAsync(Func<string, bool> isUnneeded, CancellationToken stop);
 }
 
 /// <summary>A complete file in a store, open for reading.</summary>
@@ -53,7 +53,8 @@ internal interface IUpload : IAsyncDisposable
 }
 
 /// <summary>
-/// An object store or a pipe has failed. This is not an <see cref="IOException"/>, because other commands exit with 0 on a broken pipe.
+/// An object store or a pipe has failed. This is not an <see cref="IOException"/>, because the command line treats a broken pipe as a
+/// normal end and exits with 0, which would hide an incomplete backup.
 /// </summary>
 internal sealed class StoreException(string message, FailureKind kind = FailureKind.Permanent) : Exception(message)
 {

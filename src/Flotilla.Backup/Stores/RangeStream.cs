@@ -9,7 +9,7 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     private readonly Queue<(ArraySegment<byte> Chunk, Task Reading)> _requested = new();
     private readonly CancellationTokenSource _closed = new();
     private ArraySegment<byte> _unread;
-    private long _next = offset;
+    private long _nextChunkOffset = offset;
 
     /// <summary>Whether later chunks are prefetched, as far as the file allows. Disposing the stream cancels these reads.</summary>
     public bool ReadsAhead { get; init; }
@@ -85,14 +85,16 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     private void RequestChunks(CancellationToken stop)
     {
         // The first new chunk reuses the buffer of the chunk that has just been consumed.
-        var free = _unread.Array;
-        while (_next < end && _requested.Count < (ReadsAhead ? file.MaxReads : 1))
+        var reusableBuffer = _unread.Array;
+        var maxRequests = ReadsAhead ? file.MaxReads : 1;
+        var chunkBytes = Math.Max(LeastChunkBytes, MaxChunkBytes / Together);
+        while (_nextChunkOffset < end && _requested.Count < maxRequests)
         {
-            var length = (int)Math.Min(Math.Max(LeastChunkBytes, MaxChunkBytes / Together), end - _next);
-            var chunk = new ArraySegment<byte>(free ?? new byte[length], 0, length);
-            _requested.Enqueue((chunk, ReadChunkAsync(_next, chunk, stop)));
-            _next += length;
-            free = null;
+            var length = (int)Math.Min(chunkBytes, end - _nextChunkOffset);
+            var chunk = new ArraySegment<byte>(reusableBuffer ?? new byte[length], 0, length);
+            _requested.Enqueue((chunk, ReadChunkAsync(_nextChunkOffset, chunk, stop)));
+            _nextChunkOffset += length;
+            reusableBuffer = null;
         }
     }
 

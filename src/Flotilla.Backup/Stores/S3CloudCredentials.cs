@@ -8,8 +8,8 @@ namespace Flotilla.Backup.Stores;
 
 /// <summary>
 /// The credentials of <c>--s3-cloud-credentials</c>. The AWS SDK chooses their source, assumes roles, and decides when to renew them.
-/// This class calls the SDK before each S3 request. Within the request, a failure of the token service (STS) would be blamed on the object
-/// store, and neither a timeout nor Ctrl-C could interrupt the wait.
+/// This class calls the SDK before each S3 request. If the SDK fetched the credentials during the S3 request, a failure of the token
+/// service (STS) would be blamed on the object store, and neither a timeout nor Ctrl-C could interrupt the wait.
 /// </summary>
 /// <param name="timeout">How long the source of the credentials may keep failing.</param>
 /// <param name="time">The clock.</param>
@@ -29,7 +29,8 @@ internal sealed class S3CloudCredentials(TimeSpan timeout, TimeProvider time, Ac
     public async Task RefreshAsync(CancellationToken stop)
     {
         var source = await FindSourceAsync(stop);
-        if (_current is null)
+        var isFirstRefresh = _current is null;
+        if (isFirstRefresh)
         {
             CheckSettings(source);
         }
@@ -74,6 +75,7 @@ internal sealed class S3CloudCredentials(TimeSpan timeout, TimeProvider time, Ac
         }
     }
 
+    // Unwraps the SDK's exception. A response without credentials makes the SDK throw a NullReferenceException.
     private static Exception CauseOf(Exception problem, AWSCredentials role) => problem switch
     {
         AmazonClientException { InnerException: { } inner } => CauseOf(inner, role),

@@ -48,14 +48,18 @@ internal sealed class S3Http : HttpClientFactory
 
         private static string Explain(HttpResponseMessage answer, string body)
         {
-            var region = answer.Headers.TryGetValues("x-amz-bucket-region", out var regions) ? regions.First() : Element("Region");
-            var place = answer.Headers.Location is { IsAbsoluteUri: true } url ? $"{url.Scheme}://{url.Authority}" : Element("Endpoint");
+            var region = answer.Headers.TryGetValues("x-amz-bucket-region", out var regions)
+                ? regions.First()
+                : XmlElementText("Region");
+            var redirectTarget = answer.Headers.Location is { IsAbsoluteUri: true } url
+                ? $"{url.Scheme}://{url.Authority}"
+                : XmlElementText("Endpoint");
             return $"it answered {(int)answer.StatusCode}, a redirect"
-                + (place.Length > 0 ? $" to {place}" : "")
+                + (redirectTarget.Length > 0 ? $" to {redirectTarget}" : "")
                 + (region.Length > 0 ? $"; the bucket is in the region {region}" : "")
                 + ". Set --s3-endpoint and --s3-region to those of the bucket";
 
-            string Element(string name) =>
+            string XmlElementText(string name) =>
                 Regex.Match(body, $"(?<=<{name}>)[^<]{{1,300}}", RegexOptions.None, Regex.InfiniteMatchTimeout).Value;
         }
 
@@ -70,7 +74,7 @@ internal sealed class S3Http : HttpClientFactory
                 progress();
             }
 
-            // XML allows no white space before its declaration.
+            // A store may send spaces to keep a slow response alive. Remove them, because XML allows none before its declaration.
             return whole.ToArray().AsSpan().TrimStart(" \t\r\n"u8).ToArray();
         }
     }

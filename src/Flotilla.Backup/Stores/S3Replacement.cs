@@ -74,9 +74,9 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => upload.DisposeAsync();
 
-    private async Task CheckAsync(string which, CancellationToken stop)
+    private async Task CheckAsync(string objectName, CancellationToken stop)
     {
-        using var file = await store.OpenAsync(which, stop);
+        using var file = await store.OpenAsync(objectName, stop);
         await check(file);
     }
 
@@ -103,11 +103,11 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
         }
     }
 
-    private async Task DeleteAsync(string which, CancellationToken stop)
+    private async Task DeleteAsync(string objectName, CancellationToken stop)
     {
         try
         {
-            await store.DeleteAsync(which, stop);
+            await store.DeleteAsync(objectName, stop);
         }
         catch (StoreException problem)
         {

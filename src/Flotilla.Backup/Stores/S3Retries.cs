@@ -20,7 +20,7 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(2);
 
-    private long _quietUntilMs = long.MinValue;
+    private long _nextWarningAtMs = long.MinValue;
 
     /// <summary>The clock.</summary>
     public TimeProvider Time => time;
@@ -37,40 +37,41 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
     public async Task<T> SendAsync<T>(string what, Func<Action, CancellationToken, Task<T>> request, CancellationToken stop)
     {
         var begun = time.GetTimestamp();
-        var silence = timeout / 4;
+        var idleTimeout = timeout / 4;
         var pause = TimeSpan.FromMilliseconds(100);
-        for (var isFirst = true; ; isFirst = false)
+        for (var isFirstAttempt = true; ; isFirstAttempt = false)
         {
             if (Credentials is not null)
             {
                 await Credentials.RefreshAsync(stop);
             }
 
-            using var limit = new TimeLimit(silence, time, stop);
+            using var limit = new TimeLimit(idleTimeout, time, stop);
             try
             {
-                return await request(() => limit.Restart(silence), limit.Token);
+                return await request(() => limit.Restart(idleTimeout), limit.Token);
             }
             catch (Exception problem) // The SDK passes on whatever its parsers and its sources of credentials throw.
             {
                 stop.ThrowIfCancellationRequested();
-                var why = limit.IsCancellationRequested ? $"it was silent for {Durations.Show(silence)}" : ReasonOf(problem);
+                var hasTimedOut = limit.IsCancellationRequested;
+                var why = hasTimedOut ? $"it was silent for {Durations.Show(idleTimeout)}" : ReasonOf(problem);
                 var message = Printable.Field($"{server} could not {what}: {why}");
-                if (!limit.IsCancellationRequested && !IsTransient(problem))
+                if (!hasTimedOut && !IsTransient(problem))
                 {
                     throw problem is AmazonServiceException { StatusCode: HttpStatusCode.NotFound }
                         ? new FileNotFoundException(message)
                         : new StoreException(message);
                 }
 
-                if (!isFirst && time.GetElapsedTime(begun) >= timeout)
+                if (!isFirstAttempt && time.GetElapsedTime(begun) >= timeout)
                 {
                     throw new StoreException(message, FailureKind.Unavailable);
                 }
 
-                if (time.MonotonicMs() >= _quietUntilMs)
+                if (time.MonotonicMs() >= _nextWarningAtMs)
                 {
-                    _quietUntilMs = time.MonotonicMs() + 60_000;
+                    _nextWarningAtMs = time.MonotonicMs() + 60_000;
                     warn($"{message}. Trying again for {Durations.Show(timeout)}");
                 }
             }
@@ -84,6 +85,8 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
     {
         AmazonServiceException { ErrorCode: "RequestTimeout" or "BadDigest" or "IncompleteBody" or "OperationAborted" } => true,
         AmazonServiceException { ErrorCode: "Throttling" or "IDPCommunicationError" } => true, // STS sends these with status 400.
+
+        // No error status, Request Timeout, Too Many Requests, and all server errors except Not Implemented.
         AmazonServiceException { StatusCode: var status } => (int)status is < 300 or 408 or 429 or (>= 500 and not 501),
         { InnerException: AuthenticationException } => false,
         _ => problem is HttpRequestException or IOException or SocketException or OperationCanceledException or TimeoutException
@@ -92,6 +95,7 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
 
     private static string ReasonOf(Exception problem) => problem switch
     {
+        // Ambiguous is status 300. "Error making request" begins the SDK's own text for a response without a message.
         AmazonServiceException { StatusCode: >= HttpStatusCode.Ambiguous } error => $"it answered {(int)error.StatusCode} {error.ErrorCode}"
             + (error.Message.StartsWith("Error making request", StringComparison.Ordinal) ? "" : $" ({error.Message})"),
         XmlException => "its response is truncated, or does not come from an object store",

@@ -62,12 +62,12 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
         DeleteAsync(PathOf(name), cancel => client.DeleteObjectAsync(bucket, folder + name, cancel), stop);
 
     /// <inheritdoc/>
-    public async Task DeleteUnfinishedAsync(Func<string, bool> which, CancellationToken stop)
+    public async Task DeleteUnfinishedAsync(Func<string, bool> isUnneeded, CancellationToken stop)
     {
         // One page of a thousand uploads is enough, because the next backup continues the cleanup.
         var page = await retries.SendAsync(
             $"list the uploads in {PathOf("")}", (_, cancel) => client.ListMultipartUploadsAsync(bucket, folder, cancel), stop);
-        foreach (var upload in (page.MultipartUploads ?? []).Where(upload => which(NameOf(upload.Key))))
+        foreach (var upload in (page.MultipartUploads ?? []).Where(upload => isUnneeded(NameOf(upload.Key))))
         {
             await DeleteAsync(
                 $"parts of {upload.Key}", cancel => client.AbortMultipartUploadAsync(bucket, upload.Key, upload.UploadId, cancel), stop);
@@ -95,9 +95,9 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
     private async Task<List<S3Object>?> ListByTokenAsync(CancellationToken stop)
     {
         var files = new List<S3Object>();
-        var tokens = new HashSet<string>(StringComparer.Ordinal);
+        var seenTokens = new HashSet<string>(StringComparer.Ordinal);
         var request = new ListObjectsV2Request { BucketName = bucket, Prefix = folder, Delimiter = "/" };
-        do
+        while (true)
         {
             var page = await retries.SendAsync($"list {PathOf("")}", (_, cancel) => client.ListObjectsV2Async(request, cancel), stop);
             files.AddRange(page.S3Objects ?? []);
@@ -107,17 +107,20 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
             }
 
             request.ContinuationToken = page.NextContinuationToken;
+            var isNewToken = !string.IsNullOrEmpty(request.ContinuationToken) && seenTokens.Add(request.ContinuationToken);
+            if (!isNewToken)
+            {
+                return null;
+            }
         }
-        while (!string.IsNullOrEmpty(request.ContinuationToken) && tokens.Add(request.ContinuationToken));
-        return null;
     }
 
     private async Task<List<S3Object>> ListByMarkerAsync(CancellationToken stop)
     {
         var files = new List<S3Object>();
-        var markers = new HashSet<string>(StringComparer.Ordinal);
+        var seenMarkers = new HashSet<string>(StringComparer.Ordinal);
         var request = new ListObjectsRequest { BucketName = bucket, Prefix = folder, Delimiter = "/" };
-        do
+        while (true)
         {
             var page = await retries.SendAsync($"list {PathOf("")}", (_, cancel) => client.ListObjectsAsync(request, cancel), stop);
             files.AddRange(page.S3Objects ?? []);
@@ -126,10 +129,14 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
                 return files;
             }
 
+            // A marker that repeats would list the same page forever.
             request.Marker = page.NextMarker ?? files.LastOrDefault()?.Key;
+            var isNewMarker = !string.IsNullOrEmpty(request.Marker) && seenMarkers.Add(request.Marker);
+            if (!isNewMarker)
+            {
+                throw new StoreException($"the object store lists only a part of {PathOf("")}, and does not continue: name a file");
+            }
         }
-        while (!string.IsNullOrEmpty(request.Marker) && markers.Add(request.Marker));
-        throw new StoreException($"the object store lists only a part of {PathOf("")}, and does not continue: name a file");
     }
 
     private async Task DeleteAsync<T>(string what, Func<CancellationToken, Task<T>> request, CancellationToken stop)

@@ -26,8 +26,8 @@ internal sealed class S3Upload(
 
     private readonly CancellationTokenSource _abandoned = new();
     private readonly List<PartETag> _parts = [];
-    private MemoryStream _filling = new();
-    private MemoryStream _sent = new();
+    private MemoryStream _nextPart = new();
+    private MemoryStream _sentPart = new();
     private Task _sending = Task.CompletedTask;
     private int _nextPartNumber = 1;
     private long _bytes;
@@ -36,13 +36,18 @@ internal sealed class S3Upload(
     /// <summary>The length of all parts but the last. Some stores refuse parts that differ.</summary>
     public required int PartBytes { get; init; }
 
-    private int FreeBytesInPart => PartBytes - (int)_filling.Length;
+    private int FreeBytesInPart => PartBytes - (int)_nextPart.Length;
 
     /// <summary>
     /// Chooses a part size that lets the file grow to four times its expected length: a power of two, and at least 16 MiB.
     /// </summary>
-    public static int PartBytesFor(long expectedBytes) =>
-        (int)BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(expectedBytes / (MaxParts / 4), 16 << 20, MaxPartBytes));
+    public static int PartBytesFor(long expectedBytes)
+    {
+        const int MinPartBytes = 16 << 20;
+        const int PartsForExpectedLength = MaxParts / 4;
+        var partBytes = Math.Clamp(expectedBytes / PartsForExpectedLength, MinPartBytes, MaxPartBytes);
+        return (int)BitOperations.RoundUpToPowerOf2((uint)partBytes);
+    }
 
     /// <inheritdoc/>
     public async ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
@@ -56,12 +61,12 @@ internal sealed class S3Upload(
                 throw new StoreException($"{key} needs over {MaxParts:N0} parts of {PartBytes >> 20} MiB: give a larger --s3-part-size");
             }
 
-            await _filling.WriteAsync(bytes[..space], stop);
+            await _nextPart.WriteAsync(bytes[..space], stop);
             bytes = bytes[space..];
             await StartSendingPartAsync(stop);
         }
 
-        await _filling.WriteAsync(bytes, stop);
+        await _nextPart.WriteAsync(bytes, stop);
     }
 
     /// <inheritdoc/>
@@ -113,9 +118,9 @@ internal sealed class S3Upload(
     private async Task StartSendingPartAsync(CancellationToken stop)
     {
         await _sending.WaitAsync(stop);
-        (_filling, _sent) = (_sent, _filling);
-        _filling.SetLength(0);
-        _bytes += _sent.Length;
+        (_nextPart, _sentPart) = (_sentPart, _nextPart);
+        _nextPart.SetLength(0);
+        _bytes += _sentPart.Length;
         var number = _nextPartNumber++;
         _sending = Task.Run(() => SendPartAsync(number), _abandoned.Token);
     }
@@ -126,7 +131,7 @@ internal sealed class S3Upload(
             $"store part {number} of {key}",
             async (progress, cancel) =>
             {
-                using var body = new MemoryStream(_sent.GetBuffer(), 0, (int)_sent.Length);
+                using var body = new MemoryStream(_sentPart.GetBuffer(), 0, (int)_sentPart.Length);
                 var part = new UploadPartRequest
                 {
                     BucketName = bucket,
@@ -154,8 +159,8 @@ internal sealed class S3Upload(
             return false;
         }
 
-        var end = new byte[Math.Min(_sent.Length, 1024)];
-        await stored.ReadAsync(_bytes - end.Length, end, stop);
-        return _sent.GetBuffer().AsSpan(0, (int)_sent.Length).EndsWith(end);
+        var storedEnd = new byte[Math.Min(_sentPart.Length, 1024)];
+        await stored.ReadAsync(_bytes - storedEnd.Length, storedEnd, stop);
+        return _sentPart.GetBuffer().AsSpan(0, (int)_sentPart.Length).EndsWith(storedEnd);
     }
 }

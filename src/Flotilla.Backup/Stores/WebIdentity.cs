@@ -9,7 +9,7 @@ internal static class WebIdentity
     private const string FileVariable = AssumeRoleWithWebIdentityCredentials.WebIdentityTokenFileEnvVariable;
     private const string SessionVariable = AssumeRoleWithWebIdentityCredentials.RoleSessionNameEnvVariable;
 
-    // STS accepts tokens of up to 20,000 characters.
+    // A generous limit for reading the file. The token service (STS) itself accepts tokens of up to 20,000 characters.
     private const int MaxTokenChars = 1 << 16;
 
     /// <summary>Why the SDK skips the environment variables for web identity; null if they are usable or not set.</summary>

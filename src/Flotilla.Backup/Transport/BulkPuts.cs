@@ -27,10 +27,12 @@ internal readonly record struct OutgoingRecord(byte[] Key, byte[] Value, long Ex
 /// <param name="client">The cluster.</param>
 /// <param name="workers">Number of batches in flight at a time.</param>
 /// <param name="budget">Stops the workers if nothing could be stored for too long.</param>
-/// <param name="ended">Called for each record that is stored (no error) or refused permanently. Returning false stops the workers.</param>
+/// <param name="onEnded">
+/// Called for each record that is stored (no error) or refused permanently. Returning false for a refused record stops the workers.
+/// </param>
 /// <param name="halt">When cancelled, the workers only wait for requests that were already sent.</param>
 internal sealed class BulkPuts(
-    IClusterTransport client, int workers, RetryBudget budget, Func<OutgoingRecord, CallError?, bool> ended, CancellationTokenSource halt)
+    IClusterTransport client, int workers, RetryBudget budget, Func<OutgoingRecord, CallError?, bool> onEnded, CancellationTokenSource halt)
 {
     // The number of single puts that a worker has in flight when it can't use a batch.
     private const int SinglesAtOnce = 64;
@@ -40,10 +42,10 @@ internal sealed class BulkPuts(
     private const int MaxHeldBytes = 8 << 20;
 
     // A signal that wakes AddAsync when a worker has released memory.
-    private readonly Channel<bool> _space =
+    private readonly Channel<bool> _memoryReleased =
         Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
     private readonly List<Channel<(OutgoingRecord Record, uint Hash)>> _queues = [];
-    private readonly Lock _taking = new();
+    private readonly Lock _batchLock = new();
     private readonly Task[] _running = new Task[workers];
     private long _heldBytes;
     private long _stored;
@@ -94,7 +96,7 @@ internal sealed class BulkPuts(
     {
         while (Interlocked.Read(ref _heldBytes) > MaxHeldBytes)
         {
-            _ = await _space.Reader.ReadAsync(halt.Token);
+            _ = await _memoryReleased.Reader.ReadAsync(halt.Token);
         }
 
         Interlocked.Add(ref _heldBytes, record.HeldBytes);
@@ -126,7 +128,7 @@ internal sealed class BulkPuts(
             }
 
             Interlocked.Add(ref _heldBytes, -bytes);
-            _ = _space.Writer.TryWrite(true);
+            _ = _memoryReleased.Writer.TryWrite(true);
         }
     }
 
@@ -135,12 +137,18 @@ internal sealed class BulkPuts(
     {
         var bytes = 0;
         hashes.Clear();
-        lock (_taking)
+        lock (_batchLock)
         {
-            // A repeated hash may be a repeated key, so it ends the batch. The first record is taken however large it is.
-            while (batch.Count < MaxBatchRecords && queue.TryPeek(out var next) && hashes.Add(next.Hash)
-                && (batch.Count == 0 || bytes + next.Record.HeldBytes <= MaxBatchBytes))
+            while (batch.Count < MaxBatchRecords && queue.TryPeek(out var next))
             {
+                // A repeated hash may be a repeated key, so it ends the batch. The first record is taken however large it is.
+                var isNewKey = hashes.Add(next.Hash);
+                var fits = batch.Count == 0 || bytes + next.Record.HeldBytes <= MaxBatchBytes;
+                if (!isNewKey || !fits)
+                {
+                    break;
+                }
+
                 _ = queue.TryRead(out _);
                 batch.Add(next.Record);
                 bytes += next.Record.HeldBytes;
@@ -155,35 +163,41 @@ internal sealed class BulkPuts(
     {
         // A put carries a time to live. Each attempt computes it from the present time, so that a retry does not delay the expiry.
         var now = client.Options.TimeProvider.UtcMs();
-        Interlocked.Add(ref _expired, batch.RemoveAll(record => ReportIfExpired(record, now)));
+        var expiredCount = batch.RemoveAll(record => ReportIfExpired(record, now));
+        Interlocked.Add(ref _expired, expiredCount);
         if (batch.Count == 0)
         {
             return;
         }
 
         var results = batch.Count == 1 ? [await PutAloneAsync(batch[0], now)] : await PutTogetherAsync(batch, now);
-        var (stored, toRetry) = (0, 0);
+        var stored = 0;
+        var toRetry = 0;
         for (var i = 0; i < batch.Count; i++)
         {
             if (results[i].Outcome == CallOutcome.Ok && IsBeyondMaxTtl(batch[i].ExpiresAtMs, now))
             {
                 // The expiry is later than a put can express, so PEXPIREAT sets it. The quorum and async modes lack that command. In those
                 // modes the record keeps the longest expiry that a put allows.
-                var extended = await ExpireAsync(batch[i]);
-                results[i] = extended.Error?.Code is "unsupported_in_mode" ? results[i] : extended;
+                var expiryResult = await ExpireAsync(batch[i]);
+                if (expiryResult.Error?.Code is not "unsupported_in_mode")
+                {
+                    results[i] = expiryResult;
+                }
             }
 
             var (outcome, _, _, error) = results[i];
             if (outcome == CallOutcome.Ok)
             {
                 stored++;
-                _ = ended(batch[i], null);
+                _ = onEnded(batch[i], null);
             }
             else if (budget.Retries(outcome, error!))
             {
-                batch[toRetry++] = batch[i]; // The records to retry collect at the front of the list.
+                batch[toRetry] = batch[i]; // The records to retry collect at the front of the list.
+                toRetry++;
             }
-            else if (!ended(batch[i], error))
+            else if (!onEnded(batch[i], error))
             {
                 await Machine.Current.CancelAsync(halt);
             }
@@ -243,7 +257,14 @@ internal sealed class BulkPuts(
         return new BatchResult(result.Outcome, default, result.Version, result.Error);
     }
 
-    private static PutOptions? OptionsOf(in OutgoingRecord record, long now) =>
-        record.ExpiresAtMs == 0 ? null
-            : new PutOptions { TimeToLive = TimeSpan.FromSeconds(Math.Min(record.ExpiresAtMs - now, RecordRules.MaxTtlMs) / 1000.0) };
+    private static PutOptions? OptionsOf(in OutgoingRecord record, long now)
+    {
+        if (record.ExpiresAtMs == 0)
+        {
+            return null;
+        }
+
+        var timeToLiveMs = Math.Min(record.ExpiresAtMs - now, RecordRules.MaxTtlMs);
+        return new PutOptions { TimeToLive = TimeSpan.FromSeconds(timeToLiveMs / 1000.0) };
+    }
 }

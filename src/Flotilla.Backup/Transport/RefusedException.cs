@@ -40,9 +40,10 @@ internal sealed class RefusedException(CallError error) : Exception($"{error.Mes
             throw new RefusedException(denial);
         }
 
-        if (errors.Count == addresses && errors is [var first, ..] && errors.TrueForAll(static one => FinalRefusals.IsOfAddress(one.Code)))
+        var haveAllFailed = errors.Count > 0 && errors.Count == addresses;
+        if (haveAllFailed && errors.TrueForAll(static error => FinalRefusals.IsOfAddress(error.Code)))
         {
-            throw new RefusedException(first);
+            throw new RefusedException(errors[0]);
         }
     }
 

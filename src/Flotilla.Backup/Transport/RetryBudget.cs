@@ -18,8 +18,8 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
     private const int WarnEveryMs = 10_000;
     private readonly Lock _gate = new();
     private long _repeated;
-    private long _lastSuccess = time.MonotonicMs();
-    private long _warnedAtMs = long.MinValue / 2;
+    private long _lastSuccessMs = time.MonotonicMs();
+    private long _warnedAtMs = long.MinValue / 2; // Long ago, but not so long that a subtraction overflows.
     private LoadFailure? _failure;
 
     /// <summary>The number of puts that were repeated because their outcome was unknown.</summary>
@@ -29,7 +29,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
     public LoadFailure? Failure => Volatile.Read(ref _failure);
 
     /// <summary>Records a success, which restarts the time until the workers give up.</summary>
-    public void Stored() => Volatile.Write(ref _lastSuccess, time.MonotonicMs());
+    public void Stored() => Volatile.Write(ref _lastSuccessMs, time.MonotonicMs());
 
     /// <summary>
     /// Records a failed request, and decides what follows. Returns false if the cluster has refused this particular request permanently.
@@ -40,7 +40,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
         if (RejectsClient(outcome, error))
         {
             Fail(new LoadFailure($"{error.Message} ({error.Code})", FailureKind.Permanent));
-            return true;
+            return true; // The record itself is not at fault. The caller finds the Failure, and stops.
         }
 
         if (outcome is not (CallOutcome.Unknown or CallOutcome.Unavailable))
@@ -54,7 +54,7 @@ internal sealed class RetryBudget(TimeSpan giveUpAfter, TimeProvider time, Actio
         }
 
         WarnOfWaiting(error);
-        if (time.MonotonicMs() - Volatile.Read(ref _lastSuccess) > giveUpAfter.TotalMilliseconds)
+        if (time.MonotonicMs() - Volatile.Read(ref _lastSuccessMs) > giveUpAfter.TotalMilliseconds)
         {
             var message = $"nothing could be {verb} for {Durations.Show(giveUpAfter)}: {error.Message} ({error.Code})";
             Fail(new LoadFailure(message, FailureKind.Unavailable));

@@ -57,20 +57,22 @@ internal sealed class BenchClient(
         }
     }
 
+    // "due" is when the rate limiter wanted the request to be sent, in microseconds; null if the benchmark has no rate.
     private async Task SendAsync(BenchOperation operation, long? due)
     {
         var sent = time.Microseconds();
         BenchAnswer answer;
         if (operation.Kind == OperationKind.ReadModifyWrite)
         {
+            // The history gets the read and the write as two operations. The tally counts both together as one.
             var get = new BenchOperation(OperationKind.Get, operation.Key);
             answer = await transport.SendAsync(get);
             await RecordAsync(get, sent, time.Microseconds(), answer);
             if (answer.Outcome is CallOutcome.Ok or CallOutcome.NotFound)
             {
-                var read = time.Microseconds();
+                var putSent = time.Microseconds();
                 answer = await transport.SendAsync(operation with { Kind = OperationKind.Put });
-                await RecordAsync(operation, read, time.Microseconds(), answer);
+                await RecordAsync(operation, putSent, time.Microseconds(), answer);
             }
         }
         else

@@ -10,19 +10,23 @@ internal static class BenchRecords
     /// <summary>Deletes the records, also those of earlier runs with the same prefix. Reports a failure.</summary>
     public static async Task RemoveAsync(FlotillaClient client, KeyChooser keys, Action<string> say)
     {
-        var isReported = false;
+        var isAnnounced = false;
         await foreach (var page in client.ScanAsync(keys.Prefix, PageSize))
         {
-            var found = page.Document?.Items.Select(RecordBytes.KeyOf).Where(key => keys.IsOne(key)).ToList() ?? [];
-            if (!isReported && found.Count > 0)
+            var benchKeys = page.Document?.Items.Select(RecordBytes.KeyOf).Where(key => keys.IsOne(key)).ToList() ?? [];
+            if (!isAnnounced && benchKeys.Count > 0)
             {
-                isReported = true;
+                isAnnounced = true;
                 say("removing the records of the benchmark …");
             }
 
-            var results = found.Count == 0 ? [] : await client.BatchAsync([.. found.Select(static key => BatchCommand.Delete(key))]);
-            var failure = page.Error
-                ?? results.FirstOrDefault(static result => result.Outcome is not (CallOutcome.Ok or CallOutcome.NotFound)).Error;
+            var results = benchKeys.Count == 0
+                ? []
+                : await client.BatchAsync([.. benchKeys.Select(static key => BatchCommand.Delete(key))]);
+
+            // If no delete has failed, this is the default result, which has no error.
+            var failedDelete = results.FirstOrDefault(static result => result.Outcome is not (CallOutcome.Ok or CallOutcome.NotFound));
+            var failure = page.Error ?? failedDelete.Error;
             if (failure is not null)
             {
                 say($"could not remove all records of the benchmark: {failure.Message} ({failure.Code})");

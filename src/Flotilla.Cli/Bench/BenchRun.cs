@@ -4,7 +4,7 @@ namespace Flotilla.Cli.Bench;
 
 /// <summary>Runs a benchmark: fills, warms up, measures and reports.</summary>
 /// <param name="plan">What to measure.</param>
-/// <param name="filling">Writes the records before the run. It retries, since this part is not measured.</param>
+/// <param name="filling">The transport that writes the records before the run. It may retry, since these writes are not measured.</param>
 /// <param name="transport">The transport to measure.</param>
 /// <param name="shards">Maps keys to shards, to report write gaps by shard.</param>
 /// <param name="history">Records every operation, or null.</param>
@@ -46,16 +46,16 @@ internal sealed class BenchRun(
         await PauseAsync(plan.WarmUp, end.Token);
 
         var from = Now();
-        var cpu = Environment.CpuUsage.TotalTime;
+        var cpuAtStart = Environment.CpuUsage.TotalTime;
         _tally.Begin(from);
         rateLimiter?.SkipOverdue();
         var seconds = await ReportEachSecondAsync([.. clients.Select(client => client.Latencies)], from, end.Token);
         var to = Now();
         _tally.End(to);
-        var used = Environment.CpuUsage.TotalTime - cpu;
+        var cpuUsed = Environment.CpuUsage.TotalTime - cpuAtStart;
         await end.CancelAsync();
         await Task.WhenAll(running);
-        return BenchReport.Of(plan, [.. clients.Select(client => client.Latencies)], _tally, from, to, used, seconds);
+        return BenchReport.Of(plan, [.. clients.Select(client => client.Latencies)], _tally, from, to, cpuUsed, seconds);
     }
 
     private async Task RunClientAsync(BenchClient client, CancellationTokenSource end)
@@ -72,6 +72,16 @@ internal sealed class BenchRun(
     // Does not throw when cancelled, so that an interrupted benchmark still reports its results.
     private async Task PauseAsync(TimeSpan pause, CancellationToken stop) =>
         await Task.Delay(pause, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+    // A timer may fire a moment early. Then pause again, so that no line of the report covers only that moment.
+    private async Task PauseUntilAsync(long endMicroseconds, CancellationToken stop)
+    {
+        do
+        {
+            await PauseAsync(TimeSpan.FromMicroseconds(Math.Max(0, endMicroseconds - Now())), stop);
+        }
+        while (Now() < endMicroseconds && !stop.IsCancellationRequested);
+    }
 
     /// <summary>Writes every key once. Reports a failure and returns false.</summary>
     private async Task<bool> FillAsync(CancellationToken stop)
@@ -137,29 +147,24 @@ internal sealed class BenchRun(
     private async Task<List<BenchSecond>> ReportEachSecondAsync(Latencies[] clients, long from, CancellationToken stop)
     {
         var lines = new List<BenchSecond>();
-        var before = new LatencyHistogram();
+        var totalBefore = new LatencyHistogram();
         long errorsBefore = 0;
         var to = from + (long)plan.Duration.TotalMicroseconds;
         for (var next = from + 1_000_000; !stop.IsCancellationRequested && Now() < to; next += 1_000_000)
         {
-            // The pause may end a moment early. Then pause again, so that no line covers only that moment.
-            var end = Math.Min(next, to);
-            do
-            {
-                await PauseAsync(TimeSpan.FromMicroseconds(Math.Max(0, end - Now())), stop);
-            }
-            while (Now() < end && !stop.IsCancellationRequested);
+            await PauseUntilAsync(Math.Min(next, to), stop);
 
             // The histograms are cumulative, so this second is their present sum minus the sum of a second ago.
-            var all = Latencies.Sum(clients);
+            var total = Latencies.Sum(clients);
             var second = new LatencyHistogram();
-            second.Add(all);
-            second.Subtract(before);
+            second.Add(total);
+            second.Subtract(totalBefore);
             var errors = _tally.ErrorCount;
-            var passed = Math.Round((Now() - from) / 1e6, 1);
+            var elapsedSeconds = Math.Round((Now() - from) / 1e6, 1);
             var line = new BenchSecond(
-                passed, second.Count, second.Percentile(50), second.Percentile(99), second.Max, errors - errorsBefore);
-            (before, errorsBefore) = (all, errors);
+                elapsedSeconds, second.Count, second.Percentile(50), second.Percentile(99), second.Max, errors - errorsBefore);
+            totalBefore = total;
+            errorsBefore = errors;
             lines.Add(line);
             say($"{line.Second,5:0.0} s {line.Operations,9:N0} ops  p50 {line.P50 / 1000.0,7:0.00}  "
                 + $"p99 {line.P99 / 1000.0,7:0.00}  max {line.Max / 1000.0,8:0.00} ms  errors {line.Errors}");

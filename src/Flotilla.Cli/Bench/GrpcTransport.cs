@@ -34,7 +34,10 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
     /// <param name="timeout">How long to wait for an answer.</param>
     public GrpcTransport(FlotillaClient client, ShardMap map, bool isDirect, int connections, TimeSpan timeout)
     {
-        (_client, _isDirect, _connections, _timeout) = (client, isDirect, connections, timeout);
+        _client = client;
+        _isDirect = isDirect;
+        _connections = connections;
+        _timeout = timeout;
         _routes = RoutesOf(map);
     }
 
@@ -126,6 +129,9 @@ internal sealed class GrpcTransport : IBenchTransport, IDisposable
         return new BenchAnswer(outcome, new CallError(code, e.Status.Message ?? code, 0));
     }
 
+    /// <summary>
+    /// Makes one call, and returns either its answer or its failure. The key only routes the call; it is null if any node will do.
+    /// </summary>
     private async ValueTask<(T? Answer, BenchAnswer? Failure)> CallAsync<T>(
         string method, IMessage request, MessageParser<T> parser, byte[]? key, bool isWrite)
         where T : class, IMessage<T>

@@ -23,10 +23,12 @@ internal readonly record struct HistoryEntry(
 /// Records every operation as a JSON line, for the linearizability checker:
 /// <c>{"client":3,"op":"put","key":"k7","value":"3-12","start_us":…,"end_us":…,"outcome":"ok"}</c>. The outcome is <c>ok</c>,
 /// <c>fail</c> (certainly had no effect) or <c>unknown</c>; a get that is ok has <c>read</c>, null if there was nothing.
-/// Workers pass entries through a bounded queue, so that a slow disk slows the run instead of filling the memory.
+/// Clients pass entries through a bounded queue, so that a slow disk slows the run instead of filling the memory.
 /// </summary>
 internal sealed class HistoryWriter : IAsyncDisposable
 {
+    private const int FlushBytes = 32 << 10;
+
     private readonly Channel<HistoryEntry> _queue = Channel.CreateBounded<HistoryEntry>(
         new BoundedChannelOptions(16_384) { SingleReader = true });
     private readonly FileStream _file;
@@ -60,7 +62,9 @@ internal sealed class HistoryWriter : IAsyncDisposable
             json.Flush();
             json.Reset();
             buffer.Write("\n"u8);
-            if (buffer.WrittenCount > 1 << 15 || !_queue.Reader.TryPeek(out _))
+
+            // Collect lines while more entries are waiting, so that the file is written in large blocks.
+            if (buffer.WrittenCount > FlushBytes || !_queue.Reader.TryPeek(out _))
             {
                 await _file.WriteAsync(buffer.WrittenMemory);
                 buffer.ResetWrittenCount();

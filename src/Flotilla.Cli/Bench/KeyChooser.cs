@@ -21,7 +21,10 @@ internal sealed class KeyChooser
     {
         _keys = keys;
         _keyBytes = keyBytes;
-        _prefix = WholePrefix[..Math.Clamp(keyBytes - DigitsOf(keys), 1, WholePrefix.Length)];
+
+        // Short keys have space for only the beginning of the prefix.
+        var bytesBeforeDigits = keyBytes - DigitsOf(keys);
+        _prefix = WholePrefix[..Math.Clamp(bytesBeforeDigits, 1, WholePrefix.Length)];
         _popularity = popularity;
         if (popularity != Popularity.Uniform)
         {
@@ -42,7 +45,7 @@ internal sealed class KeyChooser
     /// <summary>The prefix of all keys: <c>bench:</c>, or the part of it that fits.</summary>
     public ReadOnlyMemory<byte> Prefix => Encoding.ASCII.GetBytes(_prefix);
 
-    /// <summary>Whether a key may belong to a benchmark.</summary>
+    /// <summary>Whether a key has the form of a benchmark's keys: the prefix, followed only by digits.</summary>
     public bool IsOne(ReadOnlySpan<byte> key) =>
         key.Length >= _keyBytes && key.StartsWith(Prefix.Span) && !key[_prefix.Length..].ContainsAnyExceptInRange((byte)'0', (byte)'9');
 
@@ -54,7 +57,7 @@ internal sealed class KeyChooser
         Popularity.Uniform => random.Next(_keys),
         Popularity.Latest => records - 1 - Rank(random),
 
-        // Scatter the popular keys: side by side they would share pages of the tree.
+        // Zipf. Scatter the popular keys over the key space, because neighbouring keys would share pages in the storage engine.
         _ => (int)((uint)Scatter(Rank(random)) % (uint)_keys),
     };
 

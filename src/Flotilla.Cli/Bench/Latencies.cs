@@ -9,7 +9,9 @@ internal sealed class Latencies
 
     /// <summary>Latencies of one kind of operation, or of all, from when an operation was due.</summary>
     public static LatencyHistogram Sum(IEnumerable<Latencies> clients, OperationKind? kind = null) =>
-        Sum(clients.SelectMany(client => kind is { } one ? [client._ofKind[(int)one]] : client._ofKind));
+        kind is { } wantedKind
+            ? Sum(clients.Select(client => client._ofKind[(int)wantedKind]))
+            : Sum(clients.SelectMany(client => client._ofKind));
 
     /// <summary>Latencies of all operations from when they were sent; empty without a rate.</summary>
     public static LatencyHistogram SumSinceSent(IEnumerable<Latencies> clients) => Sum(clients.Select(client => client._sinceSent));
@@ -17,7 +19,7 @@ internal sealed class Latencies
     /// <summary>Records a successful operation.</summary>
     /// <param name="kind">The kind of operation.</param>
     /// <param name="sinceDue">Time since it was due.</param>
-    /// <param name="sinceSent">Time since it was sent; null if that is the same.</param>
+    /// <param name="sinceSent">Time since it was sent; null without a rate, because an operation is then due when it is sent.</param>
     public void Record(OperationKind kind, long sinceDue, long? sinceSent)
     {
         (_ofKind[(int)kind] ??= new LatencyHistogram()).Record(sinceDue);

@@ -14,6 +14,8 @@ internal sealed class LatencyHistogram
 
     private const int SubBits = 7;
     private const int SubBuckets = 1 << SubBits;
+
+    // Values have up to 32 bits. One group of buckets holds the values below 128, and one more group each higher power of two.
     private readonly long[] _counts = new long[(32 - SubBits + 1) * SubBuckets];
     private long _total;
     private long _sum;
@@ -94,8 +96,11 @@ internal sealed class LatencyHistogram
             return (int)value;
         }
 
+        // The shift leaves the value's 8 highest bits, a number from 128 to 255. Group 0 is taken by the values below 128.
         var shift = BitOperations.Log2((ulong)value) - SubBits;
-        return ((shift + 1) << SubBits) + (int)((value >> shift) - SubBuckets);
+        var group = shift + 1;
+        var subBucket = (int)((value >> shift) - SubBuckets);
+        return (group << SubBits) + subBucket;
     }
 
     /// <summary>The highest value that falls into a bucket. This is the inverse of <see cref="IndexOf"/>.</summary>
@@ -106,7 +111,8 @@ internal sealed class LatencyHistogram
             return index;
         }
 
-        var shift = (index >> SubBits) - 1;
+        var group = index >> SubBits;
+        var shift = group - 1;
         long subBucket = index & (SubBuckets - 1);
         var lowestOfNextBucket = (SubBuckets + subBucket + 1) << shift;
         return lowestOfNextBucket - 1;

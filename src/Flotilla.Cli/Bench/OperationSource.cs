@@ -32,9 +32,9 @@ internal sealed class OperationSource(BenchPlan plan)
     private const int LongestScan = 100;
     private readonly Workload _workload = plan.Workload;
     private readonly KeyChooser _keys = new(plan.Keys, plan.KeyBytes, plan.Workload.Popularity);
-    private readonly string _run = RandomNumberGenerator.GetHexString(8, lowercase: true);
-    private int _records = plan.Keys;
-    private long _values;
+    private readonly string _runId = RandomNumberGenerator.GetHexString(8, lowercase: true);
+    private int _keyCount = plan.Keys;
+    private long _valueCount;
 
     /// <summary>The put that creates a record before the run.</summary>
     public BenchOperation Fill(int number, Random random) => new(OperationKind.Put, _keys.KeyOf(number), Value(random));
@@ -47,10 +47,10 @@ internal sealed class OperationSource(BenchPlan plan)
         draw -= _workload.Inserts;
         if (draw < 0)
         {
-            return Fill(Interlocked.Increment(ref _records) - 1, random);
+            return Fill(Interlocked.Increment(ref _keyCount) - 1, random);
         }
 
-        var key = _keys.KeyOf(_keys.Next(random, Volatile.Read(ref _records)));
+        var key = _keys.KeyOf(_keys.Next(random, Volatile.Read(ref _keyCount)));
         draw -= _workload.Gets;
         if (draw < 0)
         {
@@ -72,8 +72,8 @@ internal sealed class OperationSource(BenchPlan plan)
     {
         var value = new byte[random.Next(plan.ValueBytes.Min, plan.ValueBytes.Max + 1)];
         Array.Fill(value, (byte)'.');
-        var head = Encoding.ASCII.GetBytes($"{_run}-{Interlocked.Increment(ref _values)}");
-        head.AsSpan(0, Math.Min(head.Length, value.Length)).CopyTo(value);
+        var uniqueText = Encoding.ASCII.GetBytes($"{_runId}-{Interlocked.Increment(ref _valueCount)}");
+        uniqueText.AsSpan(0, Math.Min(uniqueText.Length, value.Length)).CopyTo(value);
         return value;
     }
 }

@@ -15,7 +15,9 @@ internal sealed class ShardMap
         {
             foreach (var range in shard.Ranges)
             {
-                Array.Fill(_shardOfSlot, shard.Id, range[0], range[1] - range[0] + 1);
+                var firstSlot = range[0];
+                var lastSlot = range[1];
+                Array.Fill(_shardOfSlot, shard.Id, firstSlot, lastSlot - firstSlot + 1);
             }
         }
 

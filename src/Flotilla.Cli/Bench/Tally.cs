@@ -61,10 +61,10 @@ internal sealed class Tally(ShardMap shards, bool hasRate)
         }
 
         var isWrite = operation.Value is not null;
-        var isGood = answer.Outcome == CallOutcome.Ok || (!isWrite && answer.Outcome == CallOutcome.NotFound);
+        var isSuccess = answer.Outcome == CallOutcome.Ok || (!isWrite && answer.Outcome == CallOutcome.NotFound);
 
         // A write that is answered in the measured period ends a gap, even if it was due during the warm-up.
-        if (isGood && isWrite && _gaps is { } gaps && times.Answered <= Volatile.Read(ref _to) && times.Answered >= gaps.Start)
+        if (isSuccess && isWrite && _gaps is { } gaps && IsInMeasuredPeriod(times.Answered, gaps.Start))
         {
             gaps.Success(shards.ShardOf(operation.Key), times.Answered);
         }
@@ -75,7 +75,7 @@ internal sealed class Tally(ShardMap shards, bool hasRate)
             return;
         }
 
-        if (isGood)
+        if (isSuccess)
         {
             latencies.Record(operation.Kind, times.Answered - times.Due, hasRate ? times.Answered - times.Sent : null);
             return;
@@ -92,4 +92,6 @@ internal sealed class Tally(ShardMap shards, bool hasRate)
             Interlocked.Increment(ref _refused);
         }
     }
+
+    private bool IsInMeasuredPeriod(long moment, long start) => moment <= Volatile.Read(ref _to) && moment >= start;
 }

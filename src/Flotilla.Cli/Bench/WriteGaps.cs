@@ -6,17 +6,17 @@ namespace Flotilla.Cli.Bench;
 /// </summary>
 internal sealed class WriteGaps
 {
-    private readonly Gap _all;
-    private readonly SortedDictionary<int, Gap> _shards = [];
+    private readonly GapTracker _all;
+    private readonly SortedDictionary<int, GapTracker> _shards = [];
 
-    /// <summary>Starts at a moment, in microseconds of any clock. Shard 0 means unknown and is not tracked.</summary>
+    /// <summary>Starts measuring. Times are in microseconds. Shard 0 stands for an unknown shard, and is not tracked.</summary>
     public WriteGaps(long start, IEnumerable<int> shards)
     {
         Start = start;
-        _all = new Gap(start);
+        _all = new GapTracker(start);
         foreach (var shard in shards.Where(s => s != 0))
         {
-            _shards[shard] = new Gap(start);
+            _shards[shard] = new GapTracker(start);
         }
     }
 
@@ -53,7 +53,7 @@ internal sealed class WriteGaps
         return gaps;
     }
 
-    private sealed class Gap(long start)
+    private sealed class GapTracker(long start)
     {
         private readonly Lock _gate = new();
         private long _lastSuccessAt = start;
@@ -64,11 +64,14 @@ internal sealed class WriteGaps
         {
             lock (_gate)
             {
-                if (at - _lastSuccessAt > _longest)
+                var length = at - _lastSuccessAt;
+                if (length > _longest)
                 {
-                    (_longest, _longestBeganAt) = (at - _lastSuccessAt, _lastSuccessAt);
+                    _longest = length;
+                    _longestBeganAt = _lastSuccessAt;
                 }
 
+                // Clients may report their successes out of order.
                 _lastSuccessAt = Math.Max(_lastSuccessAt, at);
             }
         }
@@ -77,7 +80,9 @@ internal sealed class WriteGaps
         {
             lock (_gate)
             {
-                return now - _lastSuccessAt > _longest ? (now - _lastSuccessAt, _lastSuccessAt) : (_longest, _longestBeganAt);
+                // The gap since the last success is still open, and may already be the longest.
+                var openLength = now - _lastSuccessAt;
+                return openLength > _longest ? (openLength, _lastSuccessAt) : (_longest, _longestBeganAt);
             }
         }
     }

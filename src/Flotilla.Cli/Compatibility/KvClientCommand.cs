@@ -12,17 +12,19 @@ using Google.Protobuf;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary><c>flotilla kvclient</c>: a compatibility command. A gRPC client with the flags and output of the original.</summary>
+/// <summary>
+/// <c>flotilla kvclient</c>: a compatibility command. A gRPC client with the flags and output of the Go program of that name.
+/// </summary>
 internal sealed class KvClientCommand : CliCommand
 {
     private const string Service = "/flotilla.v1.KV/";
 
-    private static readonly TimeSpan CallTime = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(10);
 
     // The server waits for up to 30 s until the node votes.
-    private static readonly TimeSpan AddNodeTime = TimeSpan.FromSeconds(35);
+    private static readonly TimeSpan AddNodeTimeout = TimeSpan.FromSeconds(35);
 
-    private static readonly Flag<string> What = new(
+    private static readonly Flag<string> CommandFlag = new(
         "--command", "COMMAND", "monitor, addnode, set, get or help",
         Readers.OneOf("monitor", "addnode", "set", "get", "help"),
         "help")
@@ -50,14 +52,14 @@ internal sealed class KvClientCommand : CliCommand
             "flotilla kvclient --command set --key key1 --val value1", "stores a value",
             "flotilla kvclient --command get --key key1", "reads it; exit code 3 if there is no record",
             "flotilla kvclient --command monitor", "reports leaders, terms and roles until Ctrl-C") =>
-        Use([What, Address, Id, Key, Val, Server, Count, .. AuthFlags.Flags]);
+        Use([CommandFlag, Address, Id, Key, Val, Server, Count, .. AuthFlags.Flags]);
 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
-        var what = invocation.Get(What);
+        var command = invocation.Get(CommandFlag);
         var output = invocation.Shell.Out;
-        if (string.Equals(what, "help", StringComparison.Ordinal))
+        if (string.Equals(command, "help", StringComparison.Ordinal))
         {
             WriteUsage(output);
             return ExitCode.Done;
@@ -70,10 +72,10 @@ internal sealed class KvClientCommand : CliCommand
             Credentials = AuthFlags.Read(invocation, [server], isHttps: false),
         };
         using var channel = new RpcChannel(server, options);
-        output.WriteLine($"Connecting to RPC Server {what}");
+        output.WriteLine($"Connecting to RPC Server {command}");
         try
         {
-            switch (what)
+            switch (command)
             {
                 case "addnode":
                     await AddNodeAsync(invocation, channel);
@@ -94,9 +96,9 @@ internal sealed class KvClientCommand : CliCommand
         catch (RpcException e) when (e.Failure != RpcFailure.Cancelled)
         {
             await output.FlushAsync(CancellationToken.None);
-            return KvClientFailure.Explain(invocation.Shell.Err, e, server, what, invocation.Get(Key));
+            return KvClientFailure.Explain(invocation.Shell.Err, e, server, command, invocation.Get(Key));
         }
-        catch (RpcException) when (string.Equals(what, "monitor", StringComparison.Ordinal))
+        catch (RpcException) when (string.Equals(command, "monitor", StringComparison.Ordinal))
         {
             return ExitCode.Done; // Ctrl-C is the normal way to end the monitor.
         }
@@ -109,7 +111,7 @@ internal sealed class KvClientCommand : CliCommand
     private static async Task AddNodeAsync(Invocation invocation, RpcChannel channel)
     {
         var request = new AddNodeRequest { Id = invocation.Get(Id), Address = invocation.Get(Address).ToString() };
-        _ = await channel.UnaryAsync(Service + "AddNode", request, AddNodeResponse.Parser, AddNodeTime, invocation.Shell.Stop);
+        _ = await channel.UnaryAsync(Service + "AddNode", request, AddNodeResponse.Parser, AddNodeTimeout, invocation.Shell.Stop);
         Log(invocation, "Response from RPC Server for AddNode : 1 Success");
     }
 
@@ -118,7 +120,7 @@ internal sealed class KvClientCommand : CliCommand
         var (key, value) = (invocation.Get(Key), invocation.Get(Val));
         invocation.Shell.Out.WriteLine($"Storing in DB via rpc key:{Quoted(key)} val:{Quoted(value)} ");
         var request = new PutRequest { Key = ByteString.CopyFromUtf8(key), Value = ByteString.CopyFromUtf8(value) };
-        _ = await channel.UnaryAsync(Service + "Put", request, PutResponse.Parser, CallTime, invocation.Shell.Stop);
+        _ = await channel.UnaryAsync(Service + "Put", request, PutResponse.Parser, CallTimeout, invocation.Shell.Stop);
         Log(invocation, "Response from RPC Server for Store Data : 1 Success");
     }
 
@@ -127,7 +129,7 @@ internal sealed class KvClientCommand : CliCommand
         var key = invocation.Get(Key);
         invocation.Shell.Out.WriteLine($"Retrieving data from DB via rpc key:{Quoted(key)} ");
         var answer = await channel.UnaryAsync(
-            Service + "Get", new GetRequest { Key = ByteString.CopyFromUtf8(key) }, GetResponse.Parser, CallTime, invocation.Shell.Stop);
+            Service + "Get", new GetRequest { Key = ByteString.CopyFromUtf8(key) }, GetResponse.Parser, CallTimeout, invocation.Shell.Stop);
         new TypeNotice(invocation.Shell).Printed(Encoding.UTF8.GetBytes(key), answer.Type is "" ? null : answer.Type);
         var value = answer.Value.Span;
         var text = Utf8.IsValid(value) ? Printable.Lines(Encoding.UTF8.GetString(value)) : Printable.Field(value);
@@ -136,7 +138,7 @@ internal sealed class KvClientCommand : CliCommand
 
     private static async Task MonitorAsync(Invocation invocation, RpcChannel channel)
     {
-        var left = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
+        var reportsLeft = invocation.TryGet(Count, out var count) ? count : int.MaxValue;
         await foreach (var report in channel.ServerStreamingAsync(
             Service + "Monitor", new MonitorRequest(), MonitorEvent.Parser, cancellation: invocation.Shell.Stop))
         {
@@ -146,27 +148,36 @@ internal sealed class KvClientCommand : CliCommand
                     + $"nodes {string.Join(' ', report.Nodes.Select(static n => $"{n.Id}={(n.Alive ? "up" : "down")}"))}");
             foreach (var shard in report.Shards)
             {
-                var here = report.Replicas.FirstOrDefault(r => r.Shard == shard.Id) is { } replica
-                    ? string.Create(
-                        CultureInfo.InvariantCulture,
-                        $", here {replica.Role} commit {replica.CommitIndex} applied {replica.LastApplied} keys "
-                            + $"{StatusCommand.About((long)Math.Max(replica.Keys, replica.OverlayKeys), replica.OverlayKeys > 0)}")
-                    : "";
-                var learners = shard.Learners.Count == 0 ? "" : $" learners {string.Join(' ', shard.Learners)}";
-                Log(
-                    invocation,
-                    string.Create(
-                        CultureInfo.InvariantCulture,
-                        $"Monitor : shard {shard.Id} leader {(shard.Leader.Length == 0 ? "none" : shard.Leader)} "
-                            + $"term {shard.Term} voters {string.Join(' ', shard.Voters)}{learners}{here}"));
+                LogShard(invocation, report, shard);
             }
 
             await invocation.Shell.Out.FlushAsync(CancellationToken.None);
-            if (--left == 0)
+            reportsLeft--;
+            if (reportsLeft == 0)
             {
                 return;
             }
         }
+    }
+
+    /// <summary>Prints the line of the monitor for one shard. "here" describes the replica on the reporting node, if it has one.</summary>
+    private static void LogShard(Invocation invocation, MonitorEvent report, Contracts.Protos.Shard shard)
+    {
+        var here = "";
+        if (report.Replicas.FirstOrDefault(r => r.Shard == shard.Id) is { } replica)
+        {
+            var keys = StatusCommand.About((long)Math.Max(replica.Keys, replica.OverlayKeys), replica.OverlayKeys > 0);
+            here = string.Create(
+                CultureInfo.InvariantCulture,
+                $", here {replica.Role} commit {replica.CommitIndex} applied {replica.LastApplied} keys {keys}");
+        }
+
+        var leader = shard.Leader.Length == 0 ? "none" : shard.Leader;
+        var learners = shard.Learners.Count == 0 ? "" : $" learners {string.Join(' ', shard.Learners)}";
+        var line = string.Create(
+            CultureInfo.InvariantCulture,
+            $"Monitor : shard {shard.Id} leader {leader} term {shard.Term} voters {string.Join(' ', shard.Voters)}{learners}{here}");
+        Log(invocation, line);
     }
 
     /// <summary>Prints a line with the time before it, in the format of Go's log package.</summary>
@@ -200,17 +211,17 @@ internal sealed class KvClientCommand : CliCommand
     {
         output.WriteLine("Usage of ./kvclient:");
         Write("address", "string", "TCP host+port for this node", Address.Standard!);
-        Write("command", "string", "monitor, addnode, set(key,val), get(key)", What.Standard!);
+        Write("command", "string", "monitor, addnode, set(key,val), get(key)", CommandFlag.Standard!);
         Write("count", "int", "Reports after which monitor ends; until Ctrl-C by default", null);
         Write("id", "string", "Node ID", Id.Standard!);
         Write("key", "string", "Key to test", Key.Standard!);
         Write("server", "string", "TCP host+port of the node to ask", Server.Standard!);
         Write("val", "string", "Val to set and test for key", Val.Standard!);
 
-        void Write(string flag, string type, string says, string? standard)
+        void Write(string flag, string type, string description, string? defaultValue)
         {
             output.WriteLine($"  -{flag} {type}");
-            output.WriteLine($"    \t{says}{(standard is null ? "" : $" (default \"{standard}\")")}");
+            output.WriteLine($"    \t{description}{(defaultValue is null ? "" : $" (default \"{defaultValue}\")")}");
         }
     }
 }

@@ -10,7 +10,7 @@ namespace Flotilla.Cli.Compatibility;
 /// <summary><c>flotilla kvserver</c>: a compatibility command that runs a node with one shard.</summary>
 internal sealed class KvServerCommand : CliCommand
 {
-    private const int FirstHttpPort = 9000;
+    private const int BootstrapHttpPort = 9000;
     private const int HttpBelowRpc = 1000;
 
     private static readonly Flag<HostPort> Address = new(
@@ -55,7 +55,9 @@ internal sealed class KvServerCommand : CliCommand
         var options = new NodeOptions
         {
             NodeId = new NodeId(id),
-            Http = invocation.TryGet(Http, out var http) ? http : rpc with { Port = bootstraps ? FirstHttpPort : BelowRpc(rpc) },
+            Http = invocation.TryGet(Http, out var http)
+                ? http
+                : rpc with { Port = bootstraps ? BootstrapHttpPort : DefaultHttpPortFor(rpc) },
             Rpc = rpc,
             RpcFlag = $"{Address.Name} HOST:PORT",
             DataDir = invocation.TryGet(DataDir, out var directory) ? directory : Path.Combine("data", id),
@@ -67,7 +69,7 @@ internal sealed class KvServerCommand : CliCommand
         return NodeFlags.Tune(invocation, options);
     }
 
-    private static int BelowRpc(HostPort rpc) => rpc.Port > HttpBelowRpc
+    private static int DefaultHttpPortFor(HostPort rpc) => rpc.Port > HttpBelowRpc
         ? rpc.Port - HttpBelowRpc
         : throw new UsageException(
             $"--address {rpc}: the default HTTP port (the RPC port minus {HttpBelowRpc}) is not valid: give --http HOST:PORT");

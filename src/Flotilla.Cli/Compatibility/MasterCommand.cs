@@ -17,6 +17,8 @@ namespace Flotilla.Cli.Compatibility;
 /// </summary>
 internal sealed class MasterCommand : CliCommand
 {
+    private const int MaxWorkers = 1000;
+
     private static readonly Flag<string> Mode = new(
         "--mode", "MODE",
         "Replication mode: raft, sync, chain, quorum or async. A running cluster is switched to this mode",
@@ -66,13 +68,13 @@ internal sealed class MasterCommand : CliCommand
             LinuxOnly.Require("master --autoscale", "use flotilla dev --autoscale");
         }
 
-        var rules = isScaled ? ScaleFlags.Read(invocation, workers.Length, 1000, shardsPerNode: 1) : null;
+        var rules = isScaled ? ScaleFlags.Read(invocation, fewest: workers.Length, most: MaxWorkers, shardsPerNode: 1) : null;
 
         // If all workers are on this machine, FirstOrDefault returns an empty address, whose port is 0.
-        if (rules is not null && workers.FirstOrDefault(static worker => !IsOnThisMachine(worker)) is { Port: not 0 } elsewhere)
+        if (rules is not null && workers.FirstOrDefault(static worker => !IsOnThisMachine(worker)) is { Port: not 0 } remoteWorker)
         {
             throw new UsageException(
-                $"--autoscale starts workers on this machine, where the one at {elsewhere} can't reach them: "
+                $"--autoscale starts workers on this machine, where the one at {remoteWorker} can't reach them: "
                     + "use flotilla autoscale --on-scale COMMAND");
         }
 
@@ -83,10 +85,10 @@ internal sealed class MasterCommand : CliCommand
         using var stop = InputMonitor.Start(invocation.Get(NodeCommand.ExitWithInput), shell);
 
         // FormAsync returns when the cluster works. Its result is a task that goes on adding the workers that have not answered yet.
-        Task latecomers;
+        Task addingLateWorkers;
         try
         {
-            latecomers = await ClusterFormer.FormAsync(
+            addingLateWorkers = await ClusterFormer.FormAsync(
                 [.. workers.Select(static rpc => (rpc, WorkerCommand.HttpOf(rpc)))], mode, log, stop.Token);
         }
         catch (OperationCanceledException) when (stop.Token.IsCancellationRequested)
@@ -103,9 +105,9 @@ internal sealed class MasterCommand : CliCommand
             Insecure = invocation.Get(NodeFlags.Insecure),
         };
         var options = new FlotillaClientOptions { Endpoints = router.Nodes, TimeProvider = invocation.Shell.Time };
-        using var scaled = new ScaledCluster(options);
+        using var scaledCluster = new ScaledCluster(options);
         var fleet = new WorkerFleet(workers[0], WorkerCommand.HttpAboveRpc, options.TimeProvider);
-        var scaler = rules is null ? Task.CompletedTask : new Scaler(scaled, rules, fleet, log).RunAsync(stop.Token);
+        var scaler = rules is null ? Task.CompletedTask : new Scaler(scaledCluster, rules, fleet, log).RunAsync(stop.Token);
         var switching = invocation.Has(Mode)
             ? ModeAtStart.SwitchAsync(options, ShardModes.NameOf(mode), log, stop.Token)
             : Task.CompletedTask;
@@ -116,7 +118,7 @@ internal sealed class MasterCommand : CliCommand
         finally
         {
             await stop.CancelAsync();
-            await Task.WhenAll(scaler, latecomers, switching);
+            await Task.WhenAll(scaler, addingLateWorkers, switching);
         }
 
         return ExitCode.Done;

@@ -64,23 +64,26 @@ internal sealed class ShardCommand : CliCommand
 
         var peers = invocation.TryGet(PeerShards, out var given) ? given : [];
         var join = invocation.Get(Join);
-        var single = new SingleShard(new ShardId(invocation.Get(Shard)), invocation.Get(Node), [.. peers.Where(peer => peer != http)]);
-        var bootstraps = join is null && single is { IsFirst: true } && single.Shard == SingleShard.First;
+        var membership = new SingleShard(
+            new ShardId(invocation.Get(Shard)), invocation.Get(Node), [.. peers.Where(peer => peer != http)]);
+
+        // Only node 1 of shard 1 may bootstrap a cluster, and only if it is not told to join one.
+        var bootstraps = join is null && membership.IsFirst && membership.Shard == SingleShard.First;
         NodeFlags.CheckReach(invocation, ("--port", http), (RaftAddress.Name, rpc));
         return NodeFlags.Tune(invocation, new NodeOptions
         {
-            NodeId = single.Name,
+            NodeId = membership.Name,
             Http = http,
             Rpc = rpc,
             HttpFlag = $"{Port.Name} PORT",
             RpcFlag = $"{RaftAddress.Name} HOST:PORT",
             DataDir = invocation.TryGet(DataDir, out var directory)
                 ? directory
-                : Path.Combine("data", $"unified_{single.Shard}_{single.Number}"),
-            InitialCluster = bootstraps ? [new ClusterMember(single.Name, rpc.ToString())] : [],
+                : Path.Combine("data", $"unified_{membership.Shard}_{membership.Number}"),
+            InitialCluster = bootstraps ? [new ClusterMember(membership.Name, rpc.ToString())] : [],
             Shards = 1,
             Join = join,
-            Single = single,
+            Single = membership,
             Insecure = invocation.Get(NodeFlags.Insecure),
         });
     }

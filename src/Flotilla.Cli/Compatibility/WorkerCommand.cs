@@ -15,7 +15,8 @@ internal sealed class WorkerCommand : CliCommand
     /// <summary>A worker's HTTP port is its RPC port plus this number.</summary>
     internal const int HttpAboveRpc = 10_000;
 
-    private const string OtherPort = "PORT (HTTP is 10000 above it)";
+    // Errors name the setting that changes an address. A worker has no flags for its addresses, only the argument PORT.
+    private const string PortHint = "PORT (HTTP is 10000 above it)";
 
     private static readonly Flag<string> NodeName = new(
         "--node-id", "ID", "The node's name, unique in the cluster [default: wPORT]", Readers.NodeName);
@@ -43,8 +44,8 @@ internal sealed class WorkerCommand : CliCommand
             NodeId = new NodeId(invocation.TryGet(NodeName, out var name) ? name : $"w{rpc.Port}"),
             Http = HttpOf(rpc),
             Rpc = rpc,
-            HttpFlag = OtherPort,
-            RpcFlag = OtherPort,
+            HttpFlag = PortHint,
+            RpcFlag = PortHint,
             DataDir = invocation.TryGet(DataDir, out var directory) ? directory : Path.Combine("data", $"worker_{rpc.Port}"),
             InitialCluster = [],
             HealAfter = invocation.Get(NodeCommand.HealAfter),

@@ -28,6 +28,8 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
     {
         _attempts.Forget(info.Nodes);
         string? problem = null;
+
+        // After the first problem, no further worker is started.
         foreach (var port in MissingPorts(first.Port, total, info))
         {
             problem ??= port + httpAbove > 65535
@@ -60,6 +62,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
     private static int? PidOf(int port) =>
         NodeDirectory.PidIn(DirectoryOf(port), port.ToString(CultureInfo.InvariantCulture));
 
+    /// <summary>Starts a worker unless it is running or must wait before a retry. Returns null, or the problem to report.</summary>
     private string? Start(int port, ClusterInfo info)
     {
         var (name, directory) = (NameOf(port), DirectoryOf(port));
@@ -68,7 +71,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
             return null;
         }
 
-        if (info.JoinAddress is not { } member)
+        if (info.JoinAddress is not { } joinAddress)
         {
             return ClusterInfo.NoJoinAddress;
         }
@@ -78,30 +81,31 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
         if (_attempts.Begin(name, time.GetElapsedTime(0)))
         {
             // A first attempt begins with an empty directory. A retry keeps the directory of the earlier attempt.
-            if (problem is null)
+            var isFirstAttempt = problem is null;
+            if (isFirstAttempt)
             {
                 NodeDirectory.SetAside(directory);
             }
 
-            Launch(name, first with { Port = port }, directory, member);
+            Launch(name, first with { Port = port }, directory, joinAddress);
         }
 
         return problem;
     }
 
-    private void Launch(string name, HostPort rpc, string directory, HostPort member)
+    private void Launch(string name, HostPort rpc, string directory, HostPort joinAddress)
     {
         Directory.CreateDirectory(directory);
         string[] node =
         [
             "node", "--node-id", name, "--http", (rpc with { Port = rpc.Port + httpAbove }).ToString(),
-            "--rpc", rpc.ToString(), "--data-dir", directory, "--join", member.ToString(),
+            "--rpc", rpc.ToString(), "--data-dir", directory, "--join", joinAddress.ToString(),
         ];
 
         // setsid starts a separate session, so that Ctrl-C in the master's terminal does not reach the worker. `exec -a` gives the process
         // the name bin/worker, as the launcher does for workers. In the outer shell, $0 is the log file, and "$@" is the node's command.
-        const string Detached = "exec setsid bash -c 'exec -a bin/worker \"$@\"' bash \"$@\" </dev/null >>\"$0\" 2>&1";
-        var start = new ProcessStartInfo("/bin/sh", ["-c", Detached, directory + ".log", .. ChildProcess.OwnCommand, .. node]);
+        const string DetachScript = "exec setsid bash -c 'exec -a bin/worker \"$@\"' bash \"$@\" </dev/null >>\"$0\" 2>&1";
+        var start = new ProcessStartInfo("/bin/sh", ["-c", DetachScript, directory + ".log", .. ChildProcess.OwnCommand, .. node]);
         Processes.ForgetSettings(start);
         using var process = Process.Start(start);
     }

@@ -40,7 +40,7 @@ internal static class ClusterChecks
 
         // The problems that the cluster itself reports come first. A check without such a problem gets its default diagnosis.
         var problems = (status.Problems ?? [])
-            .Select(static one => new Diagnosis(CheckOf(one), one.Level, one.Text, one.Command) { LookFirst = one.Check })
+            .Select(DiagnosisOf)
             .ToLookup(static finding => finding.Check, StringComparer.Ordinal);
         return
         [
@@ -50,10 +50,15 @@ internal static class ClusterChecks
             .. problems["releases"].DefaultIfEmpty(Releases(status)),
             .. status.Placement is { } placement ? [Placement(status, placement)] : Array.Empty<Diagnosis>(),
             Backup(status.LastBackup, maxBackupAge),
-            .. facts.Nodes.SelectMany(OfNode).Concat(problems["certificates"]).OrderBy(static one => one.Check, StringComparer.Ordinal),
+            .. facts.Nodes.SelectMany(OfNode).Concat(problems["certificates"])
+                .OrderBy(static finding => finding.Check, StringComparer.Ordinal),
             Unchecked("machines", "Run flotilla doctor on each machine for its settings, ports, open files and memory limit."),
         ];
     }
+
+    // A problem's own Check is not the name of a check, but a read-only command to run before the remedy.
+    private static Diagnosis DiagnosisOf(StatusProblem problem) =>
+        new(CheckOf(problem), problem.Level, problem.Text, problem.Command) { LookFirst = problem.Check };
 
     private static string CheckOf(StatusProblem problem) => problem.Kind switch
     {
@@ -68,7 +73,8 @@ internal static class ClusterChecks
     {
         var known = status.Nodes.Where(static node => node is { Alive: true, ClockAheadMs: not null }).ToArray();
         var spreadMs = known.Max(static node => node.ClockAheadMs) - known.Min(static node => node.ClockAheadMs);
-        return known.Length < 2 ? Unchecked("clocks", "A comparison needs two nodes that have been connected for some seconds.")
+        return known.Length < 2
+            ? Unchecked("clocks", "A comparison needs two nodes that have been connected for some seconds.")
             : Ok("clocks", $"The clocks of {Names(known)} differ by {spreadMs} ms.");
     }
 
@@ -100,11 +106,14 @@ internal static class ClusterChecks
 
     private static Diagnosis Backup(LastBackupDocument? backup, TimeSpan maxAge)
     {
-        if (backup is not { AgeMs: { } ageMs })
+        if (backup is null)
         {
-            return backup is null
-                ? Unchecked("backup", "The node that was asked can't tell: it has just started, or is of an earlier release.")
-                : Warning("backup", "No backup is recorded. Run flotilla backup now, and then every night (docs/operate/backup.md).");
+            return Unchecked("backup", "The node that was asked can't tell: it has just started, or is of an earlier release.");
+        }
+
+        if (backup.AgeMs is not { } ageMs)
+        {
+            return Warning("backup", "No backup is recorded. Run flotilla backup now, and then every night (docs/operate/backup.md).");
         }
 
         var age = TimeSpan.FromMilliseconds(ageMs);
@@ -121,7 +130,8 @@ internal static class ClusterChecks
 
     private static IEnumerable<Diagnosis> OfNode(NodeFacts facts)
     {
-        var (node, id) = (facts.Node, facts.Node.Id);
+        var node = facts.Node;
+        var id = node.Id;
         if (facts.Failure is { } failure)
         {
             if (node.Alive)
@@ -153,7 +163,8 @@ internal static class ClusterChecks
             var share => Ok("memory", $"{id} uses {share:P0} of its working memory."),
         };
 
-        // The status already lists a certificate that expires soon among its problems.
+        // A certificate that expires soon gets no diagnosis here, because the status already lists it among its problems. A node that
+        // reports no expiry has no certificate.
         var left = facts["certificate_expires_seconds"];
         if (left >= RenewAhead.TotalSeconds)
         {

@@ -36,14 +36,19 @@ internal static class ClusterProbe
         var nodes = await Task.WhenAll(status.Nodes.Zip(overview.Nodes, QueryAsync));
         return new(CallOutcome.Ok, new ClusterFacts(status with { Problems = overview.Problems }, nodes), null);
 
-        async Task<NodeFacts> QueryAsync(NodeDocument node, NodeOverview seen)
+        async Task<NodeFacts> QueryAsync(NodeDocument node, NodeOverview reachability)
         {
             using var limit = new TimeLimit(options.Timeout, options.TimeProvider, stop);
             try
             {
-                return (seen.Alive || seen.Answers) && HostPort.TryParse(node.Http, out var address, out _)
-                    ? new(node, MetricsIn(await http.GetStringAsync(new Uri($"http://{address}/metrics"), limit.Token)))
-                    : new(node, MetricsIn(""), NodeFacts.Silence);
+                var mayAnswer = reachability.Alive || reachability.Answers;
+                if (!mayAnswer || !HostPort.TryParse(node.Http, out var address, out _))
+                {
+                    return new(node, MetricsIn(""), NodeFacts.Silence);
+                }
+
+                var metrics = await http.GetStringAsync(new Uri($"http://{address}/metrics"), limit.Token);
+                return new(node, MetricsIn(metrics));
             }
             catch (Exception e) when (e is HttpRequestException or OperationCanceledException && !stop.IsCancellationRequested)
             {

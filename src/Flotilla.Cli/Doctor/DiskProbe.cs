@@ -18,8 +18,8 @@ internal static class DiskProbe
 
     public static async Task<DiskFacts> MeasureAsync(string dataDir, TimeProvider time, CancellationToken stop)
     {
-        var wanted = Path.GetFullPath(dataDir);
-        var facts = new DiskFacts(wanted);
+        var fullPath = Path.GetFullPath(dataDir);
+        var facts = new DiskFacts(fullPath);
         try
         {
             await Task.Run(Measure, stop).WaitAsync(Timeout, time, stop);
@@ -33,10 +33,11 @@ internal static class DiskProbe
         // Stores each result at once, so that a failure keeps the earlier ones.
         void Measure()
         {
-            var path = NearestExistingDirectory(wanted);
-            var (disk, drive) = (new FileDisk(path), new DriveInfo(path));
+            var path = NearestExistingDirectory(fullPath);
+            var disk = new FileDisk(path);
+            var drive = new DriveInfo(path);
             facts = new DiskFacts(path) { FileSystem = drive.DriveFormat, FreeBytes = drive.AvailableFreeSpace };
-            if (path == wanted && IdentityFile.Exists(disk))
+            if (path == fullPath && IdentityFile.Exists(disk))
             {
                 facts = facts with { Process = ProcessIn(disk) };
                 facts = facts with { Owner = IdentityFile.Read(disk).Node.Value };
@@ -67,8 +68,8 @@ internal static class DiskProbe
     /// </summary>
     private static RunningNode? ProcessIn(FileDisk disk)
     {
-        var hint = disk.PathOf(DataDirectory.PidName);
-        if (!File.Exists(hint) || !int.TryParse(File.ReadAllText(hint), CultureInfo.InvariantCulture, out var id))
+        var pidFile = disk.PathOf(DataDirectory.PidName);
+        if (!File.Exists(pidFile) || !int.TryParse(File.ReadAllText(pidFile), CultureInfo.InvariantCulture, out var id))
         {
             return null;
         }
@@ -84,14 +85,16 @@ internal static class DiskProbe
     {
         var name = $"doctor-{Guid.NewGuid():n}";
         using var file = disk.Open(name);
-        disk.Delete(name);
-        Sync(); // The first write allocates the page.
-        var (began, count) = (time.GetTimestamp(), 0);
+        disk.Delete(name); // The open file stays usable, and nothing is left behind if this process is killed.
+        Sync(); // The first write allocates the page, so it is not measured.
+        var began = time.GetTimestamp();
+        var count = 0;
         do
         {
             Sync();
+            count++;
         }
-        while (++count < MaxSyncs && time.GetElapsedTime(began) < MaxSyncTime);
+        while (count < MaxSyncs && time.GetElapsedTime(began) < MaxSyncTime);
         return time.GetElapsedTime(began) / count;
 
         void Sync()

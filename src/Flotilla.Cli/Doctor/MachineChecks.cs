@@ -83,10 +83,11 @@ internal static class MachineChecks
     private static Diagnosis OpenFiles(long? limit, RunningNode? node)
     {
         const string Remedy = " That leaves few for more clients: raise LimitNOFILE in the unit, or ulimit -n.";
-        var found = node is null ? $"A node started from here may open {limit} files."
+        var found = node is null
+            ? $"A node started from here may open {limit} files."
             : $"The node uses {node.OpenFiles} of {limit} files.";
 
-        // A node gives clients at most three quarters of the limit.
+        // A node gives clients at most three quarters of the limit, so the warning begins when half of the limit is in use.
         return limit switch
         {
             null => Unchecked("open-files", "/proc does not report the limit. See ulimit -n."),
@@ -114,7 +115,7 @@ internal static class MachineChecks
     private static Diagnosis Port(PortFacts port, MachineFacts facts)
     {
         var (flag, address, failure) = port;
-        var isUsed = failure?.SocketErrorCode == SocketError.AddressAlreadyInUse;
+        var isInUse = failure?.SocketErrorCode == SocketError.AddressAlreadyInUse;
         var earlierWithSamePort = facts.Ports.TakeWhile(other => other != port).FirstOrDefault(other => Overlap(other.Address, address));
         if (earlierWithSamePort is not null)
         {
@@ -126,12 +127,12 @@ internal static class MachineChecks
             return Ok("ports", $"{address} is free.");
         }
 
-        if (isUsed && facts.Disk?.Process?.Ports.Contains(address.Port) == true)
+        if (isInUse && facts.Disk?.Process?.Ports.Contains(address.Port) == true)
         {
             return Ok("ports", $"The node listens on {address}.");
         }
 
-        if (isUsed && facts.Disk is { Process: null, Failure: not null })
+        if (isInUse && facts.Disk is { Process: null, Failure: not null })
         {
             return Unchecked("ports", $"{address} is in use. Without a usable data directory, doctor can't tell if this node uses it.");
         }
@@ -145,14 +146,15 @@ internal static class MachineChecks
     private static IEnumerable<Diagnosis> Addresses(MachineFacts facts) => facts.AddressWarnings
         .Select(static text => Warning("addresses", text))
         .DefaultIfEmpty(Ok("addresses", "The node's addresses fit those of the other nodes."))
-        .Concat(facts.Peers.Select(static peer => peer.Failure switch
-        {
-            null => Ok("addresses", $"{peer.Address} accepts connections."),
-            { SocketErrorCode: SocketError.ConnectionRefused } =>
-                Unchecked("addresses", $"Nothing listens on {peer.Address} yet, or a firewall rejects it. Repeat this when it runs."),
-            var failure => Warning(
-                "addresses", $"{peer.Address} can't be reached: {failure.Message}. Check the address, its machine, and firewalls."),
-        }));
+        .Concat(facts.Peers.Select(static peer => Peer(peer.Address, peer.Failure)));
+
+    private static Diagnosis Peer(HostPort address, SocketException? failure) => failure switch
+    {
+        null => Ok("addresses", $"{address} accepts connections."),
+        { SocketErrorCode: SocketError.ConnectionRefused } =>
+            Unchecked("addresses", $"Nothing listens on {address} yet, or a firewall rejects it. Repeat this when it runs."),
+        _ => Warning("addresses", $"{address} can't be reached: {failure.Message}. Check the address, its machine, and firewalls."),
+    };
 
     private static Diagnosis Certificates(MachineFacts facts)
     {
@@ -167,7 +169,7 @@ internal static class MachineChecks
             { AuthorityLeft: var left } when left < ReplaceCaAhead =>
                 Warning(Check, $"The CA expires in {Span(left)}. Replace it, and all certificates (docs/operate/security.md)."),
             { Left: var left } when left < RenewAhead => Warning(Check, $"The certificate expires in {Span(left)}. {Renew}"),
-            var (left, ofAuthority, _) => Ok(Check, $"The certificate is valid for {Span(left)}, and the CA for {Span(ofAuthority)}."),
+            var (left, caLeft, _) => Ok(Check, $"The certificate is valid for {Span(left)}, and the CA for {Span(caLeft)}."),
         };
     }
 }

@@ -37,10 +37,12 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
             ("--resp-replica", node.RespReplica),
         ];
         var ports = Task.WhenAll(
-            listeners.Where(static one => one.Address is not null).Select(one => BindAsync(one.Flag, one.Address!.Value)));
+            listeners.Where(static listener => listener.Address is not null)
+                .Select(listener => BindAsync(listener.Flag, listener.Address!.Value)));
 
-        // The settings of a node with data may name nodes that have left long ago.
-        var peers = Task.WhenAll((disk?.Owner is null ? PeersOf(node) : []).Select(DialAsync));
+        // Only the peers of a new node are dialed. The settings of a node with data may name nodes that have left long ago.
+        var isNewNode = disk?.Owner is null;
+        var peers = Task.WhenAll((isNewNode ? PeersOf(node) : []).Select(DialAsync));
         return facts with
         {
             AddressWarnings = await AddressWarningsAsync(node),
@@ -50,7 +52,8 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
         };
     }
 
-    private static IEnumerable<HostPort> PeersOf(NodeOptions node) => node.Join is { } contact ? [contact]
+    private static IEnumerable<HostPort> PeersOf(NodeOptions node) => node.Join is { } contact
+        ? [contact]
         : node.InitialCluster.Where(member => member.Node != node.NodeId).Select(static member => HostPort.Parse(member.Rpc));
 
     private CertificateFacts? CertificatesOf(CertificateSet? set) => set is { Expires: { } end, AuthorityExpires: { } authorityEnd }
@@ -98,7 +101,7 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
         }
     }
 
-    // Linux can't cancel a query to an unresponsive name server.
+    // Linux can't cancel a query to an unresponsive name server, so after the timeout the query is abandoned.
     private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancel)
     {
         try
@@ -113,17 +116,17 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
 
     private async Task<List<string>> AddressWarningsAsync(NodeOptions node)
     {
-        var log = new KeptLog();
+        var log = new CollectingLogger();
 
         // A node that listens on all interfaces advertises the host that --initial-cluster names for it. A joining node has no such entry.
-        var own = node.Enters ? node.Rpc : HostPort.Parse(node.InitialCluster.First(member => member.Node == node.NodeId).Rpc);
+        var ownRpc = node.Enters ? node.Rpc : HostPort.Parse(node.InitialCluster.First(member => member.Node == node.NodeId).Rpc);
         await new AddressCheck(log, ResolveAsync).CheckAsync(node, Advertised(node.Http), Advertised(node.Rpc), stop);
         return log.Lines;
 
-        HostPort Advertised(HostPort listen) => AddressCheck.IsAny(listen.Host) ? listen with { Host = own.Host } : listen;
+        HostPort Advertised(HostPort listen) => AddressCheck.IsAny(listen.Host) ? listen with { Host = ownRpc.Host } : listen;
     }
 
-    private sealed class KeptLog : ILogger
+    private sealed class CollectingLogger : ILogger
     {
         public List<string> Lines { get; } = [];
 

@@ -25,27 +25,35 @@ internal sealed record NodeSettings
     /// <summary>Reads the settings.</summary>
     /// <param name="invocation">The command line.</param>
     /// <param name="flags">The flags of a node.</param>
-    /// <param name="file">Replaces the environment, because a service does not see the operator's variables; null for none.</param>
-    public static NodeSettings Read(Invocation invocation, IReadOnlyList<Flag> flags, Variables? file)
+    /// <param name="envFile">Replaces the environment, because a service does not see the operator's variables; null for none.</param>
+    public static NodeSettings Read(Invocation invocation, IReadOnlyList<Flag> flags, Variables? envFile)
     {
         using var warnings = new StringWriter();
-        var (shell, settings) = (invocation.Shell, new NodeSettings());
+        var shell = invocation.Shell;
+        var settings = new NodeSettings();
         try
         {
             // Read the flags in a shell whose standard error collects the warnings. Each setting is stored at once, so that an invalid flag
             // does not lose the earlier ones.
-            var node = invocation.In(
-                new Shell { Runner = shell.Runner, StdIn = shell.StdIn, StdOut = Stream.Null, Err = warnings, Env = file ?? shell.Env });
-            settings = settings with { DataDir = node.WrittenAnywhere(NodeCommand.DataDir) };
-            node.Check(flags);
-            settings = settings with { Memory = node.TryGet(NodeFlags.Memory, out var memory) ? memory : null };
+            var nodeInvocation = invocation.In(
+                new Shell
+                {
+                    Runner = shell.Runner,
+                    StdIn = shell.StdIn,
+                    StdOut = Stream.Null,
+                    Err = warnings,
+                    Env = envFile ?? shell.Env,
+                });
+            settings = settings with { DataDir = nodeInvocation.WrittenAnywhere(NodeCommand.DataDir) };
+            nodeInvocation.Check(flags);
+            settings = settings with { Memory = nodeInvocation.TryGet(NodeFlags.Memory, out var memory) ? memory : null };
 
             // --data-dir and --memory can be checked alone. Anything else means that the user has given the settings of a whole node.
-            var hasOtherFlags = node.Typed(flags.Except([NodeCommand.DataDir, NodeFlags.Memory])).Length > 0;
-            if (file is not null || hasOtherFlags || node.Has(NodeCommand.NodeName))
+            var hasOtherFlags = nodeInvocation.Typed(flags.Except([NodeCommand.DataDir, NodeFlags.Memory])).Length > 0;
+            if (envFile is not null || hasOtherFlags || nodeInvocation.Has(NodeCommand.NodeName))
             {
-                settings = settings with { Options = NodeCommand.Read(node) };
-                node.CheckVariables(NodeCommand.HasData(settings.Options));
+                settings = settings with { Options = NodeCommand.Read(nodeInvocation) };
+                nodeInvocation.CheckVariables(NodeCommand.HasData(settings.Options));
             }
         }
         catch (UsageException problem)

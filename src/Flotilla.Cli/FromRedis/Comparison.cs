@@ -46,10 +46,10 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
         // Records of a database that is empty in Redis are never deleted, because the user has probably named the wrong Redis. So a run
         // that deletes asks Redis which databases are empty now. Other runs treat only the databases that they do not read as empty.
-        var empty = await source.Databases.ToAsyncEnumerable()
+        var emptyDatabases = await source.Databases.ToAsyncEnumerable()
             .Where(async (database, _) => deletesExtra ? await source.IsEmptyAsync(database) : !source.Has(database))
             .ToListAsync(retries.Stop);
-        if (empty.Count == source.Databases.Count)
+        if (emptyDatabases.Count == source.Databases.Count)
         {
             throw new CopyException("this database of Redis is empty, so --delete-extra would delete every record. Nothing was deleted");
         }
@@ -60,7 +60,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         {
             foreach (var database in source.Databases)
             {
-                await WalkFlotillaAsync(database, empty.Contains(database), deletesExtra);
+                await WalkFlotillaAsync(database, emptyDatabases.Contains(database), deletesExtra);
             }
         });
         await retries.ShowAsync("comparing values", total, () => Compared, WalkRedisAsync);
@@ -68,11 +68,22 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         await source.WarnAsync();
     }
 
-    // Redis returns the fields of a large hash in an order of its own.
-    private static bool IsSame(ReadOnlyMemory<byte> one, ReadOnlyMemory<byte> other) =>
-        one.Span.SequenceEqual(other.Span)
-        || (HashValue.Read(one) is { } a && HashValue.Read(other) is { } b && a.Count == b.Count
-            && a.Fields.All(field => b.Find(field.Name) is { } value && value.Span.SequenceEqual(field.Value.Span)));
+    private static bool IsSame(ReadOnlyMemory<byte> first, ReadOnlyMemory<byte> second)
+    {
+        if (first.Span.SequenceEqual(second.Span))
+        {
+            return true;
+        }
+
+        // Equal hashes may differ in their bytes, because Redis returns the fields of a large hash in an order of its own.
+        if (HashValue.Read(first) is not { } firstHash || HashValue.Read(second) is not { } secondHash)
+        {
+            return false;
+        }
+
+        return firstHash.Count == secondHash.Count
+            && firstHash.Fields.All(field => secondHash.Find(field.Name) is { } value && value.Span.SequenceEqual(field.Value.Span));
+    }
 
     // The names of Flotilla's other forms of a hash begin with "hash-".
     private static RecordType TypeOf(BatchResult record) => KeyReader.TypeOf(record.Type?.Split('-')[0]);
@@ -91,33 +102,35 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                 .Where(record => Glob.Matches(source.Match, record.Key.AsSpan(prefix.Length)));
 
             // Group the records by the Redis server that would have them. An empty database has no server, and all its keys are absent.
-            foreach (var owned in records.GroupBy(record => isEmpty ? null : source.OwnerOf(database, record.Key[prefix.Length..])))
+            foreach (var ofServer in records.GroupBy(record => isEmpty ? null : source.OwnerOf(database, record.Key[prefix.Length..])))
             {
-                var server = owned.Key;
-                var expiries = server is null ? owned.Select(static _ => KeyReader.Absent)
-                    : await KeyReader.ExpiriesAsync(server, owned.Select(record => record.Key[prefix.Length..]));
-                var extra = new List<(byte[] Key, RecordDocument Item)>();
-                foreach (var (record, inRedis) in owned.Zip(expiries))
+                var server = ofServer.Key;
+                var expiriesInRedis = server is null
+                    ? ofServer.Select(static _ => KeyReader.Absent)
+                    : await KeyReader.ExpiriesAsync(server, ofServer.Select(record => record.Key[prefix.Length..]));
+                var toDelete = new List<(byte[] Key, RecordDocument Item)>();
+                foreach (var (record, expiryInRedis) in ofServer.Zip(expiriesInRedis))
                 {
-                    var inFlotilla = record.Item.ExpiresAtMs ?? 0;
-                    if (inRedis == KeyReader.Absent && deletesExtra && !isEmpty)
+                    var expiryInFlotilla = record.Item.ExpiresAtMs ?? 0;
+                    var isInRedis = expiryInRedis != KeyReader.Absent;
+                    if (isInRedis)
                     {
-                        extra.Add(record);
-                    }
-                    else if (inRedis == KeyReader.Absent)
-                    {
-                        if (!ExpiresSoon(inFlotilla))
+                        if (!IsSameExpiry(expiryInFlotilla, expiryInRedis))
                         {
-                            Differences.Add(deletesExtra ? NotDeletedReason : ExtraReason, record.Key);
+                            Differences.Add("other expiry", record.Key);
                         }
                     }
-                    else if (!IsSameExpiry(inFlotilla, inRedis))
+                    else if (deletesExtra && !isEmpty)
                     {
-                        Differences.Add("other expiry", record.Key);
+                        toDelete.Add(record);
+                    }
+                    else if (!ExpiresSoon(expiryInFlotilla))
+                    {
+                        Differences.Add(deletesExtra ? NotDeletedReason : ExtraReason, record.Key);
                     }
                 }
 
-                await DeleteAsync(extra);
+                await DeleteAsync(toDelete);
             }
 
             Interlocked.Add(ref _listed, page.Items.Count);
@@ -186,7 +199,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
 
         async ValueTask CompareElementsAsync(SourceKey key, CollectionSource inRedis, CancellationToken stop)
         {
-            var (record, name) = (paged[key], RecordKeyOf(master, key.Key));
+            var record = paged[key];
+            var name = RecordKeyOf(master, key.Key);
             var (digest, longestBytes) = await inRedis.DigestAsync();
             var inFlotilla = new ClusterCollections(client.SendRedisAsync, retries.NewBudget("read")).Open(key.Type, name, stop);
 
@@ -218,7 +232,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         }
         catch (CopyException refusal) when (inFlotilla.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
         {
-            // No command lists consumers page by page, so the reply may be too large. A refusal for any other reason will recur.
+            // No command lists a stream's consumers page by page, so Flotilla may refuse the reply as too large. Compare again, and only
+            // count the consumers. If the refusal had another reason, the second attempt throws it again.
             var ours = await (inFlotilla with { CountsConsumers = true }).DigestAsync();
             var theirs = await (inRedis with { CountsConsumers = true }).DigestAsync();
             retries.Say(
@@ -253,14 +268,22 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
     private bool ExpiresSoon(long expiresAtMs) => expiresAtMs != 0 && expiresAtMs <= Now + toleranceMs;
 
     // 0 means that the key never expires.
-    private bool IsSameExpiry(long one, long other) => (one == 0) == (other == 0) && Math.Abs(one - other) <= toleranceMs;
+    private bool IsSameExpiry(long first, long second) => (first == 0) == (second == 0) && Math.Abs(first - second) <= toleranceMs;
 
-    private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands) => commands.Count == 0 ? []
-        : await retries.RepeatAsync(async () =>
+    private async Task<IReadOnlyList<BatchResult>> SendAsync(List<BatchCommand> commands)
+    {
+        if (commands.Count == 0)
         {
+            return [];
+        }
+
+        return await retries.RepeatAsync(async () =>
+        {
+            // If no command has failed, "failed" is the default result. It has no error, which ends the retries.
             var results = await client.BatchAsync(commands, cancel: retries.Stop);
             var failed = results.FirstOrDefault(
                 static result => result.Outcome is CallOutcome.Failed or CallOutcome.Unavailable or CallOutcome.Unknown);
             return (results, failed.Outcome, failed.Error);
         });
+    }
 }

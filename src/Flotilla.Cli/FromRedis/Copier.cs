@@ -16,9 +16,9 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     public const int Workers = 8;
 
     private const int PagesPerRound = 10;
-    private long _read;
+    private long _keysRead;
     private long _copied;
-    private int _tooLarge;
+    private int _tooLargeCount;
 
     /// <summary>Keys stored in this run.</summary>
     public long Copied => Interlocked.Read(ref _copied);
@@ -34,12 +34,13 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     public async Task RunAsync(string name, string path, bool force, bool isFinal)
     {
         // This text identifies the copy, so that a progress file of another source or another cluster is not resumed.
-        var copy = $"{name} into {(await retries.ReadAsync(() => client.StatusAsync(retries.Stop))).ClusterId}";
-        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition());
+        var status = await retries.ReadAsync(() => client.StatusAsync(retries.Stop));
+        var copyId = $"{name} into {status.ClusterId}";
+        var progress = new CopyProgress(CopyProgress.PresentFormat, copyId, source.Layout, new ScanPosition());
         var earlier = CopyProgress.Read(path);
 
         // A new copy must not overwrite records. A resumed one finds the records that it has written itself.
-        if (earlier?.Copy != copy && !force)
+        if (earlier?.Copy != copyId && !force)
         {
             foreach (var database in source.Databases.Where(source.Has))
             {
@@ -51,20 +52,21 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         {
             retries.Say("starting over: with --delete-extra all keys are copied");
         }
-        else if (earlier?.Copy == copy && earlier.Layout == source.Layout)
+        else if (earlier?.Copy == copyId && earlier.Layout == source.Layout)
         {
             progress = earlier;
             retries.Say($"continues after {earlier.Position.Keys:N0} keys (remove {path} to start over)");
         }
         else if (earlier is not null)
         {
-            retries.Say($"starting over: {(earlier.Copy == copy ? "Redis has restarted or moved slots" : $"{path} is for another copy")}");
+            var reason = earlier.Copy == copyId ? "Redis has restarted or moved slots" : $"{path} is for another copy";
+            retries.Say($"starting over: {reason}");
         }
 
-        _read = progress.Position.Keys;
+        _keysRead = progress.Position.Keys;
         var allKeys = await source.CountAsync();
         var total = source.Match is [(byte)'*'] ? allKeys : 0; // How many keys match any other pattern is unknown.
-        await retries.ShowAsync("copying", total, () => Interlocked.Read(ref _read), async () =>
+        await retries.ShowAsync("copying", total, () => Interlocked.Read(ref _keysRead), async () =>
         {
             await using var pages = source.ScanAsync(progress.Position).GetAsyncEnumerator(CancellationToken.None);
             var position = progress.Position;
@@ -86,7 +88,9 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         string? cursor = null;
         do
         {
-            var page = await retries.ReadAsync(() => client.ListAsync(matching, cursor is null ? 1 : 1000, cursor, retries.Stop));
+            // Usually the first record decides, so the first page has only one.
+            var pageSize = cursor is null ? 1 : 1000;
+            var page = await retries.ReadAsync(() => client.ListAsync(matching, pageSize, cursor, retries.Stop));
             var keys = page.Items.Select(RecordBytes.KeyOf);
 
             // An empty prefix also lists the records of the other Redis databases, which do not count.
@@ -102,7 +106,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         while (cursor is not null);
     }
 
-    // Returns the position after the round; null if no keys are left.
+    // Copies up to PagesPerRound pages of the scan. Returns the position after these pages; null if no keys are left.
     private async Task<ScanPosition?> RoundAsync(IAsyncEnumerator<(RedisLink Master, byte[][] Keys, ScanPosition Next)> pages)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
@@ -115,7 +119,8 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         {
             for (var page = 0; page < PagesPerRound && !halt.IsCancellationRequested && await pages.MoveNextAsync(); page++)
             {
-                (var master, var keys, position) = pages.Current;
+                var (master, keys, positionAfterPage) = pages.Current;
+                position = positionAfterPage;
                 var prefix = source.PrefixOf(master.Database);
                 await foreach (var group in reader.ReadAsync(master, keys))
                 {
@@ -125,7 +130,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
                     }
 
                     await CopyCollectionsAsync(master, group.Where(static key => key.IsCollection), budget, halt);
-                    Interlocked.Add(ref _read, group.Count);
+                    Interlocked.Add(ref _keysRead, group.Count);
                 }
             }
         }
@@ -152,7 +157,11 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             byte[] target = [.. source.PrefixOf(master.Database).Span, .. key.Key];
             var cluster = new ClusterCollections(client.SendRedisAsync, budget) { MaxKeyBytes = reader.MaxKeyBytes };
             var error = await cluster.BuildAsync(collection, target, key.ExpiresAtMs, stop);
-            Interlocked.Add(ref _copied, error is null ? 1 : 0);
+            if (error is null)
+            {
+                Interlocked.Increment(ref _copied);
+            }
+
             if (!OnWriteEnded(target, error, budget))
             {
                 await halt.CancelAsync();
@@ -177,7 +186,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             return false;
         }
 
-        if (Interlocked.Increment(ref _tooLarge) == 1)
+        if (Interlocked.Increment(ref _tooLargeCount) == 1)
         {
             retries.Say($"{refusal}. Such keys count as missing, unless --max-key and --max-value match the nodes' settings");
         }

@@ -22,7 +22,7 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
     /// <summary>Prints a line. Thread-safe.</summary>
     public void Say(string message) => _line.Say($"flotilla copy-redis: {message}");
 
-    /// <summary>A retry budget that counts from now.</summary>
+    /// <summary>A retry budget that counts from now. The verb, such as "read" or "stored", appears in its messages.</summary>
     public RetryBudget NewBudget(string verb) => new(giveUpAfter, Time, Say, verb);
 
     /// <summary>Shows the progress of some work until it ends.</summary>
@@ -32,11 +32,11 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
     /// <param name="work">The work.</param>
     public async Task ShowAsync(string doing, long total, Func<long> done, Func<Task> work)
     {
-        var before = done();
-        _line = new ProgressLine(shell, total, before, $"{doing}: ");
+        var doneAtStart = done();
+        _line = new ProgressLine(shell, total, doneAtStart, $"{doing}: ");
         var working = Task.Run(work, CancellationToken.None);
-        await _line.FollowAsync(working, () => (done() - before, done()));
-        await working;
+        await _line.FollowAsync(working, () => (Records: done() - doneAtStart, Done: done()));
+        await working; // FollowAsync does not throw what the work has thrown.
     }
 
     /// <summary>Makes a call that is safe to repeat, until it has no error.</summary>

@@ -46,9 +46,9 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>When keys expire, as <see cref="SourceKey.ExpiresAtMs"/>, or <see cref="Absent"/>.</summary>
     public static async Task<long[]> ExpiriesAsync(RedisLink link, IEnumerable<byte[]> keys)
     {
-        var left = await link.CallAsync([.. keys.Select(static key => RedisLink.Command("PTTL", key))]);
+        var timesToLive = await link.CallAsync([.. keys.Select(static key => RedisLink.Command("PTTL", key))]);
         var now = link.Time.UtcMs();
-        return Array.ConvertAll(left, ms => ms.Integer switch
+        return Array.ConvertAll(timesToLive, ms => ms.Integer switch
         {
             // PTTL returns -2 for a missing key, and -1 for a key without an expiry.
             -2 => Absent,
@@ -101,23 +101,33 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>Reads keys. Leaves out those that are deleted or change their type meanwhile.</summary>
     public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
     {
-        // A value of unknown size is fetched alone.
-        var measured = await MeasureAsync(link, keys);
-        var groups = GroupsUpTo(measured, static key => key.Key.Length + (key.IsFetchedWhole ? key.Bytes ?? GroupBytes : 0), GroupBytes);
+        var facts = await MeasureAsync(link, keys);
+        var groups = GroupsUpTo(facts, BytesToFetch, GroupBytes);
         foreach (var group in groups)
         {
             yield return await FetchAsync(link, group);
         }
     }
 
+    // A value of unknown size counts as a whole group, so that it is fetched alone.
+    private static long BytesToFetch(KeyFacts key)
+    {
+        var valueBytes = key.IsFetchedWhole ? key.Bytes ?? GroupBytes : 0;
+        return key.Key.Length + valueBytes;
+    }
+
     // Returns the keys of the hashes in which one of the named fields has an expiry. Returns null if the server lacks HPTTL, and so has no
     // fields that expire.
     private static async Task<List<byte[]>?> WithExpiringFieldAsync(RedisLink link, List<(byte[] Key, ReadOnlyMemory<byte>[] Names)> hashes)
     {
-        var left = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
-            [one.Key, .. RedisLink.Command($"FIELDS {one.Names.Length}"), .. one.Names.Select(static name => name.ToArray())]));
-        return left?.Zip(hashes).Where(static one => one.First.Items.Any(static ms => ms.Integer >= 0))
-            .Select(static one => one.Second.Key).ToList();
+        var timesToLive = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (hash) =>
+            [hash.Key, .. RedisLink.Command($"FIELDS {hash.Names.Length}"), .. hash.Names.Select(static name => name.ToArray())]));
+
+        // Each reply has a number for each field, which is negative if the field has no expiry.
+        return timesToLive?.Zip(hashes, static (reply, hash) => (hash.Key, HasExpiry: reply.Items.Any(static ms => ms.Integer >= 0)))
+            .Where(static hash => hash.HasExpiry)
+            .Select(static hash => hash.Key)
+            .ToList();
     }
 
     private static async Task<bool> HasExpiringFieldAsync(RedisLink link, byte[] key)
@@ -166,8 +176,8 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
     // Sends a command for each key, and pairs the keys with the replies. The list is empty if the server lacks the command.
     private static async Task<List<(KeyFacts Key, RespReply Reply)>> CallOptionalAsync(
-        RedisLink link, List<KeyFacts> keys, string words, params byte[][] behindKey) =>
-        [.. keys.Zip(await link.CallOptionalAsync(words, keys.Select(byte[][] (key) => [key.Key, .. behindKey])) ?? [])];
+        RedisLink link, List<KeyFacts> keys, string words, params byte[][] argumentsAfterKey) =>
+        [.. keys.Zip(await link.CallOptionalAsync(words, keys.Select(byte[][] (key) => [key.Key, .. argumentsAfterKey])) ?? [])];
 
     private static async Task<List<(KeyFacts Key, RespReply Reply)>> RequestAsync(RedisLink link, List<KeyFacts> keys, string words) =>
         [.. keys.Zip(await link.CallAsync(keys.ConvertAll(key => RedisLink.Command(words, key.Key))))];
@@ -267,7 +277,8 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
             if (expiresAtMs != Absent)
             {
-                read.Add(new SourceKey(key.Key, refusal is null && !key.IsPaged ? key.Value! : [], expiresAtMs, refusal, key.Type));
+                var hasValue = refusal is null && !key.IsPaged;
+                read.Add(new SourceKey(key.Key, hasValue ? key.Value! : [], expiresAtMs, refusal, key.Type));
             }
 
             // The keys of a whole page stay in memory, so release their values.
@@ -280,20 +291,26 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     // For servers that report no size, or forbid HGETALL. Stops at the size limit. HSCAN may return a field twice.
     private async Task ScanFieldsAsync(RedisLink link, KeyFacts key)
     {
-        var (fields, names, cursor) = (new List<HashField>(), new HashSet<string>(StringComparer.Ordinal), "0");
+        var fields = new List<HashField>();
+        var names = new HashSet<string>(StringComparer.Ordinal);
+        var cursor = "0";
         key.Bytes = 0;
         do
         {
-            if ((await link.CallOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items
-                is not [var next, var page])
+            var reply = await link.CallOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")]);
+            if (reply.Items is not [var next, var page])
             {
-                return;
+                return; // The key is no longer a hash.
             }
 
-            foreach (var field in FieldsOf(page).Where(field => names.Add(Encoding.Latin1.GetString(field.Name.Span))))
+            foreach (var field in FieldsOf(page))
             {
-                fields.Add(field);
-                CountField(key, field.Name.Length, field.Value.Length);
+                var isNew = names.Add(Encoding.Latin1.GetString(field.Name.Span));
+                if (isNew)
+                {
+                    fields.Add(field);
+                    CountField(key, field.Name.Length, field.Value.Length);
+                }
             }
 
             cursor = next.Text;

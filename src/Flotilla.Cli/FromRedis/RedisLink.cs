@@ -15,14 +15,14 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Cli.FromRedis;
 
 /// <summary>
-/// Sends reads to one Redis server, as long as it does not restart. If the connection breaks or stalls, the link reconnects and retries
-/// them. One caller at a time.
+/// Sends read commands to one Redis server. If the connection breaks or stalls, the link reconnects and sends the commands again. If the
+/// server has restarted meanwhile, the call fails instead. One caller at a time.
 /// </summary>
 /// <param name="url">The server.</param>
 /// <param name="tls">The certificates; null for a plain connection.</param>
-/// <param name="silence">A connection counts as broken if no byte is transferred for this long.</param>
+/// <param name="idleTimeout">A connection counts as broken if no byte is transferred for this long.</param>
 /// <param name="retries">Decides how long to try.</param>
-internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence, CopyRetries retries) : IDisposable
+internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTimeout, CopyRetries retries) : IDisposable
 {
     private const int ChunkBytes = 64 << 10;
     private static readonly TimeSpan DialTimeout = TimeSpan.FromSeconds(10);
@@ -71,7 +71,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             return null;
         }
 
-        var commands = arguments.Select(some => Command(words, some)).ToList();
+        var commands = arguments.Select(argumentsOfOne => Command(words, argumentsOfOne)).ToList();
         var replies = await retries.RepeatAsync(() => TryCallAsync(commands, isOptional: true));
         if (!Array.Exists(replies, IsRefusal))
         {
@@ -116,8 +116,11 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         }
         catch (Exception problem) when (problem is IOException or SocketException or OperationCanceledException)
         {
+            var hasNeverAnswered = RunId is "";
+            var isTimeout = problem is OperationCanceledException;
+
             // With TLS 1.3 a server rejects a client's certificate only after the handshake, with an alert or a reset.
-            var isRejected = RunId is "" && _stream is SslStream { IsAuthenticated: true }
+            var isRejected = hasNeverAnswered && _stream is SslStream { IsAuthenticated: true }
                 && problem is IOException { InnerException: not null };
             Dispose();
             retries.Stop.ThrowIfCancellationRequested();
@@ -128,10 +131,10 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
                     + "Give it a client certificate that it trusts with --redis-cert");
             }
 
-            var reason = problem is OperationCanceledException ? $"no answer for {Readers.Show(silence)}" : problem.Message;
-            if (RunId is "" && problem is not OperationCanceledException)
+            var reason = isTimeout ? $"no answer for {Readers.Show(idleTimeout)}" : problem.Message;
+            if (hasNeverAnswered && !isTimeout)
             {
-                // The server has never answered. Fail without retries, so that a wrong address is reported at once.
+                // Fail without retries, so that a wrong address is reported at once.
                 var tlsHint = tls is null ? " (does it need rediss://?)" : " (does it need --redis-cert?)";
                 var hint = problem is IOException ? tlsHint : "";
                 throw new CopyException($"Redis at {Address}: {reason}{hint}", FailureKind.Unavailable);
@@ -151,16 +154,20 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
         // Prefer a DNS name, because the server name indication (SNI) of TLS can't carry an IP address.
         var name = url.TlsNames.FirstOrDefault(static name => Uri.CheckHostName(name) == UriHostNameType.Dns) ?? url.TlsNames[0];
-        var (handshake, secured) = (new ClientHandshake(new HostPort(name, Address.Port), tls), new SslStream(_stream));
+        var handshake = new ClientHandshake(new HostPort(name, Address.Port), tls);
+        var secured = new SslStream(_stream);
         _stream = secured;
         var options = handshake.Options;
         var isTrusted = options.RemoteCertificateValidationCallback!;
 
         // The handshake checks only one name, but a certificate for any of the TlsNames is accepted. All other checks stay in force.
-        options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) => isTrusted(
-            sender, certificate, chain,
-            url.TlsNames.Any(any => IsCertificateFor(certificate, any)) ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors);
-        using var timeLimit = new TimeLimit(silence, Time, retries.Stop);
+        options.RemoteCertificateValidationCallback = (sender, certificate, chain, errors) =>
+        {
+            var matchesAnyName = url.TlsNames.Any(tlsName => IsCertificateFor(certificate, tlsName));
+            var remainingErrors = matchesAnyName ? errors & ~SslPolicyErrors.RemoteCertificateNameMismatch : errors;
+            return isTrusted(sender, certificate, chain, remainingErrors);
+        };
+        using var timeLimit = new TimeLimit(idleTimeout, Time, retries.Stop);
         try
         {
             await secured.AuthenticateAsClientAsync(options, timeLimit.Token);
@@ -172,6 +179,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         }
     }
 
+    /// <summary>Prepares a new connection: authenticates, selects the database, and throws if the server has restarted.</summary>
     private async Task AuthenticateAsync()
     {
         List<byte[][]> commands = [];
@@ -217,7 +225,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         while (!unsent.IsEmpty)
         {
             var length = Math.Min(unsent.Length, ChunkBytes);
-            timeLimit.Restart(silence);
+            timeLimit.Restart(idleTimeout);
             await _stream!.WriteAsync(unsent[..length], timeLimit.Token);
             unsent = unsent[length..];
         }
@@ -228,9 +236,14 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             RespReply? reply;
             while (!reader.TryRead(out reply))
             {
-                timeLimit.Restart(silence);
+                timeLimit.Restart(idleTimeout);
                 var read = await _stream!.ReadAsync(reader.FreeSpace(ChunkBytes), timeLimit.Token);
-                reader.Took(read > 0 ? read : throw new IOException("it closed the connection"));
+                if (read == 0)
+                {
+                    throw new IOException("it closed the connection");
+                }
+
+                reader.Took(read);
             }
 
             if (IsRefusal(reply)

@@ -20,9 +20,11 @@ internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Ke
 /// </summary>
 /// <param name="url">The Redis.</param>
 /// <param name="match">Only keys that match this pattern count.</param>
-/// <param name="into">Flotilla's database for that of the URL; null for the sharded one. The others keep their numbers.</param>
+/// <param name="targetDatabase">
+/// The database of Flotilla that receives the URL's database; null for the default, sharded one. Other databases keep their numbers.
+/// </param>
 /// <param name="linkTo">Makes the link to a server.</param>
-internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? into, Func<RedisUrl, RedisLink> linkTo) : IDisposable
+internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? targetDatabase, Func<RedisUrl, RedisLink> linkTo) : IDisposable
 {
     private static readonly byte[][] PageSize = RedisLink.Command("COUNT 1000");
     private readonly List<RedisLink> _masters = [];
@@ -54,9 +56,10 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         }
         else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is { Count: > 0 } keyspace)
         {
-            // The URL names no database, so the copy covers all of them, except the one whose place in Flotilla database 0 takes. Only
-            // databases that have keys get a link.
-            Databases.AddRange(Enumerable.Range(1, RedisDatabase.Numbers - 1).Where(number => $"{number}" != into?.Name));
+            // The URL names no database, so the copy covers all of them. If database 0 is copied into Flotilla's database N, then database
+            // N of Redis is left out. Only databases that have keys get a link.
+            Databases.AddRange(
+                Enumerable.Range(1, RedisDatabase.Numbers - 1).Where(number => $"{number}" != targetDatabase?.Name));
             foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
             {
                 _masters.Add(linkTo(url with { Database = number }));
@@ -122,7 +125,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
 
     /// <summary>What the keys of a database begin with in Flotilla.</summary>
     public ReadOnlyMemory<byte> PrefixOf(int database) =>
-        (database == url.Database ? into : RedisDatabase.Named($"{database}"))?.Prefix ?? default;
+        (database == url.Database ? targetDatabase : RedisDatabase.Named($"{database}"))?.Prefix ?? default;
 
     /// <summary>Warns about losses that can't be attributed to a key.</summary>
     public async Task WarnAsync()
@@ -189,10 +192,17 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     {
         // The slots follow eight other fields. Only a server's own line shows migrating slots, in brackets.
         var nodes = (await master.CallOneOptionalAsync("CLUSTER NODES"))?.Text.Split('\n') ?? [];
-        return Array.Find(nodes, static line => line.Contains("myself,", StringComparison.Ordinal))?.Split(' ').Skip(8)
-            ?? (await master.CallOneAsync("CLUSTER SLOTS")).Items.Select(static range => range.Items)
-                .Select(static range => $"{range[0].Integer}-{range[1].Integer}@{range[2].Items[0].Text}:{range[2].Items[1].Integer}")
-                .Order(StringComparer.Ordinal);
+        var ownLine = Array.Find(nodes, static line => line.Contains("myself,", StringComparison.Ordinal));
+        if (ownLine is not null)
+        {
+            return ownLine.Split(' ').Skip(8);
+        }
+
+        // Each range is described as FIRST-LAST@HOST:PORT.
+        var ranges = (await master.CallOneAsync("CLUSTER SLOTS")).Items.Select(static range => range.Items);
+        return ranges
+            .Select(static range => $"{range[0].Integer}-{range[1].Integer}@{range[2].Items[0].Text}:{range[2].Items[1].Integer}")
+            .Order(StringComparer.Ordinal);
     }
 
     private async IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at, byte[] pattern)
@@ -222,11 +232,16 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         _masters.Clear();
         foreach (var range in ranges.Select(static range => range.Items).OrderBy(static range => range[0].Integer))
         {
-            // Redis reports "?" for a master that is configured to announce a host name, but has none.
             var endpoint = range[2].Items;
             var host = endpoint[0].Text;
             var otherNames = endpoint.ElementAtOrDefault(3);
-            host = host is "?" ? ValueOf("ip", otherNames) ?? "" : host;
+            if (host is "?")
+            {
+                // The master is configured to announce a host name, but has none.
+                host = ValueOf("ip", otherNames) ?? "";
+            }
+
+            // An empty host stands for the host that was asked.
             var address = new HostPort(host is "" ? url.Address.Host : host, (int)endpoint[1].Integer);
             if (_masters.Find(master => master.Address == address) is not { } owner)
             {

@@ -32,22 +32,26 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
     public static RedisUrl Parse(string text, byte[]? password)
     {
         var parts = Parts().Match(text).Groups;
-        if (!HostPort.TryParse($"{parts["host"]}:{(parts["port"].Success ? parts["port"] : "6379")}", out var address, out _))
+        var port = parts["port"].Success ? parts["port"].Value : "6379";
+
+        // If the pattern does not match, the host is empty, so this also refuses every other malformed URL.
+        if (!HostPort.TryParse($"{parts["host"]}:{port}", out var address, out _))
         {
             throw new UsageException(text.EndsWith(".rdb", StringComparison.OrdinalIgnoreCase)
                 ? $"this is not a URL: {RdbFile.Advice}"
                 : $"the URL must be {Form}");
         }
 
-        var (user, inUrl) = parts["login"].Value.Split(':', 2) switch
+        var (user, passwordInUrl) = parts["login"].Value.Split(':', 2) switch
         {
             [var name, var secret] => (name, secret),
-            var word => password is null ? ("", word[0]) : (word[0], ""),
+            var words when password is null => ("", words[0]),
+            var words => (words[0], ""),
         };
 
         // The leading 0 makes a missing number parse as database 0.
         var database = int.Parse($"0{parts["database"]}", CultureInfo.InvariantCulture);
-        return new RedisUrl(address, parts["tls"].Success, database, Decode(user), password ?? Decode(inUrl))
+        return new RedisUrl(address, parts["tls"].Success, database, Decode(user), password ?? Decode(passwordInUrl))
         {
             IsWhole = parts["database"].Length == 0,
         };
@@ -56,7 +60,7 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
     /// <summary>The URL without user and password.</summary>
     public override string ToString() => $"redis{(IsTls ? "s" : "")}://{Address}/{Database}";
 
-    // A plus means a space only in a query.
+    // The decoder would turn a plus into a space, which is right only in the query of a URL. So each plus is escaped first.
     private static byte[] Decode(string text) => HttpUtility.UrlDecodeToBytes(text.Replace("+", "%2B", StringComparison.Ordinal));
 
     [GeneratedRegex(

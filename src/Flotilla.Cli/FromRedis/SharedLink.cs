@@ -10,7 +10,7 @@ namespace Flotilla.Cli.FromRedis;
 /// </summary>
 internal static class SharedLink
 {
-    /// <summary>Works on some keys at a time. Nobody else may use the link meanwhile.</summary>
+    /// <summary>Calls <paramref name="work"/> for each key, several at once. Nobody else may use the link meanwhile.</summary>
     public static async Task ForEachAsync(
         RedisLink link, IEnumerable<SourceKey> keys, Func<SourceKey, CollectionSource, CancellationToken, ValueTask> work,
         CancellationToken stop)
@@ -38,26 +38,27 @@ internal static class SharedLink
 
     private static async Task SendAsync(RedisLink link, ChannelReader<PendingCommand> waiting)
     {
-        var replies = Task.FromResult<RespReply[]>([]);
+        var lastCall = Task.FromResult<RespReply[]>([]);
         while (await waiting.WaitToReadAsync())
         {
-            var requested = await waiting.ReadAllAsync().Take(waiting.Count).ToListAsync();
+            var batch = await waiting.ReadAllAsync().Take(waiting.Count).ToListAsync();
             try
             {
-                // After a failure the link may hold old replies, so all later commands fail too.
-                if (replies.IsCompletedSuccessfully)
+                // After a failure the link may still hold old replies, so it is not used again. The failed call is then awaited once more
+                // below, which gives all later commands the same exception.
+                if (lastCall.IsCompletedSuccessfully)
                 {
-                    replies = link.CallAsync(requested.ConvertAll(static pending => pending.Command));
+                    lastCall = link.CallAsync(batch.ConvertAll(static pending => pending.Command));
                 }
 
-                foreach (var (pending, reply) in requested.Zip(await replies))
+                foreach (var (pending, reply) in batch.Zip(await lastCall))
                 {
                     pending.Reply.SetResult(reply);
                 }
             }
             catch (Exception problem)
             {
-                requested.ForEach(pending => pending.Reply.SetException(problem));
+                batch.ForEach(pending => pending.Reply.SetException(problem));
             }
         }
     }

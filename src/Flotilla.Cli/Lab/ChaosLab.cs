@@ -36,11 +36,13 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         var nodes = cluster.Nodes;
         if (nodes.FirstOrDefault(node => node.Name == name) is not { } node)
         {
-            return $"There is no node '{name}' here. There are {string.Join(", ", nodes.Select(static one => one.Name))}.";
+            return $"There is no node '{name}' here. There are {string.Join(", ", nodes.Select(static known => known.Name))}.";
         }
 
         clients.NoteAction();
         var running = cluster.Find(name);
+
+        // A node that is not our child process may still run, if it was started in another terminal.
         var externalPid = running is null ? node.Pid : null;
         if (action == "restart")
         {
@@ -107,11 +109,11 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         _ = _partitioned.TryRemove(node.Name, out _);
         _starting[node.Name] = true;
         cluster.Start(node);
-        _ = WaitAsync(node);
+        _ = TrackStartAsync(node);
         return null;
     }
 
-    private async Task WaitAsync(DevProcess node)
+    private async Task TrackStartAsync(DevProcess node)
     {
         using var timeout = new CancellationTokenSource(TimeSpan.FromMinutes(1), cluster.Time);
         _ = await cluster.ReadyAsync(node, timeout.Token);

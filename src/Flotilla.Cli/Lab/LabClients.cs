@@ -70,16 +70,15 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
                 counter.UpdatePauses();
             }
 
+            var haveAllBeenRead = _counters.Count > 0 && _counters.TrueForAll(static counter => counter.HasSample);
             return new LabCounts(
-                _counters.Count(static counter => counter.IsWanted),
-                _counters.Sum(static counter => counter.Sample.Acknowledged),
-                _counters.Sum(static counter => counter.Sample.Unclear),
-                _counters.Count == 0 || _counters.Exists(static counter => !counter.HasSample)
-                    ? null
-                    : _counters.Sum(static counter => counter.Sample.Counted),
-                (long)_counters.Select(static counter => counter.LongestPause).DefaultIfEmpty().Max().TotalMilliseconds,
-                (long)_counters.Select(static counter => counter.LastPause).DefaultIfEmpty().Max().TotalMilliseconds,
-                _counters.Select(static counter => counter.Problem).FirstOrDefault(static problem => problem is not null));
+                Count: _counters.Count(static counter => counter.IsWanted),
+                Acknowledged: _counters.Sum(static counter => counter.Sample.Acknowledged),
+                Unclear: _counters.Sum(static counter => counter.Sample.Unclear),
+                Counted: haveAllBeenRead ? _counters.Sum(static counter => counter.Sample.Counted) : null,
+                LongestPause: (long)_counters.Select(static counter => counter.LongestPause).DefaultIfEmpty().Max().TotalMilliseconds,
+                LastPause: (long)_counters.Select(static counter => counter.LastPause).DefaultIfEmpty().Max().TotalMilliseconds,
+                Problem: _counters.Select(static counter => counter.Problem).FirstOrDefault(static problem => problem is not null));
         }
     }
 
@@ -102,11 +101,11 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
     private async Task CountAsync(Counter counter)
     {
         // Read the counter's initial value first, because the record may exist from an earlier run.
-        while (counter.IsWanted && !counter.HasBegun)
+        while (counter.IsWanted && !counter.HasInitialValue)
         {
-            if (await ReadAsync(counter) is { } first)
+            if (await ReadAsync(counter) is { } initialValue)
             {
-                counter.Begin(first);
+                counter.SetInitialValue(initialValue);
             }
             else
             {
@@ -143,6 +142,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
         }
     }
 
+    /// <summary>Reads the value of a counter. A missing record counts as 0. Null if the read fails, or the record is no number.</summary>
     private async Task<long?> ReadAsync(Counter counter)
     {
         var result = await _client.GetAsync(counter.Key, cancel: _stop.Token);
@@ -182,7 +182,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
             set => _isWanted = value;
         }
 
-        public bool HasBegun { get; private set; }
+        public bool HasInitialValue { get; private set; }
 
         public bool HasSample { get; private set; }
 
@@ -196,7 +196,11 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
         public string? Problem { get; set; }
 
-        public void Begin(long first) => (_initialValue, HasBegun) = (first, true);
+        public void SetInitialValue(long initialValue)
+        {
+            _initialValue = initialValue;
+            HasInitialValue = true;
+        }
 
         public void StartPauseClock() => _lastSuccessAt = time.GetTimestamp();
 
@@ -214,7 +218,8 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
 
         public void UpdatePauses()
         {
-            if (_lastSuccessAt != 0)
+            var hasPauseClockStarted = _lastSuccessAt != 0;
+            if (hasPauseClockStarted)
             {
                 var pause = time.GetElapsedTime(_lastSuccessAt);
                 LongestPause = pause > LongestPause ? pause : LongestPause;

@@ -17,8 +17,8 @@ namespace Flotilla.Cli.Lab;
 
 /// <summary>
 /// Serves the lab to the console's page, on its own loopback port because any node may be down. It applies the nodes' rules for browsers
-/// (<see cref="BrowserRules"/>): only pages of this cluster may use it. If the nodes check permissions, it requires a key, which they give
-/// to users with the <c>operate</c> permission.
+/// (<see cref="BrowserRules"/>): only pages of this cluster may use it. If the nodes check permissions, the lab requires a bearer token.
+/// The nodes give this token to users with the <c>operate</c> permission.
 /// </summary>
 internal sealed class LabServer : IAsyncDisposable
 {
@@ -30,11 +30,13 @@ internal sealed class LabServer : IAsyncDisposable
     private readonly WebApplication _server;
 
     private LabServer(
-        ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> pages, IReadOnlyList<HostPort> allowed, bool isSecure)
+        ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> consoleAddresses, IReadOnlyList<HostPort> allowedHosts,
+        bool isSecure)
     {
         Key = isSecure ? RandomNumberGenerator.GetHexString(32, lowercase: true) : null;
-        (_lab, _clients) = (lab, clients);
-        _rules = new BrowserRules(isLoopback: true, "localhost", allowed, pages);
+        _lab = lab;
+        _clients = clients;
+        _rules = new BrowserRules(isLoopback: true, "localhost", allowedHosts, consoleAddresses);
 
         // The empty builder reads no settings file and no variables of the folder where it starts.
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
@@ -52,13 +54,14 @@ internal sealed class LabServer : IAsyncDisposable
     /// <summary>Starts to listen.</summary>
     /// <param name="lab">The lab.</param>
     /// <param name="clients">The clients that increment counters.</param>
-    /// <param name="pages">The addresses where the nodes and the router serve the console.</param>
-    /// <param name="allowed">Other host names for them: <c>--allowed-hosts</c>.</param>
+    /// <param name="consoleAddresses">The addresses where the nodes and the router serve the console.</param>
+    /// <param name="allowedHosts">Other host names for them: <c>--allowed-hosts</c>.</param>
     /// <param name="isSecure">Whether the nodes check permissions.</param>
     public static async Task<LabServer> StartAsync(
-        ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> pages, IReadOnlyList<HostPort> allowed, bool isSecure)
+        ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> consoleAddresses, IReadOnlyList<HostPort> allowedHosts,
+        bool isSecure)
     {
-        var server = new LabServer(lab, clients, pages, allowed, isSecure);
+        var server = new LabServer(lab, clients, consoleAddresses, allowedHosts, isSecure);
         await server._server.StartAsync();
         var url = new Uri(server._server.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!.Addresses.First());
         server.Address = new HostPort(url.Host, url.Port);
@@ -70,7 +73,8 @@ internal sealed class LabServer : IAsyncDisposable
 
     private async Task AnswerAsync(HttpContext context)
     {
-        var (request, answer) = (context.Request, context.Response);
+        var request = context.Request;
+        var response = context.Response;
         var headers = request.Headers;
         var verdict = _rules.Judge(
             new BrowserRequest(request.Method, IsPage: false, headers.Host)
@@ -82,42 +86,42 @@ internal sealed class LabServer : IAsyncDisposable
                 AsksFor = headers.AccessControlRequestMethod,
             },
             out var reason);
-        answer.Headers.Vary = "Origin";
+        response.Headers.Vary = "Origin";
         if (verdict is BrowserVerdict.PassToPage or BrowserVerdict.Preflight)
         {
-            answer.Headers.AccessControlAllowOrigin = headers.Origin;
-            answer.Headers.AccessControlAllowMethods = "GET, POST";
-            answer.Headers.AccessControlAllowHeaders = "Authorization";
+            response.Headers.AccessControlAllowOrigin = headers.Origin;
+            response.Headers.AccessControlAllowMethods = "GET, POST";
+            response.Headers.AccessControlAllowHeaders = "Authorization";
         }
 
         if (verdict == BrowserVerdict.Refuse)
         {
-            await SayAsync(answer, 403, reason);
+            await SayAsync(response, 403, reason);
         }
         else if (verdict == BrowserVerdict.Preflight)
         {
-            answer.StatusCode = 204;
+            response.StatusCode = 204;
         }
         else if (Key is not null && !IsAuthenticated(headers.Authorization.ToString()))
         {
-            answer.Headers.WWWAuthenticate = "Bearer";
+            response.Headers.WWWAuthenticate = "Bearer";
             await SayAsync(
-                answer, 401, "Nothing was done. Open the lab in the console, as a user with the operate permission. That page also shows "
+                response, 401, "Nothing was done. Open the lab in the console, as a user with the operate permission. That page also shows "
                 + "the equivalent terminal commands.");
         }
         else if (request.Path == "/lab/events" && HttpMethods.IsGet(request.Method))
         {
-            await StreamAsync(answer, context.RequestAborted);
+            await StreamAsync(response, context.RequestAborted);
         }
         else if (request.Path.StartsWithSegments("/lab", StringComparison.Ordinal, out var action) && HttpMethods.IsPost(request.Method))
         {
             var problem = Apply(action, request.Query);
-            await SayAsync(answer, problem is null ? 200 : 400, problem ?? "Done.");
+            await SayAsync(response, problem is null ? 200 : 400, problem ?? "Done.");
         }
         else
         {
             await SayAsync(
-                answer, 404,
+                response, 404,
                 "The lab has GET /lab/events, POST /lab/clients?count=N, "
                 + "and POST /lab/kill, pause, resume, restart, cut and heal, each with ?node=NAME or ?zone=NAME.");
         }
@@ -149,21 +153,21 @@ internal sealed class LabServer : IAsyncDisposable
         return null;
     }
 
-    private async Task StreamAsync(HttpResponse answer, CancellationToken gone)
+    private async Task StreamAsync(HttpResponse response, CancellationToken aborted)
     {
-        answer.ContentType = "text/event-stream";
-        answer.Headers.CacheControl = "no-store";
+        response.ContentType = "text/event-stream";
+        response.Headers.CacheControl = "no-store";
         using var timer = new PeriodicTimer(EventInterval, _clients.Time);
         try
         {
             do
             {
-                await answer.Body.WriteAsync("event: lab\ndata: "u8.ToArray(), gone);
-                await answer.Body.WriteAsync(JsonSerializer.SerializeToUtf8Bytes(_lab.Read(), LabJson.Default.LabState), gone);
-                await answer.Body.WriteAsync("\n\n"u8.ToArray(), gone);
-                await answer.Body.FlushAsync(gone);
+                await response.Body.WriteAsync("event: lab\ndata: "u8.ToArray(), aborted);
+                await response.Body.WriteAsync(JsonSerializer.SerializeToUtf8Bytes(_lab.Read(), LabJson.Default.LabState), aborted);
+                await response.Body.WriteAsync("\n\n"u8.ToArray(), aborted);
+                await response.Body.FlushAsync(aborted);
             }
-            while (await timer.WaitForNextTickAsync(gone));
+            while (await timer.WaitForNextTickAsync(aborted));
         }
         catch (OperationCanceledException)
         {
@@ -171,11 +175,11 @@ internal sealed class LabServer : IAsyncDisposable
         }
     }
 
-    private static Task SayAsync(HttpResponse answer, int status, string text)
+    private static Task SayAsync(HttpResponse response, int status, string text)
     {
-        answer.StatusCode = status;
-        answer.ContentType = "text/plain; charset=utf-8";
-        return answer.Body.WriteAsync(Encoding.UTF8.GetBytes(text + "\n")).AsTask();
+        response.StatusCode = status;
+        response.ContentType = "text/plain; charset=utf-8";
+        return response.Body.WriteAsync(Encoding.UTF8.GetBytes(text + "\n")).AsTask();
     }
 }
 

@@ -15,7 +15,7 @@ internal sealed class AckTracker
     private readonly Lock _gate = new();
     private readonly Queue<Slot> _underWay = new();
     private LoadPosition _done;
-    private long _records;
+    private long _acknowledged;
 
     /// <summary>Resumes at the position where an earlier load stopped.</summary>
     public AckTracker(LoadPosition begin) => _done = begin;
@@ -33,7 +33,7 @@ internal sealed class AckTracker
     }
 
     /// <summary>Records acknowledged in this run, at any position.</summary>
-    public long Acknowledged => Interlocked.Read(ref _records);
+    public long Acknowledged => Interlocked.Read(ref _acknowledged);
 
     /// <summary>Adds a line before it is sent or skipped. Pass the result to <see cref="Complete"/>.</summary>
     public Slot Begin(long line, uint digest)
@@ -52,17 +52,19 @@ internal sealed class AckTracker
     {
         if (stored)
         {
-            Interlocked.Increment(ref _records);
+            Interlocked.Increment(ref _acknowledged);
         }
 
         lock (_gate)
         {
             slot.IsDone = true;
             slot.IsStored = stored;
-            while (_underWay.TryPeek(out var first) && first.IsDone)
+
+            // Advance the position over the finished lines at the head of the queue, up to the oldest line that is still in flight.
+            while (_underWay.TryPeek(out var oldest) && oldest.IsDone)
             {
                 _ = _underWay.Dequeue();
-                _done = new LoadPosition(first.Line, _done.Records + (first.IsStored ? 1 : 0), first.Digest);
+                _done = new LoadPosition(oldest.Line, _done.Records + (oldest.IsStored ? 1 : 0), oldest.Digest);
             }
         }
     }

@@ -39,10 +39,13 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
 
         try
         {
-            return JsonSerializer.Deserialize(File.ReadAllBytes(path), CheckpointJson.Default.Checkpoint) is { Line: > 0 } checkpoint
-                && (checkpoint.Digest is not null || checkpoint.Fingerprint is not null)
-                ? checkpoint
-                : throw new JsonException();
+            var checkpoint = JsonSerializer.Deserialize(File.ReadAllBytes(path), CheckpointJson.Default.Checkpoint);
+            if (checkpoint is not { Line: > 0 } || (checkpoint.Digest is null && checkpoint.Fingerprint is null))
+            {
+                throw new JsonException();
+            }
+
+            return checkpoint;
         }
         catch (JsonException problem)
         {
@@ -58,7 +61,8 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
     /// <summary>Reads up to this checkpoint. False if the input differs from what was loaded.</summary>
     public async Task<bool> GoToAsync(RecordReader reader, CancellationToken cancel)
     {
-        for (var line = 0L; line < Line;)
+        var line = 0L;
+        while (line < Line)
         {
             if (await reader.ReadAsync(cancel) is not { } record)
             {
@@ -68,7 +72,7 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
             line = record.Line;
             if (line > Line)
             {
-                return false;
+                return false; // In this input, no record ends on the checkpoint's line.
             }
         }
 

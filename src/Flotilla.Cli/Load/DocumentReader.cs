@@ -17,11 +17,13 @@ internal sealed class DocumentReader(InputText text) : RecordReader
     };
 
     private byte[] _buffer = new byte[64 << 10];
+
+    // The unconsumed bytes are those from _start to _end in the buffer.
     private int _start;
     private int _end;
-    private bool _finished;
+    private bool _inputHasEnded;
     private JsonReaderState _state = new(Options);
-    private long _count;
+    private long _recordCount;
     private bool _isPartialExport;
 
     private enum Found
@@ -43,17 +45,19 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         : base.Remarks;
 
     /// <summary>
-    /// Whether a text is JSON, by its first bytes, and whether one line has one record. A key may begin with <c>{</c> or <c>[</c>, too.
+    /// Judges by its first bytes whether a text is JSON, and whether each line holds one record. The first character can't decide this,
+    /// because a key in a tab-separated file may also begin with <c>{</c> or <c>[</c>.
     /// </summary>
     public static (bool IsJson, bool HasRecordOnEachLine) DetectFormat(ReadOnlySpan<byte> head)
     {
-        var begin = head.TrimStart(" \t\r\n"u8);
-        var reader = new Utf8JsonReader(begin, isFinalBlock: false, new JsonReaderState(Options));
+        var trimmed = head.TrimStart(" \t\r\n"u8);
+        var reader = new Utf8JsonReader(trimmed, isFinalBlock: false, new JsonReaderState(Options));
         try
         {
             if (!reader.Read() || reader.TokenType is not (JsonTokenType.StartObject or JsonTokenType.StartArray))
             {
-                return (IsJson: begin is [(byte)'{' or (byte)'['], HasRecordOnEachLine: false);
+                // Without a first token that opens an object or a list, only a text of nothing but the opening bracket counts as JSON.
+                return (IsJson: trimmed is [(byte)'{' or (byte)'['], HasRecordOnEachLine: false);
             }
 
             if (reader.TokenType == JsonTokenType.StartArray)
@@ -73,8 +77,8 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         }
 
         // The text begins with a record. If that record ends on its first line, the text is taken for JSON lines.
-        var end = begin.IndexOfAny("\r\n"u8);
-        return (IsJson: true, HasRecordOnEachLine: end < 0 || !IsTruncated(begin[..end]));
+        var end = trimmed.IndexOfAny("\r\n"u8);
+        return (IsJson: true, HasRecordOnEachLine: end < 0 || !IsTruncated(trimmed[..end]));
     }
 
     /// <inheritdoc/>
@@ -149,7 +153,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
     private Found Read(out InputRecord record)
     {
         record = default;
-        var reader = new Utf8JsonReader(_buffer.AsSpan(_start, _end - _start), _finished, _state);
+        var reader = new Utf8JsonReader(_buffer.AsSpan(_start, _end - _start), _inputHasEnded, _state);
 
         // The reader is a struct, so this copy keeps the position after the last token that was fully handled.
         var before = reader;
@@ -187,9 +191,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
                         {
                             var length = (int)(reader.BytesConsumed - before.BytesConsumed);
                             var bytes = _buffer.AsSpan(_start + (int)before.BytesConsumed, length);
-                            record = text.RefusalOf(bytes, mustBeText: true) is { } problem
-                                ? new InputRecord(++_count, [], [], problem)
-                                : JsonRecord.Parse(document.RootElement, ++_count);
+                            record = NextRecordOf(document, bytes);
                         }
 
                         return ConsumeUpTo(in reader, Found.Record);
@@ -203,7 +205,15 @@ internal sealed class DocumentReader(InputText text) : RecordReader
             throw new IOException($"line {broken.LineNumber + 1}: expected JSON: {JsonRecord.Reason(broken)}", broken);
         }
 
-        return ConsumeUpTo(in before, _finished ? Found.End : Found.NeedsMoreInput);
+        return ConsumeUpTo(in before, _inputHasEnded ? Found.End : Found.NeedsMoreInput);
+    }
+
+    /// <summary>Numbers and converts a parsed value. Its original bytes are needed to check their encoding.</summary>
+    private InputRecord NextRecordOf(JsonDocument document, ReadOnlySpan<byte> bytes)
+    {
+        var problem = text.RefusalOf(bytes, mustBeText: true);
+        _recordCount++;
+        return problem is null ? JsonRecord.Parse(document.RootElement, _recordCount) : new InputRecord(_recordCount, [], [], problem);
     }
 
     /// <summary>Marks the buffer as consumed up to the reader's position, and returns <paramref name="found"/>.</summary>
@@ -223,7 +233,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         {
             if (_buffer.Length > MaxLineBytes)
             {
-                throw new IOException($"record {_count + 1} is longer than {MaxLineBytes >> 20} MiB");
+                throw new IOException($"record {_recordCount + 1} is longer than {MaxLineBytes >> 20} MiB");
             }
 
             Array.Resize(ref _buffer, _buffer.Length * 2);
@@ -231,6 +241,6 @@ internal sealed class DocumentReader(InputText text) : RecordReader
 
         var read = await text.All.ReadAsync(_buffer.AsMemory(_end), cancel);
         _end += read;
-        _finished = read == 0;
+        _inputHasEnded = read == 0;
     }
 }

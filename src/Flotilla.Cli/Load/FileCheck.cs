@@ -18,7 +18,7 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
     /// <summary>The unit of the line number in <see cref="Bad"/>: see <see cref="RecordReader.Unit"/>.</summary>
     public string Unit { get; private set; } = "line";
 
-    /// <summary>A warning if only an empty row suggests that the quotes are a spreadsheet's; otherwise null.</summary>
+    /// <summary>A warning if the file is read as a table although it would also be valid as plain lines; otherwise null.</summary>
     public string? Remark { get; private set; }
 
     /// <summary>Reads the file, then goes back to its beginning.</summary>
@@ -36,10 +36,12 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
         }
 
         // If the lines are valid as quoted cells, a spreadsheet has saved the file.
-        var (bad, records) = (Bad, Records);
+        var badAsLines = Bad;
+        var recordsAsLines = Records;
         try
         {
-            if ((await ReadAsync(RecordFormat.Csv, cancel)).IsGood)
+            var asTable = await ReadAsync(RecordFormat.Csv, cancel);
+            if (asTable.IsGood)
             {
                 Remark = asLines.IsGood
                     ? "the file has a spreadsheet's empty rows, so quotes around cells are not stored; --format tsv keeps them"
@@ -54,14 +56,16 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
         }
 
         // Report the result of the first reading, as plain lines.
-        (Bad, _records) = (bad, records);
+        Bad = badAsLines;
+        _records = recordsAsLines;
         return givenFormat;
     }
 
     /// <summary>Reads the whole file in one format, sets <see cref="Bad"/> and <see cref="Records"/>, and rewinds the file.</summary>
     private async Task<(bool IsGood, bool MayBeTable)> ReadAsync(RecordFormat? format, CancellationToken cancel)
     {
-        (Bad, _records) = (null, 0);
+        Bad = null;
+        _records = 0;
         var isGood = true;
         using var reader = await RecordReader.OpenAsync(file, name, format, encoding, cancel);
         Unit = reader.Unit;

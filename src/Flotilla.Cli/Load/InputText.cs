@@ -51,10 +51,10 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
     public static async Task<InputText> OpenAsync(Stream input, string? encoding, CancellationToken cancel)
     {
         var (head, all) = await PeekAsync(input, isText: false, cancel);
-        var packed = "";
+        var compression = "";
         if (head is [0x1F, 0x8B, ..]) // The magic number of gzip.
         {
-            packed = "gzip, ";
+            compression = "gzip, ";
             try
             {
                 (head, all) = await PeekAsync(new GZipStream(all, CompressionMode.Decompress), isText: false, cancel);
@@ -68,7 +68,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         if (encoding == Bytes)
         {
             (head, all) = await PeekAsync(all, isText: true, cancel);
-            return new InputText(all, head, packed + Bytes, IsBytes: true);
+            return new InputText(all, head, compression + Bytes, IsBytes: true);
         }
 
         var name = DetectEncoding(head) ?? encoding ?? "utf-8";
@@ -87,7 +87,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         }
 
         (head, all) = await PeekAsync(all, isText: true, cancel);
-        return new InputText(all, head, packed + Shown(name), IsBytes: false);
+        return new InputText(all, head, compression + Shown(name), IsBytes: false);
     }
 
     /// <summary>Describes invalid characters in a part of the text and what to do; null if there are none.</summary>
@@ -100,13 +100,14 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
 
         if (Utf8.IsValid(part))
         {
-            return part.IndexOf("\uFDD0"u8) < 0 ? null : $"some of its bytes are not valid {Encoding}";
+            var hasInvalidBytesMarker = part.IndexOf("\uFDD0"u8) >= 0;
+            return hasInvalidBytesMarker ? $"some of its bytes are not valid {Encoding}" : null;
         }
 
         // Show the text around the first byte that is not ASCII as windows-1252 would read it, so that the user can judge that encoding.
         const int around = 15;
-        var at = part.IndexOfAnyExceptInRange((byte)0, (byte)0x7F);
-        var near = part[Math.Max(0, at - around)..Math.Min(part.Length, at + around)];
+        var firstNonAscii = part.IndexOfAnyExceptInRange((byte)0, (byte)0x7F);
+        var near = part[Math.Max(0, firstNonAscii - around)..Math.Min(part.Length, firstNonAscii + around)];
         var shown = Printable.Field(System.Text.Encoding.GetEncoding("windows-1252").GetString(near));
         return $"it is not UTF-8. If '{shown}' is correct, use --encoding windows-1252; to store the bytes unchanged, use --encoding bytes";
     }
@@ -129,33 +130,50 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         }
 
         // UTF-16 without a mark: most letters have exactly one zero byte, always the first or always the second.
-        var zeros = (Even: 0, Odd: 0); // The numbers of zero bytes at even and at odd offsets.
+        var zerosAtEvenOffsets = 0;
+        var zerosAtOddOffsets = 0;
         for (var i = 0; i < head.Length; i++)
         {
-            if (head[i] == 0)
+            if (head[i] != 0)
             {
-                zeros = i % 2 == 0 ? (zeros.Even + 1, zeros.Odd) : (zeros.Even, zeros.Odd + 1);
+                continue;
+            }
+
+            if (i % 2 == 0)
+            {
+                zerosAtEvenOffsets++;
+            }
+            else
+            {
+                zerosAtOddOffsets++;
             }
         }
 
-        return zeros switch
+        var halfOfCharacters = head.Length / 4; // A character takes two bytes.
+        if (zerosAtEvenOffsets == 0 && zerosAtOddOffsets > halfOfCharacters)
         {
-            (0, var odd) when odd > head.Length / 4 => "utf-16",
-            (var even, 0) when even > head.Length / 4 => "utf-16BE",
-            _ => null,
-        };
+            return "utf-16";
+        }
+
+        return zerosAtOddOffsets == 0 && zerosAtEvenOffsets > halfOfCharacters ? "utf-16BE" : null;
     }
 
     /// <summary>
     /// True for a file with zero bytes that is not UTF-8, such as an archive, a picture or a workbook. The check ends at the last ASCII
     /// byte, because the head may end inside a character.
     /// </summary>
-    private static bool IsBinary(ReadOnlySpan<byte> head) =>
-        head.Contains((byte)0) && !Utf8.IsValid(head[..(head.LastIndexOfAnyInRange((byte)0, (byte)0x7F) + 1)]);
+    private static bool IsBinary(ReadOnlySpan<byte> head)
+    {
+        var lastAscii = head.LastIndexOfAnyInRange((byte)0, (byte)0x7F);
+        return head.Contains((byte)0) && !Utf8.IsValid(head[..(lastAscii + 1)]);
+    }
 
     private static string Shown(string name) => name.StartsWith("utf", StringComparison.Ordinal) ? name.ToUpperInvariant() : name;
 
-    /// <summary>Returns the first bytes of a stream (for text at least the first line), and a stream without the byte-order mark.</summary>
+    /// <summary>
+    /// Returns the first bytes of a stream, and a stream that still begins with these bytes. With <paramref name="isText"/>, the head has
+    /// at least the first line, and a byte-order mark is dropped from both results.
+    /// </summary>
     private static async Task<(byte[] Head, Stream All)> PeekAsync(Stream stream, bool isText, CancellationToken cancel)
     {
         var reader = PipeReader.Create(stream, new StreamPipeReaderOptions(bufferSize: HeadBytes, leaveOpen: true));
@@ -167,9 +185,9 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
             var hasEnough = isText ? head.AsSpan().Contains((byte)'\n') : head.Length >= longestByteOrderMark;
             if (read.IsCompleted || head.Length >= HeadBytes || hasEnough)
             {
-                var mark = isText && head.AsSpan().StartsWith("\uFEFF"u8) ? "\uFEFF"u8.Length : 0;
-                reader.AdvanceTo(read.Buffer.GetPosition(mark));
-                return (head[mark..], reader.AsStream());
+                var byteOrderMarkBytes = isText && head.AsSpan().StartsWith("\uFEFF"u8) ? "\uFEFF"u8.Length : 0;
+                reader.AdvanceTo(read.Buffer.GetPosition(byteOrderMarkBytes));
+                return (head[byteOrderMarkBytes..], reader.AsStream());
             }
 
             reader.AdvanceTo(read.Buffer.Start, read.Buffer.End);

@@ -15,15 +15,16 @@ internal static class JsonRecord
     /// <summary>The beginning of the error for an object without a key.</summary>
     private const string Expected = "expected {\"key\":…,\"value\":…}";
 
-    private const string OfConsul = "their values were read as base64, as Consul exports them";
-    private const string OfEtcd = "their keys and values were read as base64, as etcd exports them";
+    private const string ConsulRemark = "their values were read as base64, as Consul exports them";
+    private const string EtcdRemark = "their keys and values were read as base64, as etcd exports them";
 
-    private const string OfLease =
+    private const string LeaseRemark =
         "they had a lease in etcd, and never expire now, since the export does not say when the lease ends";
 
-    private const string NoHash = "their type says hash, but they are stored as strings: a hash needs a JSON object whose values are text";
+    private const string NoHashRemark =
+        "their type says hash, but they are stored as strings: a hash needs a JSON object whose values are text";
 
-    private const string OfDatabase =
+    private const string OtherDatabaseRemark =
         "they were not in database 0 of Redis; all keys are loaded into one database, and the last record with a given key wins";
 
     /// <summary>Reads a line of UTF-8.</summary>
@@ -64,19 +65,20 @@ internal static class JsonRecord
         }
     }
 
-    /// <summary>What is wrong with a JSON text, without the place.</summary>
+    /// <summary>The parser's message, without the position that the parser appends to it.</summary>
     public static string Reason(JsonException broken) => broken.Message.Split(". LineNumber")[0].Split(" Path:")[0].TrimEnd('.');
 
     private static InputRecord RecordOf(JsonElement root, long line)
     {
         if (IsOfEtcd(root))
         {
-            return new InputRecord(line, Exported(root, "key"), Exported(root, "value"), Remark: HasLease(root) ? OfLease : OfEtcd);
+            return new InputRecord(
+                line, DecodeExported(root, "key"), DecodeExported(root, "value"), Remark: HasLease(root) ? LeaseRemark : EtcdRemark);
         }
 
         if (ConsulNames(root) is var (keyMember, valueMember))
         {
-            return new InputRecord(line, BytesOf(root, keyMember), Exported(root, valueMember), Remark: OfConsul);
+            return new InputRecord(line, BytesOf(root, keyMember), DecodeExported(root, valueMember), Remark: ConsulRemark);
         }
 
         return PlainRecord(root, line);
@@ -89,10 +91,10 @@ internal static class JsonRecord
         var (expiry, remark) = ExpiryOf(root);
         if ((TypeOf(root) is ShownValue.Hash or ShownValue.HashBase64) && RecordTypes.Of(value) == RecordType.String)
         {
-            remark = NoHash;
+            remark = NoHashRemark;
         }
 
-        return new InputRecord(line, key, value, Expiry: expiry, Remark: IsOfOtherDatabase(root) ? OfDatabase : remark);
+        return new InputRecord(line, key, value, Expiry: expiry, Remark: IsOfOtherDatabase(root) ? OtherDatabaseRemark : remark);
     }
 
     private static bool IsOfEtcd(JsonElement root) =>
@@ -116,20 +118,25 @@ internal static class JsonRecord
             return ("Key", "Value");
         }
 
-        return root.TryGetProperty("flags", out _) && root.EnumerateObject().All(
-                static member => member.Name is "key" or "flags" or "value" or "namespace" or "partition")
-            ? ("key", "value") : null;
+        var isKvExport = root.TryGetProperty("flags", out _)
+            && root.EnumerateObject().All(static member => member.Name is "key" or "flags" or "value" or "namespace" or "partition");
+        return isKvExport ? ("key", "value") : null;
     }
 
     /// <summary>Decodes a base64 member of an export of Consul or etcd. A missing or null member is empty.</summary>
-    private static byte[] Exported(JsonElement root, string name)
+    private static byte[] DecodeExported(JsonElement root, string name)
     {
         if (!root.TryGetProperty(name, out var text) || text.ValueKind == JsonValueKind.Null)
         {
             return [];
         }
 
-        return text.ValueKind == JsonValueKind.String && text.TryGetBytesFromBase64(out var bytes) ? bytes : throw new FormatException(
+        if (text.ValueKind == JsonValueKind.String && text.TryGetBytesFromBase64(out var bytes))
+        {
+            return bytes;
+        }
+
+        throw new FormatException(
             $"it looks like an export of Consul or etcd, but its {name} is not base64; if it is text, leave out the other members");
     }
 

@@ -38,9 +38,11 @@ internal static class Lifetime
     private const long SecondsOfDates = 1_000_000_000;
 
     /// <summary>True if a name denotes a lifetime. Case, spaces, <c>-</c> and <c>_</c> are ignored.</summary>
-    public static bool IsNamed(string name) =>
-        Normalized(name) is var plain && (plain is "pttl" || plain.StartsWith("ttl", StringComparison.Ordinal)
-            || plain.StartsWith("expir", StringComparison.Ordinal));
+    public static bool IsNamed(string name)
+    {
+        var plain = Normalized(name);
+        return plain is "pttl" || plain.StartsWith("ttl", StringComparison.Ordinal) || plain.StartsWith("expir", StringComparison.Ordinal);
+    }
 
     /// <summary>Reads a lifetime.</summary>
     /// <param name="name">The name of the member or column.</param>
@@ -56,20 +58,20 @@ internal static class Lifetime
             return default;
         }
 
-        var (unitMs, unit) = Normalized(name) switch
+        var plainName = Normalized(name);
+        if (plainName is "expiresatms")
         {
-            "expiresatms" => (0, ""),
+            return (new Expiry(ParseUnixMs(name, text), IsFromNow: false), null);
+        }
+
+        // All other names denote a duration.
+        var (unitMs, unit) = plainName switch
+        {
             "ttl" or "ttlseconds" or "ttls" => (1000, "seconds"),
             "pttl" or "ttlms" or "ttlmilliseconds" => (1, "milliseconds"),
             _ => throw new FormatException(
                 $"\"{name}\" is ambiguous: name it \"ttlSeconds\" (from now) or \"expiresAtMs\" (since 1970)"),
         };
-
-        // Only "expiresAtMs" has no unit here: it is a point in time, not a duration.
-        if (unitMs == 0)
-        {
-            return (new Expiry(ParseUnixMs(name, text), IsFromNow: false), null);
-        }
 
         if (number * unitMs is not (> 0 and <= RecordRules.MaxTtlMs))
         {
@@ -78,19 +80,19 @@ internal static class Lifetime
         }
 
         // A number such as 3.600 may mean 3.6 or 3600. It is refused if both are plausible, and otherwise read as 3.6 with a remark.
-        var doubtful = point == PointMeaning.Fraction ? null : ThousandsPoint.Find(text);
-        if (doubtful is not null && point == PointMeaning.Unknown)
+        var ambiguousNumber = point == PointMeaning.Fraction ? null : ThousandsPoint.Find(text);
+        if (ambiguousNumber is not null && point == PointMeaning.Unknown)
         {
             throw new FormatException(
-                $"\"{name}\" is {doubtful}, whose point may separate thousands or begin a fraction: "
-                + $"write {ThousandsPoint.Whole(doubtful)} or {ThousandsPoint.Fraction(doubtful)}");
+                $"\"{name}\" is {ambiguousNumber}, whose point may separate thousands or begin a fraction: "
+                + $"write {ThousandsPoint.Whole(ambiguousNumber)} or {ThousandsPoint.Fraction(ambiguousNumber)}");
         }
 
         var looksLikeUnixTime = unitMs == 1000 && number >= SecondsOfDates;
         var unixTimeRemark = looksLikeUnixTime
             ? $"\"{name}\" was read as seconds from now, over 30 years. For a time since 1970, give \"expiresAtMs\" in milliseconds"
             : null;
-        var remark = doubtful is not null
+        var remark = ambiguousNumber is not null
             ? $"the point in \"{name}\" was read as in 1.5. If 3.600 means 3600, they expire too early: remove the points, and load again"
             : unixTimeRemark;
         return (new Expiry((long)Math.Ceiling(number * unitMs), IsFromNow: true), remark);

@@ -9,13 +9,13 @@ namespace Flotilla.Cli.Load;
 /// <param name="isSure">True if the user gave the format, so that no other format is considered.</param>
 internal sealed class LineReader(InputText text, bool isJson, bool isSure) : RecordReader
 {
-    private readonly byte _lineEnd = LineEnd(text.Head);
+    private readonly byte _lineEnd = DetectLineEnd(text.Head);
     private byte[] _buffer = new byte[64 << 10];
 
     // The unread bytes are those from _start to _end in the buffer.
     private int _start;
     private int _end;
-    private bool _finished;
+    private bool _inputHasEnded;
     private long _line;
     private long _records;
     private long _valuesWithTabs;
@@ -73,7 +73,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
             // Read until the buffer has a line end. The bytes that were already searched are not searched again.
             var searched = 0;
             var lineEndAt = FindLineEnd(searched);
-            while (lineEndAt < 0 && !_finished)
+            while (lineEndAt < 0 && !_inputHasEnded)
             {
                 searched = _end - _start;
                 if (searched > MaxLineBytes)
@@ -117,7 +117,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
     /// Old Macs, and Excel's "CSV (Macintosh)", end lines with CR alone. The file is read that way if no other line end is near
     /// and the text after the first CR looks like a record.
     /// </summary>
-    private static byte LineEnd(ReadOnlySpan<byte> head)
+    private static byte DetectLineEnd(ReadOnlySpan<byte> head)
     {
         var end = head.IndexOf((byte)'\r');
         if (end < 0 || head.Contains((byte)'\n'))
@@ -125,9 +125,11 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
             return (byte)'\n';
         }
 
-        var next = head[(end + 1)..].TrimStart((byte)'\r');
-        next = next.IndexOf((byte)'\r') is >= 0 and var length ? next[..length] : next;
-        return next.Contains((byte)'\t') || next is [(byte)'{', ..] ? (byte)'\r' : (byte)'\n';
+        var afterFirstLine = head[(end + 1)..].TrimStart((byte)'\r');
+        var secondLineEnd = afterFirstLine.IndexOf((byte)'\r');
+        var secondLine = secondLineEnd < 0 ? afterFirstLine : afterFirstLine[..secondLineEnd];
+        var looksLikeRecord = secondLine.Contains((byte)'\t') || secondLine is [(byte)'{', ..];
+        return looksLikeRecord ? (byte)'\r' : (byte)'\n';
     }
 
     /// <summary>The offset of the first line end in the unread bytes, or -1. Skips the first <paramref name="searched"/> bytes.</summary>
@@ -153,7 +155,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 
         var read = await text.All.ReadAsync(_buffer.AsMemory(_end), cancel);
         _end += read;
-        _finished = read == 0;
+        _inputHasEnded = read == 0;
     }
 
     private async ValueTask<InputRecord?> SkipLongLineAsync(CancellationToken cancel)
@@ -162,7 +164,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         {
             var length = _buffer.AsSpan(_start, _end - _start).IndexOf(_lineEnd);
             _start += length < 0 ? _end - _start : length + 1;
-            if (length >= 0 || _finished)
+            if (length >= 0 || _inputHasEnded)
             {
                 _line++;
                 return Bad($"the line is longer than {MaxLineBytes >> 20} MiB");
@@ -181,7 +183,8 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 
         // With --format tsv, spaces before a tab are a key like any other.
         var isExactTsv = isSure && !isJson;
-        return !isExactTsv || line.IndexOf((byte)'\t') <= 0;
+        var hasKeyOfSpaces = isExactTsv && line.IndexOf((byte)'\t') > 0;
+        return !hasKeyOfSpaces;
     }
 
     private InputRecord Parse(ReadOnlyMemory<byte> line)
@@ -247,7 +250,10 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         if (isKeyQuoted || isValueQuoted)
         {
             _quotedRecords++;
-            _firstQuotedLine = _quotedRecords == 1 ? _line : _firstQuotedLine;
+            if (_quotedRecords == 1)
+            {
+                _firstQuotedLine = _line;
+            }
         }
 
         return null;

@@ -18,9 +18,9 @@ internal sealed record LoadReport(
     long Records, long Bad, long Repeated, long ResumedAtLine, double Seconds, double PerSecond, bool Complete, long Expired);
 
 /// <summary>
-/// Puts the records of a file into a cluster, in batches. An abandoned attempt may still take effect seconds later. That matters only if
-/// another write of the same key came in between, from another client or a later line of the file. A client with idempotency keys prevents
-/// this, because a call then takes effect only once, however many attempts it makes.
+/// Puts the records of a file into a cluster, in batches. A put whose outcome is unknown is sent again, and its first attempt may still
+/// take effect seconds later. The late attempt could then overwrite a newer value, from another client or from a later line of the file. A
+/// client with idempotency keys prevents this, because a call then takes effect only once, however many attempts it makes.
 /// </summary>
 internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, TimeSpan giveUpAfter, Action<string> warn)
 {
@@ -66,15 +66,15 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
                 {
                     var expiresAtMs = record.Expiry.At(client.Options.TimeProvider);
                     await puts.AddAsync(new OutgoingRecord(record.Key, record.Value, expiresAtMs, slot));
+                    continue;
                 }
-                else if (!Reject(record.Line, record.Problem))
+
+                if (!TrySkip(record.Line, record.Problem))
                 {
                     break;
                 }
-                else
-                {
-                    acks.Complete(slot, stored: false);
-                }
+
+                acks.Complete(slot, stored: false);
             }
         }
         catch (OperationCanceledException) when (halt.IsCancellationRequested)
@@ -95,7 +95,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     /// <summary>Records the final result of a put. Returns false if the load must stop.</summary>
     private bool OnPutEnded(in OutgoingRecord record, CallError? error, AckTracker acks)
     {
-        if (error is not null && !Reject(SlotOf(record).Line, $"the cluster refused it: {error.Message} ({error.Code})"))
+        if (error is not null && !TrySkip(SlotOf(record).Line, $"the cluster refused it: {error.Message} ({error.Code})"))
         {
             return false;
         }
@@ -104,8 +104,8 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
         return true;
     }
 
-    /// <summary>Reports an invalid line. False if the load must stop.</summary>
-    private bool Reject(long line, string problem)
+    /// <summary>Reports an invalid line. With <c>--skip-bad</c> the line is skipped. Otherwise fails the load, and returns false.</summary>
+    private bool TrySkip(long line, string problem)
     {
         var message = string.Create(CultureInfo.InvariantCulture, $"{_unit} {line}: {problem}");
         if (!skipBad)

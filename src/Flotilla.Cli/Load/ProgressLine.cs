@@ -14,8 +14,8 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
     private static readonly TimeSpan PlainInterval = TimeSpan.FromSeconds(3);
     private readonly Lock _gate = new();
     private readonly long _started = shell.Time.GetTimestamp();
-    private long _plainAt = shell.Time.GetTimestamp();
-    private long _lastAt = shell.Time.GetTimestamp();
+    private long _lastPlainLineAt = shell.Time.GetTimestamp();
+    private long _lastSampleAt = shell.Time.GetTimestamp();
     private long _lastRecords;
     private double _rate;
 
@@ -34,7 +34,10 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
                 ShowNow(records, done);
             }
 
-            await (meanwhile?.Invoke() ?? Task.CompletedTask);
+            if (meanwhile is not null)
+            {
+                await meanwhile();
+            }
         }
 
         lock (_gate)
@@ -56,14 +59,15 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
     private void ShowNow(long records, long done)
     {
         var now = shell.Time.GetTimestamp();
-        var seconds = shell.Time.GetElapsedTime(_lastAt, now).TotalSeconds;
+        var seconds = shell.Time.GetElapsedTime(_lastSampleAt, now).TotalSeconds;
         if (seconds > 0)
         {
             // A moving average over some seconds: readable, but quick enough to show a failover.
             var current = Math.Max(0, records - _lastRecords) / seconds; // The count falls if a backup begins again.
             var weightOfCurrent = Math.Min(1, seconds / 2);
             _rate = _lastRecords == 0 ? current : _rate + ((current - _rate) * weightOfCurrent);
-            (_lastAt, _lastRecords) = (now, records);
+            _lastSampleAt = now;
+            _lastRecords = records;
         }
 
         if (shell.ErrIsTerminal)
@@ -71,9 +75,9 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
             shell.Err.Write($"\r\u001b[K{Text(records, done)}");
             shell.Err.Flush();
         }
-        else if (shell.Time.GetElapsedTime(_plainAt, now) >= PlainInterval)
+        else if (shell.Time.GetElapsedTime(_lastPlainLineAt, now) >= PlainInterval)
         {
-            _plainAt = now;
+            _lastPlainLineAt = now;
             shell.Err.WriteLine(Text(records, done));
         }
     }
@@ -98,8 +102,10 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
         var share = Math.Clamp((double)done / total, 0, 1);
         var filled = (int)(share * BarWidth);
         var elapsed = shell.Time.GetElapsedTime(_started);
-        var left = elapsed.TotalSeconds * (total - done) / Math.Max(1, done - alreadyDone);
-        var eta = done > alreadyDone ? TimeSpan.FromSeconds(left).ToString(@"hh\:mm\:ss", CultureInfo.InvariantCulture) : "--:--:--";
+        var secondsLeft = elapsed.TotalSeconds * (total - done) / Math.Max(1, done - alreadyDone);
+        var eta = done > alreadyDone
+            ? TimeSpan.FromSeconds(secondsLeft).ToString(@"hh\:mm\:ss", CultureInfo.InvariantCulture)
+            : "--:--:--";
         return string.Create(
             CultureInfo.InvariantCulture,
             $"[{new string('#', filled)}{new string('-', BarWidth - filled)}] {share:0%}  {rate}  {eta} left");

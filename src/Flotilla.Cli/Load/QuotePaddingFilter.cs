@@ -36,10 +36,11 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
     {
         while (_output.Length == 0 && !_hasEnded)
         {
+            // The caller's buffer serves as scratch space for the unfiltered text.
             var read = await table.ReadAsync(buffer.AsMemory(index, count));
             foreach (var character in buffer.AsSpan(index, read))
             {
-                Take(character);
+                Filter(character);
             }
 
             if (read == 0)
@@ -62,7 +63,7 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
         base.Dispose(disposing);
     }
 
-    private void Take(char character)
+    private void Filter(char character)
     {
         if (_place == Place.InQuotes)
         {
@@ -75,14 +76,14 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
         }
         else if (_place != Place.InPlainCell)
         {
-            TakeAtEdgeOfCell(character);
+            FilterAtEdgeOfCell(character);
             return;
         }
 
         _output.Append(character);
     }
 
-    private void TakeAtEdgeOfCell(char character)
+    private void FilterAtEdgeOfCell(char character)
     {
         if (character is ' ' or '\t' && _padding.Length < MaxPadding)
         {
@@ -91,10 +92,14 @@ internal sealed class QuotePaddingFilter(TextReader table, string separator) : T
         }
 
         var isQuote = character == '"';
-        EndPadding(isKept: !isQuote || _place == Place.AfterQuotes);
+
+        // Only the padding before an opening quote is dropped. A quote that follows a closing quote does not open a cell.
+        var opensQuotedCell = isQuote && _place != Place.AfterQuotes;
+        EndPadding(isKept: !opensQuotedCell);
         if (isQuote && _place == Place.AfterSeparator)
         {
-            _output.Append(separator.AsSpan(1)); // The space that is part of the separator, if it has one.
+            // If the separator is a character and a space, that space was dropped with the padding. The parser needs it, so put it back.
+            _output.Append(separator.AsSpan(1));
         }
 
         _output.Append(character);

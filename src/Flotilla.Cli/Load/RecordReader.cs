@@ -110,21 +110,22 @@ internal abstract class RecordReader : IDisposable
         }
 
         var expectedFormat = givenFormat ?? FormatOf(name);
-        var (isJson, isLines) = DocumentReader.DetectFormat(text.Head);
+        var (isJson, hasRecordOnEachLine) = DocumentReader.DetectFormat(text.Head);
 
         // Content that looks like JSON is read as JSON, unless the user has given a format or the file's name says tab-separated.
         var isDetectedAsJson = isJson && givenFormat is null && expectedFormat is not RecordFormat.Tsv;
         if (expectedFormat == RecordFormat.Json || isDetectedAsJson)
         {
-            return isLines || !isJson ? new LineReader(text, isJson: true, isSure: true) : new DocumentReader(text);
+            var isDocument = isJson && !hasRecordOnEachLine;
+            return isDocument ? new DocumentReader(text) : new LineReader(text, isJson: true, isSure: true);
         }
 
-        var first = FirstRow(text.Head);
+        var firstRow = FirstRow(text.Head);
         var header = TableHeader.Find(text.Head);
 
         // An odd number of quotes means that a quoted key continues on the next line.
-        var isKeyUnfinished = header is null && first.StartsWith('"') && int.IsOddInteger(first.AsSpan().Count('"'));
-        if (first.Contains('\t') || isKeyUnfinished)
+        var isKeyUnfinished = header is null && firstRow.StartsWith('"') && int.IsOddInteger(firstRow.AsSpan().Count('"'));
+        if (firstRow.Contains('\t') || isKeyUnfinished)
         {
             // A file of keys, tabs and values may begin with a record whose key is "key". So a header row alone does not make it a table:
             // the file's name must say CSV too, or the user must ask for CSV.
@@ -139,13 +140,13 @@ internal abstract class RecordReader : IDisposable
             return new TableReader(text, header);
         }
 
-        if (expectedFormat != RecordFormat.Csv || string.IsNullOrWhiteSpace(first))
+        if (expectedFormat != RecordFormat.Csv || string.IsNullOrWhiteSpace(firstRow))
         {
             return new LineReader(text, isJson: false, isSure: false);
         }
 
         throw new IOException(
-            $"the first row of a table must name its columns, key and value among them, and it is '{Printable.Field(first)}'. "
+            $"the first row of a table must name its columns, key and value among them, and it is '{Printable.Field(firstRow)}'. "
             + "Add such a row.");
     }
 
@@ -185,19 +186,7 @@ internal abstract class RecordReader : IDisposable
             var next = await NextAsync(cancel);
             if (next is { Problem: null } record)
             {
-                _last = record;
-                Digest = AddToDigest(Digest, record);
-                if (MayHaveTitle && record.Value.AsSpan().Trim("\t "u8).IsEmpty)
-                {
-                    _emptyValues++;
-                    _firstValueIsEmpty |= _records == 0;
-                }
-
-                _records++;
-                if (record.Remark is { } remark)
-                {
-                    _remarks[remark] = _remarks.GetValueOrDefault(remark) + 1;
-                }
+                Count(record);
             }
 
             if (next is null && HasRows && _records > 1)
@@ -219,10 +208,30 @@ internal abstract class RecordReader : IDisposable
     /// <summary>Reads the next record, or null at the end.</summary>
     protected abstract ValueTask<InputRecord?> NextAsync(CancellationToken cancel);
 
+    /// <summary>Adds a valid record to the <see cref="Digest"/>, and to the statistics behind the <see cref="Remarks"/>.</summary>
+    private void Count(in InputRecord record)
+    {
+        _last = record;
+        Digest = AddToDigest(Digest, record);
+        if (MayHaveTitle && record.Value.AsSpan().Trim("\t "u8).IsEmpty)
+        {
+            _emptyValues++;
+            _firstValueIsEmpty |= _records == 0;
+        }
+
+        _records++;
+        if (record.Remark is { } remark)
+        {
+            _remarks[remark] = _remarks.GetValueOrDefault(remark) + 1;
+        }
+    }
+
     private static uint AddToDigest(uint digest, in InputRecord record)
     {
         Span<byte> length = stackalloc byte[sizeof(int)];
         BinaryPrimitives.WriteInt32LittleEndian(length, record.Key.Length);
-        return Crc32C.Compute(Crc32C.Compute(Crc32C.Compute(digest, length), record.Key), record.Value);
+        digest = Crc32C.Compute(digest, length);
+        digest = Crc32C.Compute(digest, record.Key);
+        return Crc32C.Compute(digest, record.Value);
     }
 }

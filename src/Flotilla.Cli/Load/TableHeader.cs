@@ -37,40 +37,40 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
     /// <summary>Reads the first lines of a text. Null if none names the columns.</summary>
     public static TableHeader? Find(ReadOnlySpan<byte> text)
     {
-        var at = 0; // The offset of the current line.
+        var lineStart = 0;
         var title = ""; // The last line of text above the current line.
-        for (var above = 0; above <= MaxLinesAbove && at < text.Length; above++)
+        for (var linesAbove = 0; linesAbove <= MaxLinesAbove && lineStart < text.Length; linesAbove++)
         {
-            var length = text[at..].IndexOfAny("\r\n"u8);
-            var lineEnd = length < 0 ? text.Length : at + length;
-            var line = Encoding.UTF8.GetString(text[at..lineEnd]);
+            var length = text[lineStart..].IndexOfAny("\r\n"u8);
+            var lineEnd = length < 0 ? text.Length : lineStart + length;
+            var line = Encoding.UTF8.GetString(text[lineStart..lineEnd]);
             var lineBreakBytes = text[lineEnd..].StartsWith("\r\n"u8) ? 2 : 1;
-            var next = lineEnd + lineBreakBytes;
-            if (Read(line, next < text.Length ? text[next..] : []) is { } header)
+            var nextLineStart = lineEnd + lineBreakBytes;
+            if (Read(line, nextLineStart < text.Length ? text[nextLineStart..] : []) is { } header)
             {
                 return header with
                 {
-                    Above = (above, at),
+                    Above = (linesAbove, lineStart),
                     Remark = title == "" ? null
-                        : $"the text above the header row was skipped (line {above}: '{Printable.Field(title)}')",
+                        : $"the text above the header row was skipped (line {linesAbove}: '{Printable.Field(title)}')",
                 };
             }
 
-            // Neither an empty row is a title, nor the line "sep=;" in which Excel names the separator.
+            // An empty row is not a title. Nor is the line "sep=;", in which Excel names the separator.
             var isEmptyRow = string.IsNullOrWhiteSpace(line.Trim(',', ';', '|', '\t'));
             if (!isEmptyRow && line is not ['s', 'e', 'p', '=', _])
             {
                 title = line;
             }
 
-            at = next;
+            lineStart = nextLineStart;
         }
 
         return null;
     }
 
     /// <summary>Tries each separator on a line. Returns null if none yields the columns <c>key</c> and <c>value</c>.</summary>
-    private static TableHeader? Read(string line, ReadOnlySpan<byte> rest)
+    private static TableHeader? Read(string line, ReadOnlySpan<byte> textBelow)
     {
         foreach (var separator in Separators)
         {
@@ -80,24 +80,30 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
             var value = Array.FindIndex(names, static name => name.Equals("value", StringComparison.OrdinalIgnoreCase));
             if (key >= 0 && value >= 0)
             {
-                // Several spaces after a separator, or any space before one, show that the columns are aligned.
-                var isAligned = cells[1..].Any(static cell => cell.StartsWith("  ", StringComparison.Ordinal))
-                    || cells[..^1].Any(static cell => cell.EndsWith(' '));
-                var header = new TableHeader($"{separator}", key, value, names) { IsAligned = isAligned };
-                if (isAligned || !IsPadded(cells))
-                {
-                    return header;
-                }
-
-                // The header has a space after each separator. The first row of data shows whether the records have that space too.
-                var first = OutsideQuotes(FirstLine(rest)).Split(separator);
-                return rest.IsEmpty || IsPadded(first)
-                    ? header with { Separator = $"{separator} " }
-                    : header with { PadsPlainCells = first[1..].All(static cell => cell is [' ' or '"', ..]) };
+                return WithSpacing(new TableHeader($"{separator}", key, value, names), cells, textBelow);
             }
         }
 
         return null;
+    }
+
+    /// <summary>Finds out which spaces around the separators are only layout, from the header's cells and the first row of data.</summary>
+    private static TableHeader WithSpacing(TableHeader header, string[] headerCells, ReadOnlySpan<byte> textBelow)
+    {
+        // Several spaces after a separator, or any space before one, show that the columns are aligned.
+        var isAligned = headerCells[1..].Any(static cell => cell.StartsWith("  ", StringComparison.Ordinal))
+            || headerCells[..^1].Any(static cell => cell.EndsWith(' '));
+        if (isAligned || !IsPadded(headerCells))
+        {
+            return header with { IsAligned = isAligned };
+        }
+
+        // The header has a space after each separator. The first row of data shows whether the records have that space too.
+        var separator = header.Separator[0];
+        var dataCells = OutsideQuotes(FirstLine(textBelow)).Split(separator);
+        return textBelow.IsEmpty || IsPadded(dataCells)
+            ? header with { Separator = $"{separator} " }
+            : header with { PadsPlainCells = dataCells[1..].All(static cell => cell is [' ' or '"', ..]) };
     }
 
     /// <summary>True if a space follows each separator.</summary>

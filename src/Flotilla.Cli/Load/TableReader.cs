@@ -89,6 +89,7 @@ internal sealed class TableReader : RecordReader
                 return Parse(cells);
             }
 
+            // This row was the header, or it was empty.
             _isPastHeader = true;
         }
 
@@ -127,7 +128,7 @@ internal sealed class TableReader : RecordReader
         var cells = _rows.Record!;
         if (_header.PadsPlainCells)
         {
-            return Array.ConvertAll(cells, cell => HasBareSpace(cell) ? cell[1..] : cell);
+            return Array.ConvertAll(cells, cell => HasUnquotedLeadingSpace(cell) ? cell[1..] : cell);
         }
 
         // If the separator is ", ", people may have left out the space in some rows. The parser then finds too few cells, so such a row is
@@ -139,7 +140,7 @@ internal sealed class TableReader : RecordReader
     private bool KeyHasSeparator(string[] cells) => _header.Key < cells.Length && cells[_header.Key].Contains(_header.Separator[0]);
 
     /// <summary>Whether a cell of the present row begins with a space, and is not in quotes.</summary>
-    private bool HasBareSpace(string cell) =>
+    private bool HasUnquotedLeadingSpace(string cell) =>
         cell.StartsWith(' ') && _rows.RawRecord.Contains(_header.Separator + cell, StringComparison.Ordinal);
 
     private InputRecord Parse(string[] cells)
@@ -160,7 +161,8 @@ internal sealed class TableReader : RecordReader
             return Bad(cells.Length <= _header.Key ? "there is no key" : "there is no value");
         }
 
-        var (key, value) = (Encoding.Latin1.GetBytes(cells[_header.Key]), Encoding.Latin1.GetBytes(cells[_header.Value]));
+        var key = Encoding.Latin1.GetBytes(cells[_header.Key]);
+        var value = Encoding.Latin1.GetBytes(cells[_header.Value]);
         if ((_text.RefusalOf(key) ?? _text.RefusalOf(value)) is { } problem)
         {
             return Bad(problem);
@@ -174,9 +176,11 @@ internal sealed class TableReader : RecordReader
         try
         {
             var point = _header.Separator is [';', ..] ? PointMeaning.Unknown : PointMeaning.LikelyFraction;
-            var (expiry, remark) = _header.Lifetime >= 0 && _header.Lifetime < cells.Length
-                ? Lifetime.Read(_header.Names[_header.Lifetime], TextOf(cells[_header.Lifetime]), point) : default;
-            if (HasBareSpace(cells[_header.Key]) || HasBareSpace(cells[_header.Value]))
+            var hasLifetime = _header.Lifetime >= 0 && _header.Lifetime < cells.Length;
+            var (expiry, remark) = hasLifetime
+                ? Lifetime.Read(_header.Names[_header.Lifetime], TextOf(cells[_header.Lifetime]), point)
+                : default;
+            if (HasUnquotedLeadingSpace(cells[_header.Key]) || HasUnquotedLeadingSpace(cells[_header.Value]))
             {
                 remark ??= "the space after the separator is stored as part of the key or value; remove it if that is not intended";
             }

@@ -20,12 +20,12 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
     private static readonly TimeSpan RunTimeout = TimeSpan.FromMinutes(10);
 
     /// <summary>How long to wait for the command before polling the cluster again.</summary>
-    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan PollWait = TimeSpan.FromSeconds(10);
 
     /// <summary>The last call that has ended.</summary>
     private (int Total, long EndedAt, string? Problem)? _last;
 
-    /// <summary>A call that is still running after <see cref="Wait"/>. No second call is started meanwhile.</summary>
+    /// <summary>A call that is still running after <see cref="PollWait"/>. No second call is started meanwhile.</summary>
     private (int Total, Task<string?> Run)? _running;
 
     /// <inheritdoc/>
@@ -37,24 +37,27 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
 
     private async Task<string?> RunAsync(int total, string? removed, CancellationToken stop)
     {
-        // Back off after a failure even if the total has changed, because the cloud provider may be rate limiting the calls.
-        if (_running is null && _last is { } last && (last.Total == total || last.Problem is not null)
-            && time.GetElapsedTime(last.EndedAt) < RepeatInterval)
+        if (_running is null && _last is { } last)
         {
-            return last.Problem;
+            // Back off after a failure even if the total has changed, because the cloud provider may be rate limiting the calls.
+            var needsInterval = last.Total == total || last.Problem is not null;
+            if (needsInterval && time.GetElapsedTime(last.EndedAt) < RepeatInterval)
+            {
+                return last.Problem;
+            }
         }
 
         // Keep waiting for the call that is still running, or else start a new one.
-        var (number, run) = _running ?? (total, CallAsync(total, removed, stop));
-        await ((Task)run).WaitAsync(Wait, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var (nodes, run) = _running ?? (total, CallAsync(total, removed, stop));
+        await ((Task)run).WaitAsync(PollWait, time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (run.IsCompleted || stop.IsCancellationRequested)
         {
             _running = null;
             return await run;
         }
 
-        _running = (number, run);
-        return $"The command for {number} nodes is still running (timeout: {RunTimeout.TotalMinutes} minutes): {command} {number}";
+        _running = (nodes, run);
+        return $"The command for {nodes} nodes is still running (timeout: {RunTimeout.TotalMinutes} minutes): {command} {nodes}";
     }
 
     private async Task<string?> CallAsync(int total, string? removed, CancellationToken stop)
@@ -66,15 +69,15 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
 
     private async Task<string?> ExecuteAsync(int total, string? removed, CancellationToken stop)
     {
-        var number = total.ToString(CultureInfo.InvariantCulture);
-        var start = new ProcessStartInfo("/bin/sh", ["-c", command + " \"$@\"", "flotilla", number])
+        var nodes = total.ToString(CultureInfo.InvariantCulture);
+        var start = new ProcessStartInfo("/bin/sh", ["-c", command + " \"$@\"", "flotilla", nodes])
         {
             RedirectStandardInput = true,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             UseShellExecute = false,
         };
-        start.Environment["FLOTILLA_NODES"] = number;
+        start.Environment["FLOTILLA_NODES"] = nodes;
         start.Environment["FLOTILLA_REMOVED"] = removed ?? "";
         using var process = Process.Start(start)!;
         process.StandardInput.Close();
@@ -88,14 +91,14 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
         {
             process.Kill(entireProcessTree: true);
             stop.ThrowIfCancellationRequested();
-            return $"The command for {number} nodes timed out, and was killed after {RunTimeout.TotalMinutes} minutes: {command} {number}";
+            return $"The command for {nodes} nodes timed out, and was killed after {RunTimeout.TotalMinutes} minutes: {command} {nodes}";
         }
 
-        // A background process of the command may keep its output open.
+        // A background process of the command may keep the output open, so wait only briefly for the end of the output.
         await output.WaitAsync(TimeSpan.FromSeconds(1), time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return process.ExitCode == 0
             ? null
-            : $"The command for {number} nodes exited with code {process.ExitCode}: {command} {number}";
+            : $"The command for {nodes} nodes exited with code {process.ExitCode}: {command} {nodes}";
     }
 
     private async Task PassOnAsync(StreamReader from)

@@ -60,7 +60,7 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
             return null;
         }
 
-        if (info.JoinAddress is not { } member)
+        if (info.JoinAddress is not { } joinAddress)
         {
             return ClusterInfo.NoJoinAddress;
         }
@@ -69,12 +69,13 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
         if (_attempts.Begin(name, cluster.Time.GetElapsedTime(0)))
         {
             // A first attempt begins with an empty directory. A retry keeps the directory of the earlier attempt.
-            if (problem is null)
+            var isFirstAttempt = problem is null;
+            if (isFirstAttempt)
             {
                 NodeDirectory.SetAside(directory);
             }
 
-            cluster.Start(joining(number, member));
+            cluster.Start(joining(number, joinAddress));
         }
 
         return problem;

@@ -46,8 +46,8 @@ internal sealed class ReportReader(ReportSection report)
     private bool IsStaying(int? number) =>
         report.Cluster.Shards.Any(shard => shard.Shard == number && shard.State is "joining" or "active");
 
-    private long LastTimeOf(Func<IncidentPart, bool> counts) =>
-        report.Timeline.Where(counts).Select(static incident => incident.Time).DefaultIfEmpty().Max();
+    private long LastTimeOf(Func<IncidentPart, bool> isRelevant) =>
+        report.Timeline.Where(isRelevant).Select(static incident => incident.Time).DefaultIfEmpty().Max();
 
     /// <summary>When a node began to report; 0 if it has reported for as long as any other node.</summary>
     private long FirstReportMs(NodePart node)
@@ -57,7 +57,7 @@ internal sealed class ReportReader(ReportSection report)
         return first switch
         {
             < 0 => report.Time, // The node has not reported yet.
-            0 => 0,
+            0 => 0, // The node has reported since the time series began.
             _ => report.Past.From + ((long)first * report.Past.Step),
         };
     }
@@ -90,15 +90,17 @@ internal sealed class ReportReader(ReportSection report)
         {
             var nodes = Math.Max(1, report.Past.Nodes.Values.Count(node => node["reads"][i] is not null));
             var recordsOnDisk = TotalOf("recordsOnDisk", i);
+            var workingMemory = TotalOf("memoryUsed", i) - TotalOf("memoryCache", i) - TotalOf("unwritten", i);
+            var hasCache = TotalOf("memoryCache", i) > 0;
 
             // "excess" counts the requests that got no answer because of the load, and "room" is the free space for records.
             load.Add(new LoadInfo(
                 Requests: read + TotalOf("writes", i) + TotalOf("excess", i),
                 P99: TimeSpan.FromMicroseconds(Math.Max(TotalOf("readP99", i), TotalOf("writeP99", i))),
                 Keys: (long?)report.Past.Total["keys"][i],
-                MemoryUsed: (TotalOf("memoryUsed", i) - TotalOf("memoryCache", i) - TotalOf("unwritten", i)) / nodes,
+                MemoryUsed: workingMemory / nodes,
                 MemoryBudget: TotalOf("memoryBudget", i) / nodes,
-                DiskShare: TotalOf("memoryCache", i) > 0 ? recordsOnDisk / (recordsOnDisk + TotalOf("room", i)) : 0));
+                DiskShare: hasCache ? recordsOnDisk / (recordsOnDisk + TotalOf("room", i)) : 0));
         }
 
         load.Reverse();

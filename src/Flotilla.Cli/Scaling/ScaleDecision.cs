@@ -9,7 +9,8 @@ internal readonly record struct ScaleWish(int Nodes, int Shards);
 
 /// <summary>
 /// Decides how many nodes and shards a cluster should have. A pure function: two controllers that see the same cluster make the same
-/// decision, and a restarted controller continues from the cluster's current state.
+/// decision, and a restarted controller continues from the cluster's current state. The load is measured in periods of equal length, and
+/// the latest periods are evaluated. A "drained" node is one that was removed from its shards, but still runs.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -35,6 +36,14 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
     /// <summary>The number of nodes that a load needs, the limit that requires it, and the reason in words.</summary>
     private sealed record Need(int Nodes, string Limit, string Why);
 
+    /// <summary>What the load of the evaluated periods asks for (rule 2).</summary>
+    /// <param name="Quietest">The need of the quietest period. The cluster grows only if even this period needs more nodes.</param>
+    /// <param name="Busiest">The need of the busiest period, with the lowered limits. The cluster shrinks no further than this.</param>
+    /// <param name="GrowTo">The nodes for the quietest period, kept between <c>--min-nodes</c> and <c>--max-nodes</c>.</param>
+    /// <param name="ShrinkTo">The nodes for the busiest period, kept between <c>--min-nodes</c> and <c>--max-nodes</c>.</param>
+    /// <param name="PeakRequests">The most requests per second in any period.</param>
+    private sealed record Demand(Need Quietest, Need Busiest, int GrowTo, int ShrinkTo, double PeakRequests);
+
     /// <summary>Makes the decision.</summary>
     public static ScaleDecision Of(ClusterInfo info, ScaleRules rules)
     {
@@ -43,7 +52,9 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             return new(null, refusal);
         }
 
-        var (nodes, shards, perNode) = (info.Nodes.Count, info.Shards.Count, rules.ShardsPerNode);
+        var nodes = info.Nodes.Count;
+        var shards = info.Shards.Count;
+        var perNode = rules.ShardsPerNode;
         if (shards > nodes * perNode && nodes >= rules.MinNodes)
         {
             var enough = (shards + nodes - 1) / nodes;
@@ -57,43 +68,23 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             return new(null, $"The load has not been measured for {Readers.Show(rules.For)} yet.");
         }
 
-        // A node serves load only when it has its shards, so fewer nodes may be serving than are present.
-        var periods = info.Load.TakeLast(periodCount).ToArray();
-        var now = (All: nodes, Serving: shards / perNode);
-        var quietest = periods.Select(load => NeedOf(load, rules, now, limitFactor: 1)).MinBy(static need => need.Nodes)!;
-        var busiest = periods.Select(load => NeedOf(load, rules, now, ScaleDownFactor)).MaxBy(static need => need.Nodes)!;
-
-        // Grow only to what even the quietest period needs. Shrink only to what the busiest period needs with the lowered limits.
-        var growTo = Clamp(quietest.Nodes);
-        var shrinkTo = Clamp(busiest.Nodes);
-
-        // Shrinking must leave a node for each replica of a shard. A drained node gets no replicas, so it counts in addition, unless it is
-        // the last node, which is stopped first.
-        var nodesForReplicas = info.Replicas + info.Nodes.SkipLast(1).Count(static node => node.IsDrained);
-        var wanted = growTo > nodes ? growTo : Math.Min(nodes, Math.Max(shrinkTo, nodesForReplicas));
+        var demand = DemandOf(info, rules, [.. info.Load.TakeLast(periodCount)]);
+        var wanted = WantedNodes(info, demand);
         var hasAllShards = shards >= nodes * perNode;
         if (wanted == nodes && hasAllShards)
         {
-            if (quietest.Nodes > nodes)
-            {
-                return new(null, $"{nodes} nodes are as many as --max-nodes allows, but {quietest.Limit} would need more.");
-            }
-
-            return new(null, shrinkTo < nodes
-                ? $"Fewer nodes would do, but each shard has {info.Replicas} replicas."
-                : $"The load suits {nodes} nodes.");
+            return new(null, ReasonToKeepSize(info, demand));
         }
 
-        if (wanted < nodes && UnderReplicatedShard(info) is { } thin)
+        if (wanted < nodes && UnderReplicatedShard(info) is { } shard)
         {
-            return new(null, $"Shard {thin.Number} has {thin.Voters.Count} replicas, and others have {info.Replicas}: "
+            return new(null, $"Shard {shard.Number} has {shard.Voters.Count} replicas, and others have {info.Replicas}: "
                 + "no node is removed until that shard has as many. "
-                + $"To add one: flotilla add-node NODE ADDRESS --shard {thin.Number}");
+                + $"To add one: flotilla add-node NODE ADDRESS --shard {shard.Number}");
         }
-
-        var coolDownMs = (long)rules.CoolDown.TotalMilliseconds;
 
         // If nodes lack shards, a change is under way, and only a change in the opposite direction starts a cool-down (rule 3).
+        var coolDownMs = (long)rules.CoolDown.TotalMilliseconds;
         var lastOppositeChangeMs = wanted < nodes ? info.LastCameMs : info.LastWentMs;
         var coolDownEndMs = coolDownMs + (hasAllShards ? info.LastChangeMs : lastOppositeChangeMs);
         if (info.TimeMs < coolDownEndMs)
@@ -103,8 +94,10 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             return new(null, $"{what}, but the cluster has just changed: waiting until {at} UTC.");
         }
 
-        // During the cool-down the present nodes may still get their shards, but no further node is added.
-        if (info.TimeMs < info.LastChangeMs + coolDownMs && wanted > nodes)
+        // A growth that is under way is finished at once: the present nodes get their shards. But a further node must wait for the
+        // cool-down after the last change in either direction.
+        var hasChangedRecently = info.TimeMs < info.LastChangeMs + coolDownMs;
+        if (hasChangedRecently && wanted > nodes)
         {
             wanted = nodes;
         }
@@ -112,18 +105,66 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         // A cluster that has fewer nodes than the minimum keeps all its shards while it grows.
         var shardsToKeep = nodes < rules.MinNodes ? shards : 0;
         var wish = new ScaleWish(wanted, Math.Max(wanted * perNode, shardsToKeep));
-        var why = (wanted - nodes) switch
-        {
-            > 0 when quietest.Nodes > nodes => quietest.Why,
-            > 0 => $"--min-nodes is {rules.MinNodes}",
-            0 => "not every node has its shards yet",
-            _ when busiest.Nodes > wanted => $"--max-nodes is {rules.MaxNodes}",
-            _ => $"at most {Show(periods.Max(static load => load.Requests))} requests a second for {Readers.Show(rules.For)}, "
-                + "and no limit is near",
-        };
-        return new(wish, $"{wish.Nodes} nodes and {wish.Shards} shards are wanted: {why}.");
+        return new(wish, $"{wish.Nodes} nodes and {wish.Shards} shards are wanted: {ReasonToChange(nodes, wanted, demand, rules)}.");
+    }
 
-        int Clamp(int needed) => Math.Clamp(needed, rules.MinNodes, rules.MaxNodes);
+    private static Demand DemandOf(ClusterInfo info, ScaleRules rules, LoadInfo[] periods)
+    {
+        // A node serves load only when it has its shards, so fewer nodes may be serving than are present.
+        var nodeCounts = (All: info.Nodes.Count, Serving: info.Shards.Count / rules.ShardsPerNode);
+        var quietest = periods.Select(load => NeedOf(load, rules, nodeCounts, limitFactor: 1)).MinBy(static need => need.Nodes)!;
+        var busiest = periods.Select(load => NeedOf(load, rules, nodeCounts, ScaleDownFactor)).MaxBy(static need => need.Nodes)!;
+        return new Demand(
+            quietest,
+            busiest,
+            GrowTo: Math.Clamp(quietest.Nodes, rules.MinNodes, rules.MaxNodes),
+            ShrinkTo: Math.Clamp(busiest.Nodes, rules.MinNodes, rules.MaxNodes),
+            PeakRequests: periods.Max(static load => load.Requests));
+    }
+
+    private static int WantedNodes(ClusterInfo info, Demand demand)
+    {
+        var nodes = info.Nodes.Count;
+        if (demand.GrowTo > nodes)
+        {
+            return demand.GrowTo;
+        }
+
+        // Shrinking must leave a node for each replica of a shard. A drained node gets no replicas, so it counts in addition, unless it is
+        // the last node, which is stopped first.
+        var nodesForReplicas = info.Replicas + info.Nodes.SkipLast(1).Count(static node => node.IsDrained);
+        var fewestNodes = Math.Max(demand.ShrinkTo, nodesForReplicas);
+        return Math.Min(nodes, fewestNodes);
+    }
+
+    private static string ReasonToKeepSize(ClusterInfo info, Demand demand)
+    {
+        var nodes = info.Nodes.Count;
+        if (demand.Quietest.Nodes > nodes)
+        {
+            return $"{nodes} nodes are as many as --max-nodes allows, but {demand.Quietest.Limit} would need more.";
+        }
+
+        return demand.ShrinkTo < nodes
+            ? $"Fewer nodes would do, but each shard has {info.Replicas} replicas."
+            : $"The load suits {nodes} nodes.";
+    }
+
+    private static string ReasonToChange(int nodes, int wanted, Demand demand, ScaleRules rules)
+    {
+        if (wanted > nodes)
+        {
+            return demand.Quietest.Nodes > nodes ? demand.Quietest.Why : $"--min-nodes is {rules.MinNodes}";
+        }
+
+        if (wanted == nodes)
+        {
+            return "not every node has its shards yet";
+        }
+
+        return demand.Busiest.Nodes > wanted
+            ? $"--max-nodes is {rules.MaxNodes}"
+            : $"at most {Show(demand.PeakRequests)} requests a second for {Readers.Show(rules.For)}, and no limit is near";
     }
 
     /// <summary>A shard that lacks a replica which some node could hold; null if there is none.</summary>
@@ -149,9 +190,9 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             return $"The disk of {full.Name} is nearly full, and moving slots needs disk space: free some first.";
         }
 
-        if (info.Shards.FirstOrDefault(static shard => !shard.HasLeader) is { } silent)
+        if (info.Shards.FirstOrDefault(static shard => !shard.HasLeader) is { } leaderless)
         {
-            return $"Shard {silent.Number} has no leader.";
+            return $"Shard {leaderless.Number} has no leader.";
         }
 
         if (info.IsPaused)
@@ -171,10 +212,10 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
     }
 
     /// <summary>The number of nodes that one period's load needs, with each limit multiplied by <paramref name="limitFactor"/>.</summary>
-    private static Need NeedOf(LoadInfo load, ScaleRules rules, (int All, int Serving) now, double limitFactor)
+    private static Need NeedOf(LoadInfo load, ScaleRules rules, (int All, int Serving) nodeCounts, double limitFactor)
     {
-        var serving = now.Serving;
-        var needs = new List<Need> { new(1, "", "") };
+        var serving = nodeCounts.Serving;
+        var needs = new List<Need> { new(1, "", "") }; // Without any limit, one node is enough.
         if (rules.Requests is { } requests)
         {
             var nodes = RoundUp(load.Requests / (requests * limitFactor));
@@ -182,11 +223,11 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             needs.Add(new(nodes, "--requests-per-node", $"{seen}, and the limit is {requests} per node"));
         }
 
-        if (rules.Keys is { } keys && load.Keys is { } held)
+        if (rules.Keys is { } keys && load.Keys is { } records)
         {
-            var shards = RoundUp(held / (keys * limitFactor));
+            var shards = RoundUp(records / (keys * limitFactor));
             var nodes = (shards + rules.ShardsPerNode - 1) / rules.ShardsPerNode;
-            needs.Add(new(nodes, "--keys-per-shard", $"{held} records, and the limit is {keys} per shard"));
+            needs.Add(new(nodes, "--keys-per-shard", $"{records} records, and the limit is {keys} per shard"));
         }
 
         if (rules.Memory is { } memory && load.MemoryBudget > 0)
@@ -206,7 +247,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         {
             // The latency with another number of nodes can't be computed, so change by one node at a time: one more above the limit, the
             // same number near the limit, and one fewer well below it.
-            var fewer = Math.Max(1, Math.Min(serving, now.All - 1));
+            var fewer = Math.Max(1, Math.Min(serving, nodeCounts.All - 1));
             var nodesWithinLimit = load.P99 > limit * limitFactor ? serving : fewer;
             var nodes = load.P99 > limit ? serving + 1 : nodesWithinLimit;
             needs.Add(new(nodes, "--max-p99", $"the p99 latency was {Show(load.P99.TotalMilliseconds)} ms"));

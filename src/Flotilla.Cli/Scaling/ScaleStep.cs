@@ -13,6 +13,8 @@ internal abstract record ScaleStep
     internal sealed record RemoveShard(int Number) : ScaleStep;
 
     /// <summary>Remove a node from its shards, and stop it once other nodes have its replicas.</summary>
+    /// <param name="Node">The node to remove.</param>
+    /// <param name="Left">The number of nodes that remain afterwards.</param>
     internal sealed record EndNode(NodeInfo Node, int Left) : ScaleStep;
 
     /// <summary>
@@ -29,11 +31,11 @@ internal abstract record ScaleStep
 
         if (shards.Count < wish.Shards)
         {
-            // Sort by replicas before leaderships, because old nodes also lead nothing while the leaders are concentrated on other nodes.
-            // Break ties by name, so that a second controller asks for the same shard at the same node.
-            var idle = nodes.OrderBy(static node => node.IsDrained).ThenBy(static node => node.Replicas)
+            // The new shard goes to the node with the fewest replicas. The number of leaderships comes second, because a node with many
+            // replicas may lead none of them. The name breaks ties, so that a second controller chooses the same node.
+            var leastBusy = nodes.OrderBy(static node => node.IsDrained).ThenBy(static node => node.Replicas)
                 .ThenBy(static node => node.Leads).ThenBy(static node => node.Name, NodeOrder.Instance).First();
-            return new AddShard(info.NextShard, idle);
+            return new AddShard(info.NextShard, leastBusy);
         }
 
         if (shards.Count > wish.Shards)

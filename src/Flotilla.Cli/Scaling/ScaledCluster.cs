@@ -13,7 +13,7 @@ namespace Flotilla.Cli.Scaling;
 /// The autoscaler's client for the cluster: it reads the state, and adds or removes shards and nodes. To read the state it tries the given
 /// endpoints, and then the nodes that the last report listed.
 /// </summary>
-/// <remarks>All requests except notes throw <see cref="RefusedException"/> if no retry helps.</remarks>
+/// <remarks>All methods except <see cref="NoteAsync"/> throw <see cref="RefusedException"/> if no retry helps.</remarks>
 /// <param name="options">Endpoints and timeouts.</param>
 internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
 {
@@ -32,7 +32,8 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     /// <summary>Reads the state of the cluster, or returns why no node answers.</summary>
     public async Task<(ClusterInfo? Info, string? Problem)> DescribeAsync(CancellationToken stop)
     {
-        var (answer, problem) = await RequestAsync((at, cancel) => _http.GetAsync(new Uri($"http://{at}/console/report"), cancel), stop);
+        var (answer, problem) = await RequestAsync(
+            (address, cancel) => _http.GetAsync(new Uri($"http://{address}/console/report"), cancel), stop);
         if (answer is null)
         {
             return (null, problem);
@@ -61,10 +62,10 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         try
         {
             var (answer, _) = await RequestAsync(
-                async (at, cancel) =>
+                async (address, cancel) =>
                 {
                     using var form = new FormUrlEncodedContent([new("text", text)]);
-                    return await _http.PostAsync(new Uri($"http://{at}/console/scale"), form, cancel);
+                    return await _http.PostAsync(new Uri($"http://{address}/console/scale"), form, cancel);
                 },
                 stop);
             answer?.Dispose();
@@ -76,8 +77,8 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     }
 
     /// <summary>Adds a shard at a node. Returns null, or the reason for a failure.</summary>
-    public async Task<string?> AddShardAsync(int number, NodeInfo at, CancellationToken stop) =>
-        ErrorIn(await _client.AddShardAsync(number, AddressOf(at), stop));
+    public async Task<string?> AddShardAsync(int number, NodeInfo node, CancellationToken stop) =>
+        ErrorIn(await _client.AddShardAsync(number, AddressOf(node), stop));
 
     /// <summary>Removes a shard. Returns null, or the reason for a failure.</summary>
     public async Task<string?> RemoveShardAsync(int number, CancellationToken stop) =>
@@ -103,8 +104,14 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     private static HostPort? AddressOf(NodeInfo node) => HostPort.TryParse(node.Http, out var address, out _) ? address : null;
 
     private static string? ErrorIn<T>(DocumentResult<T> result)
-        where T : class => RefusedException.Check(result).Document is not null ? null : result.Error?.Message ?? result.Outcome.ToString();
+        where T : class
+    {
+        // Check throws if the result is a refusal that no retry would change.
+        var hasSucceeded = RefusedException.Check(result).Document is not null;
+        return hasSucceeded ? null : result.Error?.Message ?? result.Outcome.ToString();
+    }
 
+    /// <summary>Sends a request to one address after another. Returns the first answer with status 200, or else the last problem.</summary>
     private async Task<(HttpResponseMessage? Answer, string? Problem)> RequestAsync(
         Func<HostPort, CancellationToken, Task<HttpResponseMessage>> send, CancellationToken stop)
     {
@@ -112,12 +119,12 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         var addresses = options.Endpoints.Concat(_reportedNodes).Distinct().ToList();
         var errors = new List<CallError>();
         var refusedConnections = 0;
-        foreach (var at in addresses)
+        foreach (var address in addresses)
         {
             try
             {
                 using var limit = new TimeLimit(WaitTimeout, Time, stop);
-                var answer = await send(at, limit.Token);
+                var answer = await send(address, limit.Token);
                 if (answer.StatusCode == HttpStatusCode.OK)
                 {
                     return (answer, null);
@@ -126,7 +133,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
                 using (answer)
                 {
                     errors.Add(await RefusedException.ErrorOfAsync(answer, stop));
-                    problem = $"{at} answers {(int)answer.StatusCode}. {IsItRunning}";
+                    problem = $"{address} answers {(int)answer.StatusCode}. {IsItRunning}";
                 }
             }
             catch (Exception e) when (e is HttpRequestException or OperationCanceledException && !stop.IsCancellationRequested)
@@ -136,12 +143,17 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
                     errors.Add(error);
                 }
 
-                refusedConnections += e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused } ? 1 : 0;
-                problem = e.InnerException is HandshakeException tls ? $"{tls.Message}." : $"{at} does not answer. {IsItRunning}";
+                if (e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused })
+                {
+                    refusedConnections++;
+                }
+
+                problem = e.InnerException is HandshakeException tls ? $"{tls.Message}." : $"{address} does not answer. {IsItRunning}";
             }
         }
 
-        // An address at which nothing listens, such as one of the default endpoints, says nothing about the credentials.
+        // Throw if the nodes have refused the credentials. An address at which nothing listens, such as one of the default endpoints, says
+        // nothing about the credentials, so it is not counted.
         RefusedException.Check(errors, addresses.Count - refusedConnections);
         return (null, problem);
     }

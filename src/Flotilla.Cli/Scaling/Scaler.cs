@@ -13,7 +13,7 @@ namespace Flotilla.Cli.Scaling;
 /// <param name="log">Receives each decision, and the reason for doing nothing whenever it changes.</param>
 internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fleet, TextWriter log)
 {
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan TickInterval = TimeSpan.FromSeconds(2);
 
     private string? _lastMessage;
     private ScaleWish? _lastLoggedWish;
@@ -39,7 +39,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
                     await LogAsync($"This step has failed, and is tried again: {e.Message}");
                 }
 
-                await Task.Delay(Pause, cluster.Time, stop);
+                await Task.Delay(TickInterval, cluster.Time, stop);
             }
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
@@ -73,10 +73,10 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
 
         if (fleet is not null && ScaleStep.Next(info, wish) is { } step)
         {
-            var refusal = await TakeAsync(step, info, stop);
-            if (refusal is not null)
+            var failure = await TakeAsync(step, info, stop);
+            if (failure is not null)
             {
-                await SayAsync(refusal, stop);
+                await SayAsync(failure, stop);
             }
         }
     }
@@ -93,7 +93,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
             case ScaleStep.RemoveShard remove:
                 return await cluster.RemoveShardAsync(remove.Number, stop);
             case ScaleStep.EndNode end:
-                // The leaders know best whether the node has replicas, and will give it no new ones.
+                // Stop the process only after the shards' leaders have confirmed the removal. The node then has no replicas, and gets none.
                 var (isDone, problem) = await cluster.RemoveNodeAsync(end.Node.Name, stop);
                 return isDone ? await fleet!.EndAsync(end.Node, end.Left, stop) : problem;
             default:
@@ -101,6 +101,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
         }
     }
 
+    /// <summary>Logs a message and shows it in the web console, unless it repeats the last message.</summary>
     private async Task SayAsync(string text, CancellationToken stop)
     {
         if (await LogAsync(text))

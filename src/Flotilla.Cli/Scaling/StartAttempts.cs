@@ -20,10 +20,10 @@ internal sealed class StartAttempts
     /// <param name="now">The time since any fixed moment.</param>
     public bool Begin(string node, TimeSpan now)
     {
-        var (count, last) = _attempts.GetValueOrDefault(node);
-        var doublings = Math.Clamp(count - 1, 0, 10);
-        var pause = Math.Min(MaxBackoff.Ticks, FirstBackoff.Ticks << doublings);
-        if (count > 0 && (now - last).Ticks < pause)
+        var (count, lastAttemptAt) = _attempts.GetValueOrDefault(node);
+        var doublings = Math.Clamp(count - 1, 0, 10); // The upper bound only keeps the shift from overflowing.
+        var backoffTicks = Math.Min(MaxBackoff.Ticks, FirstBackoff.Ticks << doublings);
+        if (count > 0 && (now - lastAttemptAt).Ticks < backoffTicks)
         {
             return false;
         }

@@ -22,9 +22,7 @@ public sealed partial class SourceTests
         ["Flotilla.Node.Network.PubSubBroadcast"] = 646,
         ["Flotilla.Node.Replicas.Disk.WalWriter"] = 614,
         ["Flotilla.Node.Network.PeerSession"] = 593,
-        ["Flotilla.Shards.Drivers.Epochs.EpochDriver"] = 563,
         ["Flotilla.Node.Cluster.Gossip"] = 530,
-        ["Flotilla.Redis.Collections.Collection"] = 529,
     };
 
     [GeneratedRegex(@"^\w[a-z ]* partial (?:class|struct|record|record struct) ([A-Z]\w*)", RegexOptions.Multiline)]

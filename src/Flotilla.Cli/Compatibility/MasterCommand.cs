@@ -68,7 +68,7 @@ internal sealed class MasterCommand : CliCommand
             LinuxOnly.Require("master --autoscale", "use flotilla dev --autoscale");
         }
 
-        var rules = isScaled ? ScaleFlags.Read(invocation, fewest: workers.Length, most: MaxWorkers, shardsPerNode: 1) : null;
+        var rules = isScaled ? ScaleFlags.Read(invocation, minNodes: workers.Length, nodeLimit: MaxWorkers, shardsPerNode: 1) : null;
 
         // If all workers are on this machine, FirstOrDefault returns an empty address, whose port is 0.
         if (rules is not null && workers.FirstOrDefault(static worker => !IsOnThisMachine(worker)) is { Port: not 0 } remoteWorker)

@@ -3,9 +3,10 @@ namespace Flotilla.Registers;
 /// <summary>
 /// The base class for serving clients in the leaderless modes, quorum and async. The replica that receives a request is its coordinator,
 /// and any voter can be one.
-/// <para>A <i>register epoch</i> is the period in which such a mode is active. To end the epoch, the leader <i>seals</i> it, which stops
-/// writes, and then <i>merges</i> the overlays into the state through the Raft log. The <i>name</i> of a write is its version and expiry
-/// time. Retries carry the same name, so they count as one write.</para>
+/// <para>In these modes, writes bypass the Raft log, and the state that the log has built is frozen. Each voter stores new writes in its
+/// own <i>overlay</i>, a layer on top of that frozen state.</para>
+/// <para>A period in which writes go to the overlays is a <i>register epoch</i>. The Raft leader ends it in two steps. First it seals the
+/// epoch, so that the overlays accept no more writes. Then it merges the overlays into the state, by entries of the Raft log.</para>
 /// </summary>
 internal abstract class Coordinator(RegisterContext context, RegisterAcceptor acceptor)
 {
@@ -21,6 +22,7 @@ internal abstract class Coordinator(RegisterContext context, RegisterAcceptor ac
 
     protected RegisterAcceptor Acceptor => acceptor;
 
+    /// <summary>What is fixed for the current epoch, such as its voters and slots.</summary>
     protected EpochTerms Terms => acceptor.Terms!;
 
     protected Voter Self => Terms.Self!.Value;
@@ -57,8 +59,9 @@ internal abstract class Coordinator(RegisterContext context, RegisterAcceptor ac
     public void Saw(ulong counter) => _clock.Saw(counter);
 
     /// <summary>
-    /// Returns the name of a write. A write without a name gets a new version, above all that this replica has seen or issued. A write that
-    /// already has a name keeps it. Returns null if that name was issued in another epoch, or for another owner of the slot.
+    /// Returns the <i>name</i> of a write: its version and its expiry time. Retries carry the same name, so they count as one write.
+    /// <para>A write without a name gets a new version, above all that this replica has seen or issued. A write that already has a name
+    /// keeps it. Returns null if that name was issued in another epoch, or for another owner of the slot.</para>
     /// </summary>
     protected RegisterName? NameOf(RegisterInput.Write write, long wallMs)
     {
@@ -71,7 +74,12 @@ internal abstract class Coordinator(RegisterContext context, RegisterAcceptor ac
             return isOfThisEpoch ? given : null;
         }
 
-        var version = new Data.Version(slotEpoch, Terms.ModeEpoch, _clock.Issue(wallMs), Stamp.SubOf(Self, Context.Boot, Terms.Mark));
+        // Another coordinator may issue the same counter, so the version ends with a tie-breaker. Self distinguishes this voter from the
+        // others. Boot counts the starts of this node, and so distinguishes this process from earlier ones. Mark is a number that a restore
+        // or a forced recovery chooses, and distinguishes the new versions from those that the original cluster issued.
+        var counter = _clock.Issue(wallMs);
+        var tieBreaker = Stamp.SubOf(Self, Context.Boot, Terms.Mark);
+        var version = new Data.Version(slotEpoch, Terms.ModeEpoch, counter, tieBreaker);
         return new RegisterName(version, ExpiryOf(write.TtlMs, Context.Now.WallMs));
     }
 

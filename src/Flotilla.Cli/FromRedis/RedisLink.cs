@@ -52,7 +52,11 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
     /// <summary>Sends a command, and returns its reply.</summary>
     public async Task<RespReply> CallOneAsync(string words, params byte[][] arguments) => (await CallAsync([Command(words, arguments)]))[0];
 
-    /// <summary>Pipelines commands, and returns their replies. An error among the replies always means that a key has changed.</summary>
+    /// <summary>
+    /// Pipelines commands, and returns their replies. Only one kind of error is returned as a reply: one that says that another client has
+    /// removed or replaced what was to be read, such as <c>WRONGTYPE</c>. Any other error is a <i>refusal</i>. After a temporary refusal,
+    /// such as <c>LOADING</c>, the commands are sent again; any other refusal is thrown.
+    /// </summary>
     /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
     public Task<RespReply[]> CallAsync(IReadOnlyList<byte[][]> commands) =>
         retries.RepeatAsync(() => TryCallAsync(commands, isOptional: false));
@@ -92,6 +96,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
         _stream = null;
     }
 
+    /// <summary>Whether a reply is an error for any other reason than that another client has removed or replaced the data.</summary>
     private static bool IsRefusal(RespReply reply) => reply.Kind == RespReplyKind.Error && !CollectionSource.IsGone(reply);
 
     private static bool IsCertificateFor(X509Certificate? certificate, string name) =>
@@ -247,7 +252,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
             }
 
             if (IsRefusal(reply)
-                && Refusal(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text), isOptional) is { } problem)
+                && ExceptionFor(Encoding.ASCII.GetString(commands[i][0]), Printable.Field(reply.Text), isOptional) is { } problem)
             {
                 throw problem;
             }
@@ -259,10 +264,10 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan idleTim
     }
 
     /// <summary>
-    /// Turns an error reply into the exception to throw. An <see cref="IOException"/> marks a temporary error, which is handled like a
+    /// Turns a refusal into the exception to throw. An <see cref="IOException"/> marks a temporary error, which is handled like a
     /// broken connection. Returns null if the server merely lacks or forbids an optional command.
     /// </summary>
-    private Exception? Refusal(string command, string error, bool isOptional) => (command, error.Split(' ')[0]) switch
+    private Exception? ExceptionFor(string command, string error, bool isOptional) => (command, error.Split(' ')[0]) switch
     {
         _ when error.StartsWith("ERR max number of clients", StringComparison.Ordinal) => new IOException(error),
         (_, "LOADING" or "BUSY" or "MASTERDOWN" or "CLUSTERDOWN") => new IOException(error),

@@ -48,8 +48,10 @@ internal static class NodeDirectory
     }
 
     /// <summary>
-    /// Moves an old data directory away, so that the node begins empty: shards refuse a directory that was removed. The old one
-    /// is kept as <c>.old</c> until the next time.
+    /// Renames an existing data directory to <c>DIRECTORY.old</c>, so that a new node starts with an empty one. This replaces any earlier
+    /// <c>DIRECTORY.old</c>.
+    /// <para>The directory may be left over from a node that was removed from the cluster. Shards remember the ID of such a directory, and
+    /// place no replicas on a node that returns with it.</para>
     /// </summary>
     public static void SetAside(string directory)
     {

@@ -108,12 +108,21 @@ internal sealed record ClusterOverview(
     }
 
     /// <summary>Derives the problems from the queried process's view of the cluster, corrected by the nodes' own answers.</summary>
+    /// <param name="cluster">The queried process's view of the cluster.</param>
+    /// <param name="answers">
+    /// One for each node. An answer combines three views. <c>Node</c>, with <c>Node.Alive</c>, is what the queried process knows about the
+    /// node. <c>Raft</c> is the node's own report, or null if none arrived. <c>Runs</c>, <c>IsRefused</c> and <c>Problem</c> are what this
+    /// client saw when it queried the node: whether the node responded at all, whether its certificate was refused, and why there is no
+    /// report.
+    /// </param>
+    /// <param name="shards">The shards in the order of <paramref name="cluster"/>, combined with the reports of their replicas.</param>
+    /// <param name="waitsForSlowNodes">Whether the nodes had enough time to answer, so that a missing report counts as a problem.</param>
     private static IReadOnlyList<StatusProblem> ProblemsOf(
         StatusDocument cluster, NodeAnswer[] answers, List<ShardOverview> shards, bool waitsForSlowNodes)
     {
         var corrected = cluster with
         {
-            // A node that responds to this client is not down, even if the queried node does not hear from it.
+            // A node that responds to this client is not down, even if the queried process does not hear from it.
             Nodes = [.. answers.Select(static a => a.Node with { Alive = a.Node.Alive || a.Runs })],
             Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
         };
@@ -126,16 +135,18 @@ internal sealed record ClusterOverview(
         }
 
         // Pairs of a process and a peer that it does not hear from: by the nodes' own reports, and by the queried process's view.
+        // If both are running, the pair is shown as a network partition.
         var unheardByNodes = answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(peer => (Node: a.Node.Id, Peer: peer)));
         var unheardByQueriedProcess = answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, Peer: a.Node.Id));
         var unheard = unheardByNodes.Concat(unheardByQueriedProcess);
 
-        // A missing answer counts as a problem only if the node was given enough time.
         if (waitsForSlowNodes)
         {
+            // The nodes were given enough time, so each missing report is a problem. Its reason may be a refused certificate.
             reported = reported.Concat(answers.Select(static a => a.Problem).OfType<StatusProblem>());
 
-            // A refused certificate is now among the reported problems, and it explains why nobody hears from that peer.
+            // Nobody hears from a peer whose certificate is refused. The line above has reported that cause, so do not also blame the
+            // network. Outside this branch the certificate is not reported, so the pairs stay as a sign that something is wrong.
             unheard = unheard.Where(pair => !answers.Any(a => a.Node.Id == pair.Peer && a.IsRefused));
         }
 

@@ -2,10 +2,27 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.Real;
 
-/// <summary>A rotating log file. A full file is renamed, and only the newest <paramref name="kept"/> full files stay.</summary>
-internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogFile
+/// <summary>A rotating log file. A full file is renamed, and only the newest full files stay.</summary>
+internal sealed class RotatingFile : ILogFile
 {
+    private readonly string _path;
+    private readonly long _maxBytes;
+    private readonly int _kept;
     private FileStream? _file;
+
+    /// <summary>Creates the log. The file is opened when the first line is written.</summary>
+    /// <param name="path">The file.</param>
+    /// <param name="maxBytes">The size at which a file is full; at least 1.</param>
+    /// <param name="kept">How many full files stay; at least 1.</param>
+    public RotatingFile(string path, long maxBytes, int kept)
+    {
+        // Otherwise a rotation would never end: even a new file would be full, or the full file would not be renamed.
+        ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxBytes);
+        ArgumentOutOfRangeException.ThrowIfNegativeOrZero(kept);
+        _path = path;
+        _maxBytes = maxBytes;
+        _kept = kept;
+    }
 
     /// <inheritdoc/>
     public void Append(ReadOnlySpan<byte> line)
@@ -45,7 +62,7 @@ internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogF
     // Whether somebody has moved, deleted or emptied the file. The path then no longer has the length that was written.
     private bool WasChangedByOthers(FileStream file)
     {
-        var onDisk = new FileInfo(path);
+        var onDisk = new FileInfo(_path);
         return !onDisk.Exists || onDisk.Length != file.Position;
     }
 
@@ -57,20 +74,20 @@ internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogF
             Dispose();
         }
 
-        _file ??= new(path, FileMode.Append, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete, bufferSize: 0);
-        if (_file.Length < maxBytes)
+        _file ??= new(_path, FileMode.Append, FileAccess.Write, FileShare.ReadWrite | FileShare.Delete, bufferSize: 0);
+        if (_file.Length < _maxBytes)
         {
             return _file;
         }
 
         // The file is full. Rename "log.1" to "log.2" and so on, the oldest first, and finally "log" to "log.1".
         Dispose();
-        for (var age = kept; age > 0; age--)
+        for (var age = _kept; age > 0; age--)
         {
-            var younger = age == 1 ? path : $"{path}.{age - 1}";
+            var younger = age == 1 ? _path : $"{_path}.{age - 1}";
             if (File.Exists(younger))
             {
-                File.Move(younger, $"{path}.{age}", overwrite: true);
+                File.Move(younger, $"{_path}.{age}", overwrite: true);
             }
         }
 

@@ -14,12 +14,16 @@ namespace Flotilla.Node.Operations.Shards;
 /// Why nothing is lost:
 /// 1. A shard retires by an entry of its own log. The entry has an effect only if the shard owns no slots and owes no other shard
 ///    the outcome of a move. The leader publishes the retirement after applying the entry, so it is committed.
-/// 2. Nothing can change a retired shard. So a replica may be deleted whatever it has applied, even if other replicas do not know
-///    yet. Those have no majority, or they elect a leader that has the entry and publishes it again.
+/// 2. Retirement is final, and a retired shard has no records to serve. So a replica may be deleted even if it has not applied the whole
+///    log, and even if other replicas have not yet learned about the retirement. Those remaining replicas cannot revive the shard. If
+///    they are fewer than a majority, they cannot elect a leader. If they are a majority, Raft guarantees that the leader that they
+///    elect has the committed retirement entry. That leader applies the entry, and publishes the retirement again.
 /// 3. The users and permissions in a retired shard's log are an exception: replicas stay until another shard has them
 ///    (<see cref="Topology.Ownership.AccessHolders"/>).
-/// 4. A replica that has not applied the entry and follows a live leader stays. That leader will send the entry, or gossip was
-///    wrong, which only data of another cluster can cause.
+/// 4. As a precaution, gossip alone does not delete a replica that still follows a live leader: such a replica stays until it has applied
+///    the retirement entry itself. If the shard has really retired, the leader will send that entry, so the deletion is only delayed.
+///    If the gossip was wrong, the entry never comes, and the replica of a working shard is saved. Gossip can be wrong in this way only
+///    if it contains data of another cluster.
 /// </remarks>
 /// <param name="cluster">The retired shards.</param>
 /// <param name="replicas">The replicas.</param>

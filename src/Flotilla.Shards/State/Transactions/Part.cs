@@ -24,7 +24,10 @@ namespace Flotilla.Shards.State.Transactions;
 /// </remarks>
 /// <param name="Attempt">The attempt that the part belongs to.</param>
 /// <param name="Index">The entry that prepared the part.</param>
-/// <param name="LogTimeMs">The log time of the Prepare. For the part's keys, time is paused at this value.</param>
+/// <param name="LogTimeMs">
+/// The log time of the Prepare. The share has run at this time, and a commit applies its changes as of this time. So the records of the
+/// locked keys are not removed meanwhile, even if their expiry time passes.
+/// </param>
 public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTimeMs)
 {
     private const int BytesBesideKey = 128;
@@ -38,7 +41,9 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// <summary>The version that the part's writes get, each with the epoch of its own slot.</summary>
     internal Version Version { get; init; }
 
-    /// <summary>The earliest expiry time of the records that the share has found.</summary>
+    /// <summary>
+    /// The earliest expiry time of the locked keys' records that were alive at the Prepare; <see cref="long.MaxValue"/> if none expires.
+    /// </summary>
     internal long DueMs { get; init; }
 
     /// <summary>
@@ -59,14 +64,18 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     internal KeyEvent[] Events { get; init; } = [];
 
     /// <summary>
-    /// The values of earlier MSETs of the same keys that commit together with this part. Only watchers see them
-    /// (<see cref="TransactionStep.Overwritten"/>).
+    /// The values of the MSETs that were coalesced into this transaction, oldest first; usually empty. When several MSETs of the same keys
+    /// are queued at the node that coordinates them, they share one two-phase commit, and only the last MSET's values are stored. Watchers
+    /// must still see every write, so the commit sends them these earlier values too (<see cref="TransactionStep.Overwritten"/>).
     /// </summary>
     internal ReadOnlyMemory<byte>[] Overwritten { get; init; } = [];
 
     /// <summary>
-    /// How far apart the versions of the overwritten writes are. It is stored, because a forced recovery before the part is applied may
-    /// change the shard's own distance between versions.
+    /// The difference in <c>Sub</c>, the last number of a version, between two consecutive writes of the Prepare's log entry. The commit
+    /// computes the versions of the <see cref="Overwritten"/> values by counting back from <see cref="Version"/> in steps of this size.
+    /// <para>The step is 1 at first. It becomes 65,536 with the shard's first restore or forced recovery, because from then on the low 16
+    /// bits of <c>Sub</c> identify that event (<see cref="Renewal"/>). A recovery may happen between the Prepare and the commit, so the
+    /// part stores the step that applied at the Prepare.</para>
     /// </summary>
     internal ulong SubStep { get; init; }
 
@@ -142,7 +151,10 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// Whether a read of one of the part's keys must wait for the transaction's outcome. <paramref name="firstBlockedAt"/> is the last
     /// applied entry at the time when the read first had to wait.
     /// <para>A read does not wait for a part that was prepared after that entry. It is ordered just before such a part, so that a series of
-    /// transactions cannot starve it. This exception ends once a record that the part has found appears expired.</para>
+    /// transactions cannot starve it.</para>
+    /// <para>That order becomes impossible once the log time reaches <see cref="DueMs"/>, so the read then waits after all. The lock keeps
+    /// an expired record stored, but a read judges expiry by the current log time, and would report the key as missing. The transaction
+    /// has seen the same record alive, so it cannot come after that read.</para>
     /// </summary>
     internal bool HoldsUp(LogIndex firstBlockedAt, long logTimeMs) => !IsPin && (Index <= firstBlockedAt || DueMs <= logTimeMs);
 

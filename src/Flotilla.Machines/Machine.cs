@@ -85,6 +85,9 @@ public abstract class Machine : TimeProvider
     /// <summary>How many files and sockets the process may open.</summary>
     public abstract long MaxOpenFiles { get; }
 
+    /// <summary>Counts the files that the process uses for the connections of clients.</summary>
+    public ClientFiles ClientFiles { get; } = new();
+
     /// <summary>Completes after a time, rounded up to milliseconds.</summary>
     public Task Delay(TimeSpan time, CancellationToken cancellation = default) => Task.Delay(RoundedUp(time), this, cancellation);
 

@@ -15,7 +15,7 @@ public interface IProcessOptions
     AuthOptions Auth { get; }
 
     /// <inheritdoc cref="NodeOptions.MaxWatches"/>
-    int MaxWatches { get; }
+    int? MaxWatches { get; }
 
     /// <inheritdoc cref="NodeOptions.RequestTimeout"/>
     TimeSpan RequestTimeout { get; }

@@ -8,12 +8,21 @@ namespace Flotilla.Node;
 /// <summary>Watches records of all shards. Thread-safe.</summary>
 public interface IWatches
 {
+    /// <summary>The limit and the backlog of the watches, for metrics.</summary>
+    WatchLoad Load => default;
+
     /// <summary>
     /// Starts a watch from now on, or from a cursor. Every write acknowledged after the answer arrives as one event, and the events
     /// of a key arrive in order. Expected failures are results, not exceptions.
     /// </summary>
     ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation);
 }
+
+/// <summary>The limit and the backlog of a process's watches.</summary>
+/// <param name="MaxWatches">The most watches at a time.</param>
+/// <param name="QueuedBytes">The memory of the events that wait for watches.</param>
+/// <param name="Lag">How long the oldest of these events has waited.</param>
+public readonly record struct WatchLoad(int MaxWatches, long QueuedBytes, TimeSpan Lag);
 
 /// <summary>What to watch.</summary>
 /// <param name="Filter">The keys.</param>
@@ -72,7 +81,34 @@ public sealed record WatchOpening(
 /// <param name="Value">The value that was put; else none.</param>
 /// <param name="Version">The new version of a put; the last version of a deleted or expired record.</param>
 /// <param name="Cursor">The cursor to continue after this event.</param>
-public sealed record WatchEvent(ShardEventKind Kind, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, Version Version, string Cursor);
+public sealed record WatchEvent(ShardEventKind Kind, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, Version Version, string Cursor)
+{
+    /// <summary>Keeps the event's encodings if several watches get it; otherwise null.</summary>
+    public SharedEncodings? Encodings { get; init; }
+
+    /// <summary>
+    /// Converts an event of a shard. It copies the key and any value that is not long, because they would keep a whole segment of the
+    /// shard's events in memory.
+    /// </summary>
+    internal static WatchEvent Of(in ShardEvent change, string cursor, bool isShared)
+    {
+        var value = change.Value.Length < Data.Record.LongBytes ? change.Value.ToArray() : change.Value;
+        return new WatchEvent(change.Kind, change.Key.ToArray(), value, change.Version, cursor) { Encodings = isShared ? new() : null };
+    }
+}
+
+/// <summary>
+/// The forms in which one event is sent. The first watch that needs a form stores it here for the others. Two watches may do that at the
+/// same time, which does no harm.
+/// </summary>
+public sealed class SharedEncodings
+{
+    /// <summary>The event with its value; null until a watch has encoded it.</summary>
+    public byte[]? WithValue { get; set; }
+
+    /// <summary>The event with a digest of its value; null until a watch has encoded it.</summary>
+    public byte[]? WithDigest { get; set; }
+}
 
 /// <summary>Why a stream has ended.</summary>
 public enum WatchEnd
@@ -113,7 +149,7 @@ public interface IWatchStream : IAsyncDisposable
     /// <summary>The next event if it is already here, else null.</summary>
     WatchEvent? TryTake();
 
-    /// <summary>Waits at most <paramref name="timeout"/> for an event or the end. Returns false if neither came.</summary>
+    /// <summary>Waits at most <paramref name="timeout"/> until it is worth calling <see cref="TryTake"/>. False if it is not.</summary>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation);
 }

@@ -112,6 +112,10 @@ internal static class NodeMetrics
     public static readonly UpDownCounter<long> Watches = Meter.CreateUpDownCounter<long>(
         "flotilla_watches", "{watch}", "Watches that are open on this process.");
 
+    /// <summary>Watches that read by themselves.</summary>
+    public static readonly UpDownCounter<long> WatchesCatchingUp = Meter.CreateUpDownCounter<long>(
+        "flotilla_watches_catching_up", "{watch}", "Watches that are behind, and read their events from the history of the shards.");
+
     /// <summary>Events delivered to watches.</summary>
     public static readonly Counter<long> WatchEvents = Counter(
         "flotilla_watch_events_total", "{event}", "Events that this process delivered to watches.");

@@ -210,8 +210,8 @@ public sealed record NodeOptions : IProcessOptions
     /// </summary>
     public long? Memory { get; init; }
 
-    /// <summary>The most watches of this process at a time; more are answered <c>overloaded</c>. Default 256.</summary>
-    public int MaxWatches { get; init; } = 256;
+    /// <summary>The most watches of this process at a time; more are answered <c>overloaded</c>. Null to follow the memory.</summary>
+    public int? MaxWatches { get; init; }
 
     /// <summary>
     /// The default timeout of a client's request, after which the answer is <c>no_quorum</c> or <c>indeterminate</c>. Default 5 s.
@@ -262,7 +262,7 @@ public sealed record RouterOptions : IProcessOptions
     public IReadOnlyList<HostPort> AllowedHosts { get; init; } = [];
 
     /// <summary>As <see cref="NodeOptions.MaxWatches"/>.</summary>
-    public int MaxWatches { get; init; } = 256;
+    public int? MaxWatches { get; init; }
 
     /// <summary>As <see cref="NodeOptions.SlowRequest"/>.</summary>
     public TimeSpan SlowRequest { get; init; } = NodeOptions.UsualSlowRequest;

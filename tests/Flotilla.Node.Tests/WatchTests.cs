@@ -1,3 +1,4 @@
+using Flotilla.Contracts.Http;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Watching;
@@ -143,15 +144,20 @@ public sealed class WatchTests
     [SimulatedFact(Seeds = "1")]
     public async Task A_reader_that_falls_behind_what_is_kept_is_disconnected_and_costs_nothing_meanwhile()
     {
-        var cluster = await SimulatedCluster.StartAsync(
+        var cluster = SimulatedCluster.Make(
             1, shards: 1, replicas: 1, change: o => o with { Replica = o.Replica with { EventBytes = 256 << 10 } });
+        cluster[0].Host.HeapBytes = 96 << 20;
+        await cluster.StartAllAsync();
         await using var stream = await WatchLog.OpenAsync(cluster[0].Watches);
-        for (var i = 0; i < 200; i++)
+        await cluster[0].Gateway.WriteAsync("k0", "read in time");
+        var reported = new List<string>();
+        await Claim.WithinAsync(0.02, () => TakeAll(stream, reported) > 0, "the first event comes");
+        for (var i = 1; i < 400; i++)
         {
             await cluster[0].Gateway.WriteAsync($"k{i}", new string('x', 4000));
         }
 
-        var reported = new List<string>();
+        Assert.Equal(0, cluster[0].Watches.Load.QueuedBytes);
         await EndsAsync(stream, reported, WatchEnd.Slow);
         Assert.InRange(reported.Count, 1, 100);
         Assert.Equal(reported.Select(static (_, i) => $"k{i}"), reported, StringComparer.Ordinal);
@@ -168,7 +174,12 @@ public sealed class WatchTests
             Assert.Equal(WatchOutcome.Overloaded, (await OpenAsync(cluster, null)).Outcome);
         }
 
+        Assert.DoesNotContain(cluster[0].Gateway.Status.Problems!, IsNearLimit);
         await using var third = await WatchLog.OpenAsync(cluster[0].Watches);
+        var warning = Assert.Single(cluster[0].Gateway.Status.Problems!, IsNearLimit);
+        Assert.Contains("2 of at most 2 watches", warning.Text, StringComparison.Ordinal);
+
+        static bool IsNearLimit(StatusProblem problem) => problem.Kind == StatusKinds.NearLimit;
     }
 
     private static async Task<WatchOpening> OpenAsync(SimulatedCluster cluster, string? from) =>
@@ -178,12 +189,19 @@ public sealed class WatchTests
         0.02,
         () =>
         {
-            while (stream.TryTake() is { } read)
-            {
-                keys.Add(Text(read.Key));
-            }
-
+            _ = TakeAll(stream, keys);
             return stream.End == end;
         },
         "the watch ends");
+
+    /// <summary>Adds the keys of the events that are ready to a list, and returns its length.</summary>
+    private static int TakeAll(IWatchStream stream, List<string> keys)
+    {
+        while (stream.TryTake() is { } read)
+        {
+            keys.Add(Text(read.Key));
+        }
+
+        return keys.Count;
+    }
 }

@@ -81,6 +81,11 @@ internal static class NodeFlags
         "--slow-request", "TIME", "Requests that take at least this long are recorded in the slow log",
         Readers.Time(OneMillisecond, OneHour), "50ms");
 
+    /// <summary>The limit on the watches of a node or router.</summary>
+    public static Flag<int> MaxWatches { get; } = new(
+        "--max-watches", "N", "Maximum number of concurrent watches [default: follows the memory, about 12,000 for 2GiB]",
+        Readers.Number(1, 1_000_000));
+
     private static Flag<TimeSpan> ScriptTimeout { get; } = new(
         "--script-timeout", "TIME", "How long a Lua script may run, not counting disk waits. The default is capped at --request-timeout",
         Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "5s");
@@ -122,8 +127,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest,
-        AllowedHosts,
+        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest, MaxWatches, AllowedHosts,
     ];
 
     /// <summary>The given mode.</summary>
@@ -184,6 +188,7 @@ internal static class NodeFlags
             SpreadsLeaders = invocation.Get(Leaders) == "spread",
             RequestTimeout = requestTimeout,
             SlowRequest = invocation.Get(SlowRequest),
+            MaxWatches = invocation.TryGet(MaxWatches, out var maxWatches) ? maxWatches : null,
             ScriptTimeout = scriptTimeout,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },

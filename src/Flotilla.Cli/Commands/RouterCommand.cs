@@ -30,7 +30,8 @@ internal sealed class RouterCommand : CliCommand
     {
         Use(Listen, Nodes);
         UseUnderscored(ShardPorts);
-        Use(RequestTimeout, NodeFlags.SlowRequest, NodeFlags.AllowedHosts, NodeFlags.Insecure, NodeCommand.ExitWithInput);
+        Use(RequestTimeout, NodeFlags.SlowRequest, NodeFlags.MaxWatches);
+        Use(NodeFlags.AllowedHosts, NodeFlags.Insecure, NodeCommand.ExitWithInput);
         Use(SecurityFlags.All);
     }
 
@@ -86,6 +87,7 @@ internal sealed class RouterCommand : CliCommand
             AuditLog = security.AuditLog,
             RequestTimeout = invocation.Get(RequestTimeout),
             SlowRequest = invocation.Get(NodeFlags.SlowRequest),
+            MaxWatches = invocation.TryGet(NodeFlags.MaxWatches, out var maxWatches) ? maxWatches : null,
         };
     }
 }

@@ -87,6 +87,9 @@ public static class StatusKinds
     /// <summary>A node has recently refused a Redis command or script at a limit.</summary>
     public const string LimitExceeded = "limit_exceeded";
 
+    /// <summary>A process has nearly as many watches or subscriptions as it allows.</summary>
+    public const string NearLimit = "near_limit";
+
     /// <summary>A certificate, or that of the CA, expires soon, has expired, is refused or cannot be loaded.</summary>
     public const string Certificate = "certificate";
 

@@ -24,11 +24,13 @@ public sealed partial class ConnectionLimit
 
     private readonly Lock _gate = new();
     private readonly LinkedList<OpenConnection> _connections = new();
+    private readonly ClientFiles _files = Machine.Current.ClientFiles;
     private readonly ILogger _log;
     private readonly int _maxServed;
     private readonly int _maxExtra;
     private readonly string _effect;
     private readonly string _remedy;
+    private int _borrowed; // Connections beyond _maxServed, for which files were borrowed.
     private Failure? _failure;
     private long _refused;
     private long _replaced;
@@ -84,25 +86,37 @@ public sealed partial class ConnectionLimit
     public long Replaced => Interlocked.Read(ref _replaced);
 
     /// <summary>The listener has more connections than its limit.</summary>
-    internal bool IsFull => Open > _maxServed;
+    internal bool IsFull => !HasRoomBeside(Open - 1);
+
+    /// <summary>Raises the limit by one until the result is disposed. Null if the process has no unused file for that.</summary>
+    internal IDisposable? TryBorrowFile()
+    {
+        if (!_files.TryBorrow())
+        {
+            return null;
+        }
+
+        Interlocked.Increment(ref _borrowed);
+        return new BorrowedFile(this);
+    }
 
     /// <summary>Makes room for a new connection. False if there is none: the caller closes the connection.</summary>
     internal bool TryMakeRoom()
     {
         lock (_gate)
         {
-            if (_connections.Count < _maxServed)
+            if (HasRoomBeside(_connections.Count))
             {
                 return true;
             }
 
             if (TryClaimLogTurn())
             {
-                IsAtLimit(Listener, _maxServed, _effect, _remedy);
+                IsAtLimit(Listener, Math.Min(_connections.Count, _maxServed + _borrowed), _effect, _remedy);
             }
 
             var closed = CloseIdle(MaxVisits, wanted: 1);
-            if (closed > 0 || _connections.Count < _maxServed + _maxExtra)
+            if (closed > 0 || HasRoomBeside(_connections.Count, extra: _maxExtra))
             {
                 return true;
             }
@@ -123,7 +137,8 @@ public sealed partial class ConnectionLimit
         LinkedListNode<OpenConnection> node;
         lock (_gate)
         {
-            node = _connections.AddLast(new OpenConnection(this, close, isExtra: _connections.Count >= _maxServed));
+            node = _connections.AddLast(new OpenConnection(this, close, isExtra: !HasRoomBeside(_connections.Count)));
+            _files.CountOpen(1);
         }
 
         closed.UnsafeRegister(_ => Remove(node), null);
@@ -152,6 +167,10 @@ public sealed partial class ConnectionLimit
         }
     }
 
+    // Whether one more connection fits beside the given number, if the limits are exceeded by "extra".
+    private bool HasRoomBeside(int connections, int extra = 0) =>
+        connections < _maxServed + Volatile.Read(ref _borrowed) + extra && !_files.HaveRunOutFor(connections, extra);
+
     // Checks up to "visits" connections round-robin, and closes up to "wanted" idle connections. Returns how many it has closed.
     private int CloseIdle(int visits, int wanted)
     {
@@ -170,6 +189,7 @@ public sealed partial class ConnectionLimit
             }
         }
 
+        _files.CountOpen(-closed);
         Interlocked.Add(ref _replaced, closed);
         return closed;
     }
@@ -182,6 +202,7 @@ public sealed partial class ConnectionLimit
             if (node.List is not null)
             {
                 _connections.Remove(node);
+                _files.CountOpen(-1);
             }
         }
     }
@@ -208,4 +229,13 @@ public sealed partial class ConnectionLimit
     private partial void NotTaken(string listener, string reason, string remedy);
 
     private sealed record Failure(string Reason, long AtMs);
+
+    private sealed class BorrowedFile(ConnectionLimit limit) : IDisposable
+    {
+        public void Dispose()
+        {
+            Interlocked.Decrement(ref limit._borrowed);
+            limit._files.Return();
+        }
+    }
 }

@@ -55,6 +55,12 @@ public sealed class OpenConnection
     /// </summary>
     public bool TryBegin() => Interlocked.Increment(ref _requests) > 0;
 
+    /// <summary>
+    /// Keeps this connection from counting towards its listener's limit, until the result is disposed. Null if the process has no unused
+    /// file to lend (<see cref="ClientFiles"/>).
+    /// </summary>
+    public IDisposable? TryBorrowFile() => _limit.TryBorrowFile();
+
     /// <summary>Ends a request. Also called if <see cref="TryBegin"/> returned false.</summary>
     public void End()
     {

@@ -10,6 +10,9 @@ namespace Flotilla.Node.Access;
 public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IWatches
 {
     /// <inheritdoc/>
+    public WatchLoad Load => watches.Load;
+
+    /// <inheritdoc/>
     public async ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
     {
         ArgumentNullException.ThrowIfNull(request);
@@ -28,9 +31,6 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
     private sealed class GuardedStream(IWatchStream stream, ReadOnlyMemory<byte> prefix, Caller caller, Authorizer authorizer)
         : IWatchStream
     {
-        // A lost permission is noticed after this time at the latest.
-        private static readonly TimeSpan RecheckInterval = TimeSpan.FromSeconds(1);
-
         private Caller _caller = caller;
         private bool _isRefused;
 
@@ -44,7 +44,7 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
 
         public WatchEvent? TryTake()
         {
-            // Check the permission again before each event: the token may have expired, or the user may have been changed.
+            // Check the permission again before each event and heartbeat: the token may have expired, or the user may have been changed.
             var renewed = authorizer.Renew(_caller);
             if (authorizer.Mode == AuthMode.On && !_isRefused)
             {
@@ -56,7 +56,7 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
         }
 
         public ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
-            _isRefused ? new(true) : stream.WaitAsync(timeout < RecheckInterval ? timeout : RecheckInterval, cancellation);
+            _isRefused ? new(true) : stream.WaitAsync(timeout, cancellation);
 
         public ValueTask DisposeAsync() => stream.DisposeAsync();
     }

@@ -30,6 +30,7 @@ public sealed class HttpServer : IAsyncDisposable
     private readonly CancellationTokenSource _disposed = new();
     private volatile Served? _served;
     private ClusterMetrics? _clusterMetrics;
+    private WatchMetrics? _watchMetrics;
     private IHttpListener? _server;
     private IReadOnlyList<HostPort> _addresses = [];
 
@@ -97,6 +98,7 @@ public sealed class HttpServer : IAsyncDisposable
         ArgumentNullException.ThrowIfNull(served);
         _served = served;
         _clusterMetrics = new ClusterMetrics(this, served.Gateway, _options.Version, _options.Credentials);
+        _watchMetrics = new WatchMetrics(this, served.Cluster.Watches);
         var services = new RouteServices(served, _options, _exporter, _loggers.CreateLogger<HttpServer>(), _stopping.Token);
         var answers = new ServedRoutes(services);
         var waitingRoutes = _application.Answers as WaitingRoutes;
@@ -164,6 +166,7 @@ public sealed class HttpServer : IAsyncDisposable
         await (_server?.StopAsync(_disposed.Token) ?? Task.CompletedTask);
         _metrics.Dispose();
         _clusterMetrics?.Dispose();
+        _watchMetrics?.Dispose();
         _exporter.Dispose();
         _stopping.Dispose();
         _disposed.Dispose();

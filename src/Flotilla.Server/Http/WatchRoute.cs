@@ -45,7 +45,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         JsonSerializer.Serialize(writer, document, DocumentsJson.Default.Problem);
 
         // Repeat the client's last cursor: after an event without one it might forget the cursor.
-        _ = Write(events, exchange.Headers["Last-Event-ID"].ToString(), "refused"u8, json);
+        _ = Write(events, exchange.Headers["Last-Event-ID"].ToString(), "refused"u8, json.Written);
         return exchange.Send(200, "text/event-stream", events.WrittenSpan);
     }
 
@@ -133,6 +133,10 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     private async Task Stream(HttpExchange exchange, WatchRequest request, Form form)
     {
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(stopping, exchange.Gone);
+
+        // Watches have a limit of their own, so they do not use up the limits on requests and connections.
+        using var borrowedFile = exchange.Connection?.TryBorrowFile();
+        exchange.Permit.Pause();
         try
         {
             var opening = await watches.OpenAsync(request, ended.Token);
@@ -168,6 +172,10 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
 
             exchange.Abort();
         }
+        finally
+        {
+            exchange.Permit.Resume();
+        }
     }
 
     /// <summary>Sends events, with heartbeats between them, until the stream ends, the client disconnects or the process stops.</summary>
@@ -188,16 +196,12 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 var next = first;
                 while (next is not null)
                 {
-                    // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so a long one
-                    // needs reserved memory.
-                    var value = ShownValue.Of(next.Value);
-                    var isLong = form.HasValues && value.Bytes.Length > RequestMemory.Small;
-                    if (isLong && value.Type is not null && !exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true))
+                    if (await TryWrite(exchange, output, next, form) is not { } bytes)
                     {
                         return false;
                     }
 
-                    written += isLong ? await WriteLong(exchange, output, next, value) : Write(output, next, value, form);
+                    written += bytes;
                     next = written < FlushBytes ? stream.TryTake() : null;
                 }
             }
@@ -259,6 +263,26 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 kind, opening.Detail, kind == Problems.NotLeader ? new LeaderHint(opening.Leader.Value, opening.LeaderHttp) : null));
     }
 
+    /// <summary>Writes a change. Returns about how many bytes that took, or null if there was no memory for it.</summary>
+    private static async ValueTask<long?> TryWrite(HttpExchange exchange, PipeWriter output, WatchEvent read, Form form)
+    {
+        if ((form.HasValues ? read.Encodings?.WithValue : read.Encodings?.WithDigest) is { } encoded)
+        {
+            return Write(output, read.Cursor, NameOf(read.Kind), encoded);
+        }
+
+        var value = ShownValue.Of(read.Value);
+        if (!form.HasValues || value.Bytes.Length <= RequestMemory.Small)
+        {
+            return EncodeAndWrite(output, read, value, form);
+        }
+
+        // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so it needs reserved
+        // memory.
+        var hasMemory = value.Type is null || exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true);
+        return hasMemory ? await WriteLong(exchange, output, read, value) : null;
+    }
+
     // Writes an event with a long value in chunks, at the speed of the client. The event is a put, because only puts have values.
     private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
     {
@@ -273,7 +297,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         return value.Bytes.Length;
     }
 
-    private static int Write(PipeWriter output, WatchEvent read, in ShownValue value, Form form)
+    private static int EncodeAndWrite(PipeWriter output, WatchEvent read, in ShownValue value, Form form)
     {
         var json = JsonScratch.Begin(out var writer);
         if (read.Kind == ShardEventKind.Put && form.HasValues)
@@ -297,17 +321,32 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             writer.WriteEndObject();
         }
 
-        return Write(
-            output, read.Cursor,
-            read.Kind switch { ShardEventKind.Put => "put"u8, ShardEventKind.Delete => "delete"u8, _ => "expire"u8 },
-            json);
+        var data = json.Written;
+        if (form.HasValues)
+        {
+            read.Encodings?.WithValue = data.ToArray();
+        }
+        else
+        {
+            read.Encodings?.WithDigest = data.ToArray();
+        }
+
+        return Write(output, read.Cursor, NameOf(read.Kind), data);
     }
+
+    private static ReadOnlySpan<byte> NameOf(ShardEventKind kind) => kind switch
+    {
+        ShardEventKind.Put => "put"u8,
+        ShardEventKind.Delete => "delete"u8,
+        _ => "expire"u8,
+    };
 
     private static void Heartbeat(PipeWriter output, IWatchStream stream)
     {
+        var cursor = stream.Cursor;
         var json = JsonScratch.Begin(out var writer);
         writer.WriteStartObject();
-        writer.WriteString("cursor"u8, stream.Cursor);
+        writer.WriteString("cursor"u8, cursor);
         writer.WriteStartArray("leaderless"u8);
         foreach (var shard in stream.Leaderless)
         {
@@ -316,7 +355,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
 
         writer.WriteEndArray();
         writer.WriteEndObject();
-        Write(output, stream.Cursor, "heartbeat"u8, json);
+        Write(output, cursor, "heartbeat"u8, json.Written);
     }
 
     private void WriteLastEvent(PipeWriter output, IWatchStream stream)
@@ -333,22 +372,24 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
 
     private void WriteModeEvent(PipeWriter output, IWatchStream stream)
     {
+        var cursor = stream.Cursor;
         var json = JsonScratch.Begin(out var writer);
         writer.WriteStartObject();
         writer.WriteNumber("shard"u8, stream.EndShard.Value);
-        writer.WriteString("cursor"u8, stream.Cursor);
+        writer.WriteString("cursor"u8, cursor);
         writer.WriteString(
             "detail"u8,
             $"Shard {stream.EndShard} was switched to mode quorum or async, which has no events. "
             + "After a switch back to raft, sync or chain, continue with the cursor: you then get the latest change of each record.");
         writer.WriteEndObject();
-        Write(output, stream.Cursor, "mode"u8, json);
+        Write(output, cursor, "mode"u8, json.Written);
         LogCut(logger, "mode");
     }
 
     // The event "cut" tells the client why the server has ended the watch, and how to continue.
     private void WriteCutEvent(PipeWriter output, IWatchStream stream)
     {
+        var cursor = stream.Cursor;
         var (reason, detail) = stream.End switch
         {
             WatchEnd.Slow => (
@@ -363,17 +404,16 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         var json = JsonScratch.Begin(out var writer);
         writer.WriteStartObject();
         writer.WriteString("reason"u8, reason);
-        writer.WriteString("cursor"u8, stream.Cursor);
+        writer.WriteString("cursor"u8, cursor);
         writer.WriteString("detail"u8, detail);
         writer.WriteEndObject();
-        Write(output, stream.Cursor, "cut"u8, json);
+        Write(output, cursor, "cut"u8, json.Written);
         LogCut(logger, reason);
     }
 
     // JSON has no line breaks outside of escapes, so each field is one line.
-    private static int Write(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name, JsonScratch json)
+    private static int Write(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name, ReadOnlySpan<byte> data)
     {
-        var data = json.Written;
         BeginEvent(output, cursor, name);
         output.Write(data);
         output.Write("\n\n"u8);

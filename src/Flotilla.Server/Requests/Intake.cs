@@ -78,6 +78,12 @@ internal sealed class Intake(RequestLimits limits)
         public readonly IDisposable? AwaitClient(Action disconnect) =>
             Bytes is > 0 and var bytes ? intake.Limits.Memory.AwaitClient(() => bytes, disconnect) : null;
 
+        /// <inheritdoc cref="Intake.Pause"/>
+        public readonly void Pause() => intake.Pause();
+
+        /// <inheritdoc cref="Intake.Resume"/>
+        public readonly void Resume() => intake.Resume();
+
         /// <inheritdoc/>
         public void Dispose()
         {

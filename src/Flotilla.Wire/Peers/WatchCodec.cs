@@ -18,26 +18,36 @@ internal static class WatchCodec
 
     private const int MaxShard = 1 << 20;
 
-    public static Proto.Watch ToProto(WatchPull pull) => new()
+    public static Proto.Watch ToProto(WatchPull pull)
     {
-        Kind = (uint)pull.Kind,
-        Through = pull.From.Through.Value,
-        Next = pull.From.Next,
-        Filter = Check.Wrap(pull.Filter.Bytes),
-        IsKey = pull.Filter.IsKey,
-        MaxBytes = (uint)pull.MaxBytes,
-        Move = pull.Move.Value,
-        Group = pull.Group.Value,
-    };
+        var proto = new Proto.Watch
+        {
+            Kind = (uint)pull.Kind,
+            Through = pull.From.Through.Value,
+            Next = pull.From.Next,
+            Filter = Check.Wrap(pull.Filter.Bytes),
+            IsKey = pull.Filter.IsKey,
+            MaxBytes = (uint)pull.MaxBytes,
+            Move = pull.Move.Value,
+            Group = pull.Group.Value,
+        };
+        if (pull.Filter.MaxValueBytes is { } maxValueBytes)
+        {
+            proto.MaxValueBytes = (uint)maxValueBytes;
+        }
+
+        return proto;
+    }
 
     public static WatchPull FromProto(Proto.Watch proto)
     {
         Check.That(proto.Kind <= (uint)PullKind.Freeze, "a watch asks for nothing that is known here");
         var maxBytes = Check.Between(proto.MaxBytes, 1, MaxBytes, "the size of a watch is out of range");
+        int? maxValueBytes = proto.HasMaxValueBytes ? int.CreateSaturating(proto.MaxValueBytes) : null;
         return new WatchPull(
             (PullKind)proto.Kind,
             Position(proto.Through, proto.Next),
-            new EventFilter(proto.Filter.Memory, proto.IsKey),
+            new EventFilter(proto.Filter.Memory, proto.IsKey) { MaxValueBytes = maxValueBytes },
             maxBytes,
             new LogIndex(proto.Move),
             new GroupId(proto.Group));
@@ -59,6 +69,7 @@ internal static class WatchCodec
                 Source = (uint)read.Source.Value,
                 Move = read.Move.Value,
                 SourceGroup = read.SourceGroup.Value,
+                IsValueOmitted = read.IsValueOmitted,
             });
         }
 
@@ -104,7 +115,10 @@ internal static class WatchCodec
                 return new ShardEvent(kind, after, default, default, Version.None, default, new LogIndex(Math.Min(proto.Move, 1)));
             case ShardEventKind.Put or ShardEventKind.Delete or ShardEventKind.Expire:
                 return new ShardEvent(
-                    kind, after, Check.Key(proto.Key), proto.Value.Memory, VersionProto.Read(proto.Version), default, default);
+                    kind, after, Check.Key(proto.Key), proto.Value.Memory, VersionProto.Read(proto.Version), default, default)
+                {
+                    IsValueOmitted = proto.IsValueOmitted,
+                };
             default:
                 throw new PeerFormatException("an event is of no kind that is known here");
         }

@@ -13,6 +13,7 @@ namespace Flotilla.Node.Tests.Parts;
 public sealed class WatchOpeningTests
 {
     private static readonly ShardId One = new(1);
+    private static readonly WatchLimits Limits = new(MaxWatches: 10, MaxQueuedBytes: 1 << 20);
 
     /// <summary>A client gives a compacted cursor up for good, so only replicas that have answered can say so.</summary>
     [SimulatedTheory]
@@ -24,7 +25,7 @@ public sealed class WatchOpeningTests
         var cluster = new ClusterState(new NodeId("n1"), static _ => true);
         cluster.Publish(new RoutingTable(
             7, [new ShardRoute(One, new GroupId(1), ShardMembers.First([new NodeId("n2")]), SlotSet.All, null)]));
-        var watches = new Watches(cluster, new Sources(answer), 10, TimeSpan.FromSeconds(5), NullLogger.Instance);
+        var watches = new Watches(cluster, new Sources(answer), Limits, TimeSpan.FromSeconds(5), NullLogger.Instance);
         var cursor = WatchCursor.Encode(7, [(One, new EventPosition(new LogIndex(3), 1))]);
         var opening = await watches.OpenAsync(new WatchRequest(default, cursor), CancellationToken.None);
         Assert.Equal(expected, opening.Outcome);
@@ -49,7 +50,7 @@ public sealed class WatchOpeningTests
             var cluster = new ClusterState(new NodeId("n1"), static _ => true);
             var members = ShardMembers.First([new NodeId("n2")]) with { Level = FormatLevel.Newest };
             cluster.Publish(new RoutingTable(7, [new ShardRoute(One, new GroupId(group), members, SlotSet.All, null)]));
-            return new Watches(cluster, new Sources(PullCode.Ok), 10, TimeSpan.FromSeconds(5), NullLogger.Instance)
+            return new Watches(cluster, new Sources(PullCode.Ok), Limits, TimeSpan.FromSeconds(5), NullLogger.Instance)
                 .OpenAsync(new WatchRequest(default, cursor), CancellationToken.None);
         }
     }
@@ -65,7 +66,7 @@ public sealed class WatchOpeningTests
         var route = new ShardRoute(One, new GroupId(1), ShardMembers.First([leader]), SlotSet.All, null);
         route.Merge(new Term(1), leader, leader, new NodeId("n1"));
         cluster.Publish(new RoutingTable(7, [route]));
-        var watches = new Watches(cluster, new Sources(PullCode.Ok), 10, TimeSpan.FromSeconds(5), NullLogger.Instance);
+        var watches = new Watches(cluster, new Sources(PullCode.Ok), Limits, TimeSpan.FromSeconds(5), NullLogger.Instance);
         var opening = await watches.OpenAsync(new WatchRequest(default, null, Forward: false), CancellationToken.None);
         Assert.Equal((expected, isAlive ? leader : default), (opening.Outcome, opening.Leader));
     }

@@ -1,9 +1,9 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways.Watching;
+using Flotilla.Node.Tests.Clusters;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
-using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging.Abstractions;
 using static Flotilla.Simulation.WholeNodes.GatewayText;
 using Version = Flotilla.Data.Version;
@@ -16,19 +16,16 @@ public sealed class WatchOrderTests
     /// <summary>Seconds. A watch that waits for a freeze asks every 5 ms.</summary>
     private const double Soon = 0.02;
 
-    /// <summary>How long a pull without events takes.</summary>
-    private static readonly TimeSpan EmptyPull = TimeSpan.FromMilliseconds(1);
-
     private static readonly ShardId One = new(1);
     private static readonly ShardId Two = new(2);
 
     [SimulatedFact]
     public async Task What_a_new_owner_did_waits_for_what_the_old_one_did_before_its_freeze()
     {
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Add(Two, ShardEventKind.Came, source: One, move: 5);
         shards.Put(Two, "k", 2, 10);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
 
         // The new owner's events wait at the notice of the move; the old owner has not delivered its last ones.
         await Claim.WithinAsync(Soon, () => shards.FreezesRequested > 2, "the task asks whether it may go on");
@@ -49,7 +46,7 @@ public sealed class WatchOrderTests
     public async Task Two_shards_that_give_each_other_slots_do_not_wait_for_each_other_for_ever()
     {
         // Both shards freeze first and accept then, so each notice comes after the freeze that the other shard waits for.
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Put(One, "a", 1, 2);
         shards.Put(Two, "b", 1, 2);
         shards.Add(One, ShardEventKind.Frozen, move: 1);
@@ -58,7 +55,7 @@ public sealed class WatchOrderTests
         shards.Add(Two, ShardEventKind.Came, source: One, move: 1);
         shards.Put(One, "b", 2, 9);
         shards.Put(Two, "a", 2, 9);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
         var seen = (await TakeAsync(stream, 4)).ConvertAll(static read => $"{Text(read.Key)}{read.Version.SlotEpoch}");
         Assert.True(seen.IndexOf("a1") < seen.IndexOf("a2") && seen.IndexOf("b1") < seen.IndexOf("b2"), string.Join(' ', seen));
     }
@@ -66,10 +63,10 @@ public sealed class WatchOrderTests
     [SimulatedFact(Seeds = "1..20")]
     public async Task Random_moves_of_many_keys_between_three_shards_come_in_order_from_any_cursor()
     {
-        var (random, shards, untold) = (SimulatedWorld.Current.Random, new FakeLogs(3), 0);
+        var (random, shards, untold) = (SimulatedWorld.Current.Random, new FakeEventLogs(3), 0);
         var owner = Enumerable.Range(0, 6).Select(k => (Shard: new ShardId((k % 3) + 1), Epoch: 1u)).ToArray();
         var last = new Dictionary<string, Version>(StringComparer.Ordinal);
-        var stream = shards.Watch();
+        var stream = WatchOf(shards);
         for (var i = 1UL; i <= 400; i++)
         {
             var key = random.Next(owner.Length);
@@ -109,7 +106,7 @@ public sealed class WatchOrderTests
             {
                 var cursor = stream.Cursor;
                 await stream.DisposeAsync();
-                stream = shards.Watch(cursor);
+                stream = WatchOf(shards, cursor);
             }
 
             return untold == 0;
@@ -119,13 +116,13 @@ public sealed class WatchOrderTests
     [SimulatedFact]
     public async Task A_retired_shard_is_watched_to_its_end_and_a_cursor_says_that_it_is_over()
     {
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Put(One, "k", 1, 2);
         shards.Add(One, ShardEventKind.Frozen, move: 1);
         shards.Add(Two, ShardEventKind.Came, source: One, move: 1);
         shards.Put(Two, "k", 2, 3);
         shards.Add(One, ShardEventKind.Ended, move: 1);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
         await TakesAsync(stream, "1.0.2.0 2.0.3.0");
         await Claim.WithinAsync(
             Soon,
@@ -144,22 +141,22 @@ public sealed class WatchOrderTests
         await TakesAsync(stream, "2.0.4.0");
 
         // A node that has not heard of the shard's end does not watch it again either.
-        await using var behind = shards.Watch(cursor);
+        await using var behind = WatchOf(shards, cursor);
         await TakesAsync(behind, "2.0.4.0");
         shards.Put(Two, "k", 2, 5);
         await TakesAsync(behind, "2.0.5.0");
         shards.Retire(One);
-        await using var next = shards.Watch(cursor);
+        await using var next = WatchOf(shards, cursor);
         await TakesAsync(next, "2.0.4.0 2.0.5.0");
     }
 
     [SimulatedFact]
     public async Task The_end_of_a_birth_that_never_owned_anything_is_not_the_end_of_its_number()
     {
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Add(One, ShardEventKind.Ended);
         shards.Put(Two, "k", 1, 2);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
         await TakesAsync(stream, "1.0.2.0");
         Assert.True(WatchCursor.TryDecode(stream.Cursor, out _, out var positions, out _));
         Assert.DoesNotContain(positions, static p => p.At == EventPosition.Over);
@@ -168,9 +165,9 @@ public sealed class WatchOrderTests
     [SimulatedFact]
     public async Task A_second_group_under_the_number_of_a_retired_shard_repeats_no_event_and_hides_none()
     {
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Put(One, "k", 1, 2);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
         await TakesAsync(stream, "1.0.2.0");
         shards.Replace(One, SlotSet.Empty);
         shards.Add(One, ShardEventKind.Ended, move: 1);
@@ -179,68 +176,68 @@ public sealed class WatchOrderTests
         Assert.Equal((One, EventPosition.Over), positions[0]);
 
         shards.Replace(One, SlotSet.All);
-        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "the watch is ended");
+        await Claim.WithinAsync(Soon, () => stream.TryTake() is null && stream.End == WatchEnd.Slow, "the watch is ended");
     }
 
     [SimulatedFact]
     public async Task A_watch_is_ended_when_another_group_than_the_one_that_it_follows_owns_the_slots()
     {
-        var shards = new FakeLogs();
-        await using var stream = shards.Watch();
+        var shards = new FakeEventLogs();
+        await using var stream = WatchOf(shards);
         shards.Replace(One, SlotSet.All);
-        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "the watch is ended");
+        await Claim.WithinAsync(Soon, () => stream.TryTake() is null && stream.End == WatchEnd.Slow, "the watch is ended");
     }
 
     /// <summary>Under the number 1 the watch has followed another group to its end.</summary>
     [SimulatedTheory, InlineData(1), InlineData(3)]
     public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_end_the_watch(int source)
     {
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Add(One, ShardEventKind.Ended);
         shards.RetireUnheard(new ShardId(source));
         shards.Put(Two, "k", 1, 2);
         shards.Add(Two, ShardEventKind.Came, source: new ShardId(source), move: 1, group: 99);
         shards.Put(Two, "k", 3, 3);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
         await TakesAsync(stream, "1.0.2.0");
-        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "the watch is ended");
+        await Claim.WithinAsync(Soon, () => stream.TryTake() is null && stream.End == WatchEnd.Slow, "the watch is ended");
         Assert.Null(stream.TryTake());
     }
 
     [SimulatedFact]
     public async Task A_shard_that_goes_into_a_register_mode_ends_the_stream_behind_what_it_did_before()
     {
-        var shards = new FakeLogs();
+        var shards = new FakeEventLogs();
         shards.Put(One, "a", 1, 2);
         shards.Put(Two, "b", 1, 3);
-        await using var stream = shards.Watch();
+        await using var stream = WatchOf(shards);
         Assert.Equal(2, (await TakeAsync(stream, 2)).DistinctBy(static read => read.Version).Count());
         shards.Put(Two, "b", 1, 4);
         shards.InRegisters = Two;
         await TakesAsync(stream, "1.0.4.0");
-        await Claim.WithinAsync(Soon, () => stream.End != WatchEnd.None, "the stream ends");
+        await Claim.WithinAsync(Soon, () => stream.TryTake() is null && stream.End != WatchEnd.None, "the stream ends");
         Assert.Equal((WatchEnd.Mode, Two), (stream.End, stream.EndShard));
         Assert.Null(stream.TryTake());
         var cursor = stream.Cursor;
 
         // A watch that continues during the register mode gets no events. After it, the cursor is valid again.
-        await using (var early = shards.Watch(cursor))
+        await using (var early = WatchOf(shards, cursor))
         {
-            await Claim.WithinAsync(Soon, () => early.End == WatchEnd.Mode, "it ends at once");
+            await Claim.WithinAsync(Soon, () => early.TryTake() is null && early.End == WatchEnd.Mode, "it ends at once");
             Assert.Null(early.TryTake());
         }
 
         shards.Put(Two, "b", 1, 9);
         shards.InRegisters = default;
-        await using var late = shards.Watch(cursor);
+        await using var late = WatchOf(shards, cursor);
         await TakesAsync(late, "1.0.9.0");
         Assert.Equal((WatchEnd.None, default(ShardId)), (late.End, late.EndShard));
     }
 
-    private static async Task TakesAsync(WatchStream stream, string versions) =>
+    private static async Task TakesAsync(Watch stream, string versions) =>
         Assert.Equal(versions, string.Join(' ', (await TakeAsync(stream, versions.Split(' ').Length)).Select(static read => read.Version)));
 
-    private static async Task<List<WatchEvent>> TakeAsync(WatchStream stream, int count)
+    private static async Task<List<WatchEvent>> TakeAsync(Watch stream, int count)
     {
         var seen = new List<WatchEvent>();
         await Claim.WithinAsync(
@@ -257,93 +254,21 @@ public sealed class WatchOrderTests
         return seen;
     }
 
-    /// <summary>Fake shards whose logs the test writes. Each event is an entry of its own.</summary>
-    private sealed class FakeLogs : IWatchSources
+    /// <summary>Watches all keys, from the beginning or from a cursor. No feed runs, so the watch reads by itself.</summary>
+    private static Watch WatchOf(FakeEventLogs shards, string? cursor = null)
     {
-        private readonly ClusterState _cluster = new(new NodeId("n1"), static _ => true);
-        private readonly Dictionary<ShardId, List<ShardEvent>> _logs;
+        IReadOnlyList<(ShardId Shard, EventPosition At)> positions = [];
+        Assert.True(cursor is null || WatchCursor.TryDecode(cursor, out _, out positions, out _));
+        var over = positions.Where(static p => p.At == EventPosition.Over).Select(static p => p.Shard).ToArray();
+        var unfinished = shards.Cluster.Table.Shards.Where(route => !over.Contains(route.Shard))
+            .Select(route => ShardPosition.In(route, positions.FirstOrDefault(p => p.Shard == route.Shard).At));
+        var start = new WatchPosition(7, cursorNamesGroups: false, [.. unfinished, .. over.Select(ShardPosition.Over)]);
 
-        public FakeLogs(int shards = 2)
-        {
-            _logs = Enumerable.Range(1, shards).ToDictionary(s => new ShardId(s), _ => new List<ShardEvent>());
-            _cluster.Publish(new RoutingTable(
-                7,
-                _logs.Keys.Select(s =>
-                    new ShardRoute(s, new GroupId((ulong)s.Value), ShardMembers.First([new NodeId("n1")]), SlotSet.Empty, null))));
-        }
-
-        /// <summary>A shard in a register mode: it delivers no further events.</summary>
-        public ShardId InRegisters { get; set; }
-
-        public int FreezesRequested { get; private set; }
-
-        public void Retire(ShardId shard)
-        {
-            _cluster.LearnRetired([new Flotilla.Topology.Descriptors.ShardKey(shard, (ulong)shard.Value)]);
-            _cluster.Publish(new RoutingTable(7, _cluster.Table.Shards.Where(r => r.Shard != shard)));
-        }
-
-        /// <summary>Retires a shard, and gives its number to another group.</summary>
-        public void Replace(ShardId shard, SlotSet slots)
-        {
-            Retire(shard);
-            var other = new ShardRoute(shard, new GroupId(99), ShardMembers.First([new NodeId("n1")]), slots, null);
-            _cluster.Publish(new RoutingTable(7, _cluster.Table.Shards.Append(other)));
-        }
-
-        public void RetireUnheard(ShardId shard) => _cluster.LearnRetired([new Flotilla.Topology.Descriptors.ShardKey(shard, 99)]);
-
-        public void Put(ShardId shard, string key, uint epoch, ulong counter) =>
-            Add(shard, ShardEventKind.Put, key, new Version(epoch, 0, counter, 0));
-
-        public void Add(
-            ShardId shard, ShardEventKind kind, string key = "", Version version = default, ShardId source = default, ulong move = 0,
-            ulong group = 0)
-        {
-            var log = _logs[shard];
-            log.Add(new ShardEvent(
-                kind, new EventPosition(new LogIndex((ulong)log.Count), 1), Bytes(key), default, version, source, new LogIndex(move))
-            {
-                SourceGroup = new GroupId(group),
-            });
-        }
-
-        public WatchStream Watch(string? cursor = null)
-        {
-            IReadOnlyList<(ShardId Shard, EventPosition At)> positions = [];
-            Assert.True(cursor is null || WatchCursor.TryDecode(cursor, out _, out positions, out _));
-            var over = positions.Where(static p => p.At == EventPosition.Over).Select(static p => p.Shard).ToArray();
-            var begins = _cluster.Table.Shards.Where(r => !over.Contains(r.Shard))
-                .Select(r => (r, positions.FirstOrDefault(p => p.Shard == r.Shard).At)).ToArray();
-            return new WatchStream(_cluster, this, new WatchRequest(default, cursor), begins, over, static () => { }, NullLogger.Instance);
-        }
-
-        public async ValueTask<WatchReply> RequestAsync(
-            ShardRoute route, WatchPull pull, int waitMs, bool forward, Instant deadline, CancellationToken cancellation)
-        {
-            await Task.Yield();
-            cancellation.ThrowIfCancellationRequested();
-            var log = _logs[route.Shard];
-            if (pull.Kind == PullKind.Freeze)
-            {
-                FreezesRequested++;
-                var freeze = log.FindIndex(e => e.Kind == ShardEventKind.Frozen && e.Move == pull.Move);
-                return WatchReply.Of(freeze >= 0 && log[freeze].After <= pull.From ? PullCode.Ok : PullCode.NotYet);
-            }
-
-            ShardEvent[] events = [.. log.Where(e => e.After > pull.From).Take(7)];
-            if (events.Length > 0)
-            {
-                return new WatchReply(PullCode.Ok, events[^1].After, [.. events.Where(e => e.Kind != ShardEventKind.Frozen)]);
-            }
-
-            if (InRegisters == route.Shard)
-            {
-                return new WatchReply(PullCode.InRegisters, pull.From, []);
-            }
-
-            await Machine.Current.Delay(EmptyPull, cancellation);
-            return new WatchReply(PullCode.Ok, pull.From, []);
-        }
+        var withoutShards = new ClusterState(new NodeId("n1"), static _ => true);
+        var neverStarts = new WatchStarts(withoutShards, shards, TimeSpan.FromHours(1));
+        var feed = new CurrentFeed(shards.Cluster, shards, neverStarts, maxQueuedBytes: 0, NullLogger.Instance);
+        feed.AddUser();
+        var services = new WatchServices(shards.Cluster, shards, feed, NullLogger.Instance);
+        return new Watch(services, new WatchRequest(default, cursor), start, subscription: null, feed.RemoveUserAsync);
     }
 }

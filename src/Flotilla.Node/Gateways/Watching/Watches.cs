@@ -1,323 +1,124 @@
+using Flotilla.Contracts.Http;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Replicas.Loops;
-using Flotilla.Raft;
-using Flotilla.Shards.State.Watching;
-using Flotilla.Topology;
-using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
-/// Opens watches, which stream the changes of keys to a client. A new watch starts at the present end of each shard's events. A watch that
-/// resumes brings a cursor, with its position among the events of each shard. This class then checks that all events after the cursor still
-/// exist. The position <c>Over</c> marks a retired shard whose events the client has seen completely.
+/// Opens watches, which stream the changes of keys to a client, and limits their number. docs/internals/watches.md describes how the
+/// classes of this folder work together.
 /// </summary>
-internal sealed class Watches(ClusterState cluster, IWatchSources sources, int maxWatches, TimeSpan timeout, ILogger log) : IWatches
+internal sealed class Watches : IWatches
 {
-    /// <summary>How many retired shards a cursor keeps although it no longer needs them: the ones with the highest numbers.</summary>
-    private const int MaxRetiredInCursor = 16;
+    /// <summary>The status has a warning once this share of the limit is in use.</summary>
+    private const double WarningShare = 0.9;
 
-    private const double UnheardPauseMs = 100;
-    private const string RestartAdvice = " Read the records again, and watch without \"from\".";
+    private readonly int _maxWatches;
+    private readonly WatchStarts _starts;
+    private readonly WatchServices _services;
+    private int _open; // Includes the watches that are being opened.
 
-    private int _open;
+    /// <summary>Creates the watches of one process.</summary>
+    /// <param name="cluster">The shards.</param>
+    /// <param name="sources">Asks their replicas.</param>
+    /// <param name="limits">The limits of the process.</param>
+    /// <param name="timeout">How long opening a watch may take.</param>
+    /// <param name="log">Gets internal errors.</param>
+    public Watches(ClusterState cluster, IWatchSources sources, WatchLimits limits, TimeSpan timeout, ILogger log)
+    {
+        _maxWatches = limits.MaxWatches;
+        _starts = new WatchStarts(cluster, sources, timeout);
+        _services = new WatchServices(cluster, sources, new CurrentFeed(cluster, sources, _starts, limits.MaxQueuedBytes, log), log);
+    }
+
+    /// <inheritdoc/>
+    public WatchLoad Load
+    {
+        get
+        {
+            var (bytes, age) = _services.Feed.Backlog;
+            return new WatchLoad(_maxWatches, bytes, age);
+        }
+    }
 
     /// <inheritdoc/>
     public async ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
     {
-        if (Interlocked.Increment(ref _open) > maxWatches)
+        if (Interlocked.Increment(ref _open) > _maxWatches)
         {
             Interlocked.Decrement(ref _open);
-            return new WatchOpening(
-                WatchOutcome.Overloaded, null, $"This node has reached its limit of {maxWatches} watches. Try another node, "
-                    + "or try again later.");
+            var advice = "Try another node, or try again later.";
+            return new WatchOpening(WatchOutcome.Overloaded, null, $"This node has reached its limit of {_maxWatches} watches. {advice}");
         }
 
-        var opening = new WatchOpening(WatchOutcome.NoQuorum, null, "This node is stopping. Watch at another one.");
+        // The subscription comes first. Then the present end of the events is not before its start, and a new watch need not catch up.
+        _services.Feed.AddUser();
+        var subscription = _services.Feed.TrySubscribe(request.Filter);
+        Watch? watch = null;
         try
         {
-            opening = await TryOpenAsync(request, cancellation);
+            var start = await _starts.FindAsync(request, cancellation);
+            if (start.Position is not { } position)
+            {
+                return start.Refusal!;
+            }
+
+            watch = new Watch(_services, request, WithShardsThatAreGone(position, subscription), subscription, CloseWatchAsync);
+            NodeMetrics.Watches.Add(1);
+            return new WatchOpening(WatchOutcome.Open, watch, null);
         }
         catch (OperationCanceledException) when (cancellation.IsCancellationRequested)
         {
-            // The client has gone, so the answer is not needed.
+            return new WatchOpening(WatchOutcome.NoQuorum, null, "This node is stopping. Watch at another one.");
         }
         finally
         {
-            if (opening.Stream is null)
+            if (watch is null)
             {
-                Closed();
-            }
-            else
-            {
-                NodeMetrics.Watches.Add(1);
+                subscription?.Dispose();
+                await ReleaseAsync();
             }
         }
-
-        return opening;
     }
 
-    private void Closed() => Interlocked.Decrement(ref _open);
-
-    private async ValueTask<WatchOpening> TryOpenAsync(WatchRequest request, CancellationToken cancellation)
+    /// <summary>Warns if the process is near its limit.</summary>
+    public IEnumerable<StatusProblem> Problems(ReportingProcess process)
     {
-        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
-        var table = await CompleteTableAsync(deadline, cancellation);
-        if (!table.IsComplete)
+        var open = Math.Min(Volatile.Read(ref _open), _maxWatches);
+        if (open >= WarningShare * _maxWatches)
         {
-            return new WatchOpening(
-                WatchOutcome.NoQuorum,
-                null,
-                "this process has not learned yet which shards own all the slots: too few nodes of the cluster have answered it");
+            var text = $"{process} has {open} of at most {_maxWatches} watches: "
+                + "give it more memory, raise --max-watches, or spread the watches over more nodes or routers";
+            yield return new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.NearLimit, Node = process.Id.Value };
         }
-
-        IReadOnlyList<(ShardId Shard, EventPosition At)> cursor = [];
-        var groupsDigest = 0u;
-        if (request.From is { } from)
-        {
-            if (!WatchCursor.TryDecode(from, out var cursorClusterId, out cursor, out groupsDigest))
-            {
-                return new WatchOpening(
-                    WatchOutcome.BadCursor, null, "The cursor is not valid: use the complete id of an event.");
-            }
-
-            if (cursorClusterId != table.ClusterId)
-            {
-                return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor belongs to another cluster.{RestartAdvice}");
-            }
-        }
-
-        if (!request.Forward && table.Shards.FirstOrDefault(static route => route.Serving is null) is { } missing)
-        {
-            var leader = missing.Leader.Leader;
-            if (leader.IsNone || !cluster.IsAlive(leader))
-            {
-                return Unserved(missing, "no leader that answers");
-            }
-
-            return new WatchOpening(
-                WatchOutcome.NotLeader,
-                null,
-                $"this node has no voting replica of shard {missing.Shard}",
-                leader,
-                cluster.HttpOf(leader));
-        }
-
-        table = await WaitForShardsOfCursorAsync(table, cursor, deadline, cancellation);
-
-        // A retired shard may still be in this node's table, which does no harm. A new shard with the same number does.
-        HashSet<ShardId> over = [.. cursor.Where(static c => c.At == EventPosition.Over).Select(static c => c.Shard)];
-        if (table.Shards.FirstOrDefault(route => over.Contains(route.Shard) && cluster.ReusesNumber(route)) is { } other)
-        {
-            return new WatchOpening(WatchOutcome.Compacted, null, "The cursor belongs to another shard with the number "
-                + $"{other.Shard}.{RestartAdvice}");
-        }
-
-        // The cursor has a digest of its shards' Raft groups (0 if it has none), which detects another shard with the same number.
-        if (groupsDigest != 0 && groupsDigest != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
-        {
-            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard that no longer exists.{RestartAdvice}");
-        }
-
-        ShardRoute[] living = [.. table.Shards.Where(route => !over.Contains(route.Shard))];
-        var ends = await EndsAsync(living, request.Forward, deadline, cancellation);
-        for (var i = 0; i < ends.Length; i++)
-        {
-            if (ends[i].Code == PullCode.InRegisters)
-            {
-                return new WatchOpening(
-                    WatchOutcome.UnsupportedInMode,
-                    null,
-                    $"shard {living[i].Shard} is in a register mode (quorum or async), which has no events: "
-                        + "watch once it is in raft, sync or chain; an earlier cursor can then be resumed");
-            }
-
-            if (ends[i].Code != PullCode.Ok)
-            {
-                return Unserved(living[i], "no leader that confirmed where its events end");
-            }
-        }
-
-        var starts = living.Select((route, i) => (Route: route, At: ends[i].Reached)).ToList();
-        if (request.From is not null)
-        {
-            // Resume at the cursor's positions. A shard that the cursor does not name is new, and starts at position zero. Shards that
-            // have retired since the cursor was made are watched too, because their replicas still answer for a while.
-            cursor = [.. cursor.Where(static c => c.At != EventPosition.Over)];
-            var newlyRetired = cursor.Where(c => table.Of(c.Shard) is null).Select(c => table.OfAny(c.Shard)).OfType<ShardRoute>();
-            starts = [.. living.Concat(newlyRetired).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
-            var moveSources = new HashSet<ShardId>();
-            if (await CheckCursorAsync(table, cursor, starts, ends, over, moveSources, request, deadline, cancellation) is { } lost)
-            {
-                return lost;
-            }
-
-            // A cursor names a retired shard only so that the watch does not wait for that shard when it meets a notice that slots came
-            // from there. If no such notice is ahead, the cursor can drop the shard. But another node may not have heard of a recent
-            // retirement, so the cursor keeps the retired shards with the highest numbers.
-            over.IntersectWith(moveSources.Concat(over.OrderDescending().Take(MaxRetiredInCursor)).ToHashSet());
-        }
-
-        return new WatchOpening(WatchOutcome.Open, new WatchStream(cluster, sources, request, starts, over, Closed, log), null);
     }
 
     /// <summary>
-    /// Waits while the cursor names a shard that this node has not heard of, for at most half of the remaining time. Returns the routing
-    /// table that was read last.
+    /// Marks the shards as over that the feed knew before the start was found, and that the start lacks. They had been retired by then, so
+    /// the watch needs none of their events, even if the feed is still reading them.
     /// </summary>
-    private async ValueTask<RoutingTable> WaitForShardsOfCursorAsync(
-        RoutingTable table, IReadOnlyList<(ShardId Shard, EventPosition At)> cursor, Instant deadline, CancellationToken cancellation)
+    private static WatchPosition WithShardsThatAreGone(WatchPosition start, FeedSubscription? subscription)
     {
-        var waitUntil = NodeClock.Now.PlusMs(deadline.MsSince(NodeClock.Now) / 2);
-        while (cursor.Any(IsOfUnknownShard) && NodeClock.Now < waitUntil)
+        foreach (var ofFeed in subscription?.Start.Shards ?? [])
         {
-            var changed = cluster.TableChanged;
-            table = cluster.Table;
-            var pauseMs = Math.Min(UnheardPauseMs, Math.Max(1, waitUntil.MsSince(NodeClock.Now)));
-            await changed.Within(TimeSpan.FromMilliseconds(pauseMs), cancellation).Quietly();
-            cancellation.ThrowIfCancellationRequested();
+            if (!start.Has(ofFeed.Shard))
+            {
+                start = start.With(ShardPosition.Over(ofFeed.Shard));
+            }
         }
 
-        return table;
-
-        bool IsOfUnknownShard((ShardId Shard, EventPosition At) position) =>
-            position.At != EventPosition.Over && table.OfAny(position.Shard) is null && !cluster.IsRetired(position.Shard);
+        return start;
     }
 
-    /// <summary>Waits until the routing table has an owner for every slot, or the deadline passes.</summary>
-    private async ValueTask<RoutingTable> CompleteTableAsync(Instant deadline, CancellationToken cancellation)
+    private ValueTask CloseWatchAsync()
     {
-        while (true)
-        {
-            var changed = cluster.TableChanged;
-            var leftMs = deadline.MsSince(NodeClock.Now);
-            if (cluster.Table.IsComplete || leftMs <= 0)
-            {
-                return cluster.Table;
-            }
-
-            await changed
-                .Within(TimeSpan.FromMilliseconds(Math.Ceiling(leftMs)), cancellation).Quietly();
-            cancellation.ThrowIfCancellationRequested();
-        }
+        NodeMetrics.Watches.Add(-1);
+        return ReleaseAsync();
     }
 
-    // Asks each shard where its events end. A watch with a cursor needs that too: a cursor beyond the end shows that the cluster was
-    // restored to an older state.
-    private Task<WatchReply[]> EndsAsync(IReadOnlyList<ShardRoute> routes, bool forward, Instant deadline, CancellationToken cancellation)
+    private ValueTask ReleaseAsync()
     {
-        var pull = new WatchPull(PullKind.End, default, default, 1);
-        return Task.WhenAll(routes.Select(route => sources.RequestAsync(
-            route, pull, (int)Math.Clamp(deadline.MsSince(NodeClock.Now), 1, 1000), forward, deadline, cancellation).AsTask()));
-    }
-
-    /// <summary>
-    /// Returns why a watch can't continue from the cursor without a gap, or not now; null if it can. Also adds to <c>moveSources</c> each
-    /// shard that is the source of a slot move after the cursor.
-    /// </summary>
-    private async ValueTask<WatchOpening?> CheckCursorAsync(
-        RoutingTable table,
-        IReadOnlyList<(ShardId Shard, EventPosition At)> cursor,
-        List<(ShardRoute Route, EventPosition At)> starts,
-        WatchReply[] ends,
-        HashSet<ShardId> over,
-        HashSet<ShardId> moveSources,
-        WatchRequest request,
-        Instant deadline,
-        CancellationToken cancellation)
-    {
-        foreach (var (shard, _) in cursor)
-        {
-            if (table.OfAny(shard) is null)
-            {
-                return Compacted($"The cursor names shard {shard}, which no longer exists.");
-            }
-        }
-
-        for (var i = 0; i < ends.Length; i++)
-        {
-            if (starts[i].At > ends[i].Reached)
-            {
-                return Compacted(
-                    $"The cursor is past the end of shard {starts[i].Route.Shard}'s log: this is not the data that was watched.");
-            }
-        }
-
-        // The living shards come first in starts, in the order of ends. The retired shards behind them have no known end.
-        var batchBytes = WatchStream.BatchBytesOf(starts.Count);
-        var readAhead = await Task.WhenAll(starts.Select((start, i) => ReadAheadAsync(
-            start.Route,
-            new WatchPull(PullKind.Events, start.At, request.Filter, batchBytes),
-            i < ends.Length ? ends[i].Reached : start.At,
-            request.Forward,
-            deadline,
-            cancellation)));
-        for (var i = 0; i < readAhead.Length; i++)
-        {
-            var shard = starts[i].Route.Shard;
-            var (code, arrivals) = readAhead[i];
-            if (code != PullCode.Ok)
-            {
-                return code == PullCode.Compacted
-                    ? Compacted($"Shard {shard} no longer has all events after the cursor.")
-                    : Unserved(starts[i].Route, "no replica that confirmed that it has the events after the cursor");
-            }
-
-            foreach (var came in arrivals)
-            {
-                var source = came.Source;
-                moveSources.Add(source);
-                var isCovered = over.Contains(source) || starts.Exists(start => came.IsFrom(start.Route.Shard, start.Route.Group));
-                if (!isCovered && cluster.IsRetired(source))
-                {
-                    return Compacted(
-                        $"Slots moved to shard {shard} from shard {source}, which no longer exists, so its events are gone.");
-                }
-            }
-        }
-
-        return null;
-
-        static WatchOpening Compacted(string why) => new(WatchOutcome.Compacted, null, why + RestartAdvice);
-    }
-
-    private WatchOpening Unserved(ShardRoute route, string lacks) => new(
-        WatchOutcome.NoQuorum, null, cluster.WithMissing($"no event was missed, try again: shard {route.Shard} had {lacks}", route));
-
-    /// <summary>
-    /// Reads ahead through one shard's events as the watch will, since older events are kept only for some keys. Returns the notices of
-    /// slots that moved to the shard, or why there is no answer.
-    /// </summary>
-    private async Task<(PullCode Code, List<ShardEvent> Arrivals)> ReadAheadAsync(
-        ShardRoute route,
-        WatchPull pull,
-        EventPosition end,
-        bool forward,
-        Instant deadline,
-        CancellationToken cancellation)
-    {
-        var arrivals = new List<ShardEvent>();
-        while (true)
-        {
-            var reply = await sources.RequestAsync(route, pull, waitMs: 1, forward, deadline, cancellation);
-            if (reply.Code == PullCode.InRegisters)
-            {
-                return (PullCode.Ok, arrivals); // No event was lost. The stream will report the mode at once.
-            }
-
-            if (reply.Code != PullCode.Ok)
-            {
-                return (reply.Code, arrivals);
-            }
-
-            arrivals.AddRange(reply.Events.Where(static notice => notice.Kind == ShardEventKind.Came));
-            if (reply.Reached <= pull.From || reply.Reached >= end)
-            {
-                return (PullCode.Ok, arrivals);
-            }
-
-            pull = pull with { From = reply.Reached };
-        }
+        Interlocked.Decrement(ref _open);
+        return _services.Feed.RemoveUserAsync();
     }
 }

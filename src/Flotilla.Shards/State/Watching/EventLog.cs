@@ -271,7 +271,12 @@ public sealed class EventLog
                 }
 
                 var isWanted = IsWanted(in read, in filter);
-                if (isWanted && read.Kind == LostPut)
+                var storedBytes = read.Cost;
+                if (filter.MaxValueBytes is { } maxValueBytes && (read.Kind == LostPut || read.Value.Length > maxValueBytes))
+                {
+                    read = read with { Kind = ShardEventKind.Put, Value = default, IsValueOmitted = true };
+                }
+                else if (isWanted && read.Kind == LostPut)
                 {
                     return wantedBytes > 0; // Delivers the events so far. Without any, it reports the gap.
                 }
@@ -282,7 +287,7 @@ public sealed class EventLog
                     return true;
                 }
 
-                scannedBytes += read.Cost;
+                scannedBytes += storedBytes;
                 reached = read.After;
                 if (isWanted)
                 {

@@ -50,6 +50,9 @@ public readonly record struct ShardEvent(
     /// <summary>The group of <see cref="Source"/>. Nodes of earlier releases name none.</summary>
     public GroupId SourceGroup { get; init; }
 
+    /// <summary>The event is a put whose value was left out, as <see cref="EventFilter.MaxValueBytes"/> allows.</summary>
+    public bool IsValueOmitted { get; init; }
+
     /// <summary>The position just before this event, even if unwanted events precede it.</summary>
     public EventPosition Before => After with { Next = After.Next - 1 };
 
@@ -65,6 +68,15 @@ public readonly record struct ShardEvent(
 /// <param name="IsKey">Whether only exactly this key is wanted.</param>
 public readonly record struct EventFilter(ReadOnlyMemory<byte> Bytes, bool IsKey)
 {
+    /// <summary>
+    /// If set, the reader gets a put without its value if the value is longer than this, or is no longer kept. Replicas of earlier releases
+    /// ignore the limit.
+    /// </summary>
+    public int? MaxValueBytes { get; init; }
+
+    /// <summary>Whether the reader has a gap if a put comes without its value.</summary>
+    public bool NeedsAllValues => MaxValueBytes is null;
+
     /// <summary>Whether a key is wanted.</summary>
     public bool Takes(ReadOnlySpan<byte> key) => IsKey ? key.SequenceEqual(Bytes.Span) : key.StartsWith(Bytes.Span);
 }

@@ -396,6 +396,9 @@ public sealed record ReplicaStatus(
     /// <summary>How many of the replica's records belong to Redis databases.</summary>
     public long DatabaseKeys { get; init; }
 
+    /// <summary>The events that the replica keeps for watches.</summary>
+    public WatchHistoryStatus WatchHistory { get; init; }
+
     /// <summary>The replica's cross-shard transactions; null if it has seen none.</summary>
     public TransactionsStatus? Transactions { get; init; }
 

@@ -213,6 +213,9 @@ public sealed record NodeOptions : IProcessOptions
     /// <summary>The most watches of this process at a time; more are answered <c>overloaded</c>. Null to follow the memory.</summary>
     public int? MaxWatches { get; init; }
 
+    /// <summary>The bytes of recent events that all replicas keep, so that watches can resume. Null to follow the memory.</summary>
+    public long? WatchHistoryBytes { get; init; }
+
     /// <summary>
     /// The default timeout of a client's request, after which the answer is <c>no_quorum</c> or <c>indeterminate</c>. Default 5 s.
     /// </summary>

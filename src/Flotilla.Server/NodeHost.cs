@@ -3,6 +3,7 @@ using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Stopping;
 using Flotilla.Storage;
 using Microsoft.Extensions.Logging;
@@ -91,6 +92,11 @@ public sealed class NodeHost : IAsyncDisposable
     {
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(loggers);
+        if (MemoryBudget.OfProcess.Refusal(options) is { } refusal)
+        {
+            throw new NodeFailedException(refusal);
+        }
+
         var host = new NodeHost(options, loggers);
         try
         {

@@ -86,6 +86,11 @@ internal static class NodeFlags
         "--max-watches", "N", "Maximum number of concurrent watches [default: follows the memory, about 12,000 for 2GiB]",
         Readers.Number(1, 1_000_000));
 
+    private static Flag<long> WatchHistory { get; } = new(
+        "--watch-history", "SIZE",
+        "Memory for the recent events from which watches resume, shared by the node's shards [default: follows the memory, 48MiB for 2GiB]",
+        Readers.Size(1 << 20, 16L << 30));
+
     private static Flag<TimeSpan> ScriptTimeout { get; } = new(
         "--script-timeout", "TIME", "How long a Lua script may run, not counting disk waits. The default is capped at --request-timeout",
         Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "5s");
@@ -127,7 +132,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest, MaxWatches, AllowedHosts,
+        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest, MaxWatches, WatchHistory, AllowedHosts,
     ];
 
     /// <summary>The given mode.</summary>
@@ -189,6 +194,7 @@ internal static class NodeFlags
             RequestTimeout = requestTimeout,
             SlowRequest = invocation.Get(SlowRequest),
             MaxWatches = invocation.TryGet(MaxWatches, out var maxWatches) ? maxWatches : null,
+            WatchHistoryBytes = invocation.TryGet(WatchHistory, out var watchHistory) ? watchHistory : null,
             ScriptTimeout = scriptTimeout,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },
@@ -198,6 +204,7 @@ internal static class NodeFlags
                 MaxValueBytes = (int)invocation.Get(MaxValue),
                 MaxEntryBytes = (int)invocation.Get(MaxEntry),
                 MaxWaiting = invocation.Get(MaxWaiting),
+                EventBytes = long.MaxValue, // Only the replica's share of the watch history limits its events.
                 Raft = new RaftOptions
                 {
                     ElectionTimeoutMs = electionMs,

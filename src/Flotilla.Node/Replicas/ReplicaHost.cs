@@ -31,8 +31,8 @@ namespace Flotilla.Node.Replicas;
 /// </summary>
 internal sealed class ReplicaHost
 {
-    /// <summary>The bytes of the newest events that all replicas keep for watches. Older events take half as much again.</summary>
-    private const long EventBytesOfAll = 32L << 20;
+    /// <summary>The bytes of watch events that the checkpoints of all replicas save together.</summary>
+    private const long SavedEventBytesOfAll = 32L << 20;
 
     /// <summary>Up to this many replicas may each use a full log cache. More replicas share that memory.</summary>
     private const int FullLogCaches = 16;
@@ -391,10 +391,25 @@ internal sealed class ReplicaHost
     private HostedReplica AddEmptyReplica(ShardGenesis shard)
     {
         var hosted = BuildReplica(shard, _replicas.Count + 1, RaftRecovery.Empty, NodeClock.Read(), restored: null, registers: null);
+        ShrinkWatchHistories(hosted.Replica.Options.EventBytes);
         _cluster.Host(shard.Group, hosted); // First, because gossip looks here for a replica that reports a change.
         Volatile.Write(ref _replicas, new Dictionary<GroupId, HostedReplica>(_replicas) { [shard.Group] = hosted });
         hosted.Loop.Add(hosted);
         return hosted;
+    }
+
+    /// <summary>Lowers the existing replicas' watch history to a new share, but not below what their checkpoints save.</summary>
+    private void ShrinkWatchHistories(long shareBytes)
+    {
+        foreach (var hosted in _replicas.Values)
+        {
+            var options = hosted.Replica.Options;
+            var maxBytes = Math.Max(shareBytes, options.SavedEventBytes);
+            if (maxBytes < options.EventBytes)
+            {
+                hosted.Tell((replica, _) => replica.Events.ShrinkTo(maxBytes));
+            }
+        }
     }
 
     private ShardGenesis GenesisOfLateShard(ShardId shard, GroupId group, bool createdHere) =>
@@ -402,7 +417,7 @@ internal sealed class ReplicaHost
 
     /// <summary>
     /// Divides the memory for events, logs and the like among the replicas, because the garbage collector scans it all. A replica
-    /// that was created when there were fewer keeps its larger share until the next start.
+    /// that was created when there were fewer keeps its larger share until the next start, except for its watch history.
     /// </summary>
     private ReplicaOptions OptionsFor(int replicas)
     {
@@ -411,7 +426,8 @@ internal sealed class ReplicaHost
         {
             WorkingMemory = _working,
             HealAfterMs = (int)Math.Min(int.MaxValue, _options.HealAfter?.TotalMilliseconds ?? 0),
-            EventBytes = Math.Min(replica.EventBytes, EventBytesOfAll / replicas),
+            EventBytes = Math.Min(replica.EventBytes, _budget.WatchHistoryShare(_options.WatchHistoryBytes, replicas)),
+            SavedEventBytes = Math.Min(replica.SavedEventBytes, SavedEventBytesOfAll / replicas),
             Raft = replica.Raft with
             {
                 LogCacheBytes = (int)Math.Min(replica.Raft.LogCacheBytes, (long)FullLogCaches * replica.Raft.LogCacheBytes / replicas),

@@ -24,6 +24,7 @@ internal sealed class ClusterMetrics : IDisposable
         _meter = new Meter(new MeterOptions("Flotilla.Process") { Scope = scope });
         AddProcessMetrics(version);
         AddReplicaMetrics();
+        AddWatchHistoryMetrics();
         AddTransactionMetrics();
         AddQuotaMetrics();
         AddPlacementMetrics();
@@ -151,6 +152,15 @@ internal sealed class ClusterMetrics : IDisposable
         Gauge("flotilla_shard_bytes", "By", "Bytes of the keys and values that the replica holds.", r => r.Bytes);
         _meter.CreateObservableGauge(
             "flotilla_requests_waiting", WaitingRequests, null, "Requests that are waiting at this node's replicas, by reason.");
+    }
+
+    private void AddWatchHistoryMetrics()
+    {
+        Gauge("flotilla_watch_history_bytes", "By", "Memory of the events that the replica keeps for watches.", r => r.WatchHistory.Bytes);
+        _meter.CreateObservableGauge(
+            "flotilla_watch_history_oldest_seconds",
+            () => _gateway.Status.Local.Select(static r => new Measurement<double>(r.WatchHistory.AgeSeconds(), Shard(r))), "s",
+            "Age of the oldest event from which every watch can resume; 0 for none. Events from before a restart count from the restart.");
     }
 
     private void AddPlacementMetrics()

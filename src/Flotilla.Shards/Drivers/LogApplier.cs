@@ -74,6 +74,7 @@ internal sealed class LogApplier(
                 break;
             }
 
+            Machine.Events!.Now = Now;
             var epochBefore = Machine.Epochs.State;
             _bytesBeforeEntry = Machine.Records.Bytes;
             _wantsResults = writes.Applying(entry.Index, entry.Term, Output);

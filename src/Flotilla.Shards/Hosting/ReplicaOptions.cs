@@ -135,9 +135,16 @@ public sealed record ReplicaOptions
 
     /// <summary>
     /// Bytes of events that are kept for watchers. A watcher that falls further behind, or is away longer, has a gap.
-    /// Default 2 MiB. Memory is allocated as events arrive.
+    /// Memory is allocated as events arrive. A node lowers this to the replica's share of its watch history. The default of 2 MiB
+    /// makes tests independent of the machine's memory. The command line sets no limit here, so that only the share counts.
     /// </summary>
     public long EventBytes { get; init; } = 2L << 20;
+
+    /// <summary>
+    /// Bytes of the newest events that a checkpoint saves. Default 2 MiB. It does not grow with <see cref="EventBytes"/>, because a
+    /// node with much memory may have a small disk, and may be restarted with less memory.
+    /// </summary>
+    public long SavedEventBytes { get; init; } = 2L << 20;
 
     /// <summary>
     /// In the modes sync and chain, the leader refuses writes once a member of the in-sync set has been silent for this

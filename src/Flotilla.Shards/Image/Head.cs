@@ -42,14 +42,14 @@ public sealed class Head
     private readonly byte[] _counts;
     private readonly byte[]? _quotas;
 
-    internal Head(StateImage image, StateMachine machine, bool withEvents)
+    internal Head(StateImage image, StateMachine machine, bool withEvents, long maxEventBytes = long.MaxValue)
     {
         _image = image;
         _counts = machine.Store.Counts.ToArray();
         var moves = machine.Ownership.Incoming.Where(static move => move.IsUndecided);
         _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray(), move.HighestKey))];
         _quotas = machine.Store.Quotas.Any ? EncodeQuotas(machine.Store.Quotas) : null;
-        _events = withEvents ? machine.Events!.Save() : [];
+        _events = withEvents ? machine.Events!.Save(maxEventBytes) : [];
         Level = LevelOf(machine);
     }
 

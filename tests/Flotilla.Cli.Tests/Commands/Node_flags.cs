@@ -38,11 +38,19 @@ public sealed class Node_flags
     }
 
     [Fact]
+    public async Task The_watch_history_follows_the_memory_unless_it_is_set()
+    {
+        Assert.Null((await Terminal.RunAsync(Plain)).Node!.WatchHistoryBytes);
+        Assert.Equal(64L << 20, (await Terminal.RunAsync([.. Plain, "--watch-history", "64MiB"])).Node!.WatchHistoryBytes);
+    }
+
+    [Fact]
     public async Task The_defaults_are_those_of_the_options()
     {
         var node = (await Terminal.RunAsync(Plain)).Node!;
         Assert.Equal([new ClusterMember(new NodeId("A"), "127.0.0.1:50051")], node.InitialCluster);
-        Assert.Equal((new ReplicaOptions { Scripts = node.Replica.Scripts }, new Flotilla.Storage.WalOptions()), (node.Replica, node.Wal));
+        var replica = new ReplicaOptions { Scripts = node.Replica.Scripts, EventBytes = long.MaxValue };
+        Assert.Equal((replica, new Flotilla.Storage.WalOptions()), (node.Replica, node.Wal));
         Assert.Equal(
             (3, 3, true, ShardMode.Raft, TimeSpan.FromSeconds(10), TimeSpan.FromSeconds(5)),
             (node.Shards, node.Replicas, node.Forward, node.Mode, node.HealAfter!.Value, node.RequestTimeout));

@@ -1,3 +1,4 @@
+using Flotilla.Machines.Memory;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
@@ -21,6 +22,19 @@ public sealed class MemoryBudgetTests
         var left = shards * (replica.IdempotencyKeys.MaxBytes + (replica.Sessions.MaxResults * 64L));
         Assert.InRange(budget.DataBytes + left, 0, budget.HeapBytes * 15 / 16);
         Assert.True(replica.IdempotencyKeys.IsValid && replica.Sessions.IsValid);
+    }
+
+    [Theory]
+    [InlineData(128, 1, 853)]
+    [InlineData(256, 1, 1706)]
+    [InlineData(256, 3, 1706)]
+    [InlineData(2048, 3, 16 << 10)]
+    [InlineData(2048, 48, 1 << 10)]
+    [InlineData(65_536, 4, 64 << 10)]
+    public void The_watch_history_follows_the_memory(long memoryMiB, int replicas, long shareKiB)
+    {
+        var budget = new MemoryBudget(new MemoryPlan(memoryMiB * MiB).MaxHeap);
+        Assert.Equal(shareKiB, budget.WatchHistoryShare(wanted: null, replicas) >> 10);
     }
 
     [Fact]

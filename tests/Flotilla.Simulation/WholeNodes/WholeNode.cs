@@ -80,7 +80,10 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         var process = Process = _start is null ? host.Start() : throw new InvalidOperationException($"Node {Options.NodeId} runs.");
         var cancellation = (_cancelStart = new()).Token;
         host.World.Say($"{host} starts");
-        var start = _start = process.Enter(() => process.Pool.Run(() => NodeHost.StartAsync(Options, log.Of(process), cancellation)));
+
+        // The kept seeds rely on this size of the history, so it does not follow the product's default.
+        var pinned = Options with { WatchHistoryBytes = Options.WatchHistoryBytes ?? Math.Min(32L << 20, host.HeapBytes / 32) };
+        var start = _start = process.Enter(() => process.Pool.Run(() => NodeHost.StartAsync(pinned, log.Of(process), cancellation)));
         await start.Quietly();
         if (process.IsDead)
         {

@@ -330,6 +330,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             raft.Role == Role.Leader ? News.Moves : null)
         {
             IsQuiet = raft.IsQuiet,
+            WatchHistory = Feed.Measure(Replica.Events),
             IsJoint = raft.Configuration.IsJoint || configuration.IsJoint,
             IsRolledBack = raft.IsRolledBack,
             Rollback = raft.Rollback,

@@ -9,6 +9,7 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 internal sealed class WatchFeed
 {
+    private readonly Instant _startedAt = NodeClock.Now;
     private volatile Published _published;
     private TaskCompletionSource _nextEvents = NewSource();
     private int _waiterCount;
@@ -64,6 +65,10 @@ internal sealed class WatchFeed
             Interlocked.Exchange(ref _nextEvents, NewSource()).TrySetResult();
         }
     }
+
+    /// <summary>Measures the replica's events. Restored events have no time, so they count from the start. Called by the loop.</summary>
+    public WatchHistoryStatus Measure(EventLog events) =>
+        events.Bytes == 0 ? default : new WatchHistoryStatus(events.TotalBytes, events.OldestAddedAt ?? _startedAt);
 
     /// <summary>Waits until more than <paramref name="applied"/> is applied, but at most for this many milliseconds.</summary>
     public async ValueTask WaitAsync(LogIndex applied, double ms, CancellationToken cancellation)

@@ -18,6 +18,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The uncommitted bytes that every shard may have, whatever the number of shards: a few of the largest values.</summary>
     private const int LeastUncommitted = 4 << 20;
 
+    /// <summary>By default, the watch history is divided into at least this many shares, so that one shard never takes it all.</summary>
+    private const int LeastHistoryShares = 3;
+
     /// <summary>The budget for the process's present limit.</summary>
     public static MemoryBudget OfProcess => new(Machine.Current.Memory.MaxHeap);
 
@@ -75,6 +78,20 @@ public sealed record MemoryBudget(long HeapBytes)
     /// </summary>
     private long ReserveBytes => Math.Max(HeapBytes / 4, Math.Min(LeastReserve, HeapBytes / 2));
 
+    /// <summary>
+    /// Why the sizes that the operator has set do not fit the heap; null if they fit. Even at their largest, they leave some working
+    /// memory on the smallest node.
+    /// </summary>
+    public string? Refusal(NodeOptions options)
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        return SizeRefusal("--watch-history", options.WatchHistoryBytes, maxBytes: HeapBytes / 8);
+    }
+
+    private static string? SizeRefusal(string flag, long? bytes, long maxBytes) => bytes > maxBytes
+        ? $"{flag} is too large for this node's memory, which allows at most {maxBytes >> 20}MiB. Lower {flag}, or raise --memory."
+        : null;
+
     /// <summary>A round value of <c>--memory</c> for an entry of so many bytes, with a quarter more for all other data.</summary>
     internal static long MemoryForEntry(long bytes)
     {
@@ -112,6 +129,19 @@ public sealed record MemoryBudget(long HeapBytes)
     /// </summary>
     internal long OverlayBytes(long wanted) => AtMost(wanted, heapDivisor: 4);
 
+    /// <summary>The bytes of recent events that each replica keeps for watches. Older events can take half as much again.</summary>
+    /// <param name="wanted">The operator's value for all replicas together; null to follow the memory.</param>
+    /// <param name="replicas">How many replicas the node has.</param>
+    internal long WatchHistoryShare(long? wanted, int replicas)
+    {
+        if (wanted is { } bytes)
+        {
+            return bytes / replicas;
+        }
+
+        return AtMost(256L << 20, heapDivisor: 32) / Math.Max(replicas, LeastHistoryShares);
+    }
+
     /// <summary>Reduces a replica's options for a small heap.</summary>
     /// <param name="replica">The given options.</param>
     /// <param name="shards">How many replicas share the heap.</param>
@@ -119,7 +149,6 @@ public sealed record MemoryBudget(long HeapBytes)
         replica.WithIdempotencyBytes(IdempotencyBytes(shards)) with
         {
             MaxEntryMemoryBytes = Math.Min(replica.MaxEntryMemoryBytes, EntryBytes),
-            EventBytes = AtMost(replica.EventBytes, heapDivisor: 32 * shards),
             Raft = replica.Raft with
             {
                 MaxInflightBytes = (int)AtMost(replica.Raft.MaxInflightBytes, heapDivisor: 24 * shards),

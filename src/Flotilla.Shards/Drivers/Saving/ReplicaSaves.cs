@@ -270,7 +270,7 @@ public sealed class ReplicaSaves : ReplicaPart
     private void Install(SnapshotMeta snapshot, StateMachine state, Configuration configuration, ClockReading clock)
     {
         state.Level = Math.Max(Machine.Level, configuration.Level);
-        state.KeepEvents(Options.EventBytes);
+        state.KeepEvents(Machine.Events!.MaxBytes);
         Machine.Store.Cache?.Store?.EvictAll();
         Context.Install(state, clock.Now);
         _snapshots.Installed();
@@ -282,7 +282,7 @@ public sealed class ReplicaSaves : ReplicaPart
     private StateCheckpoint TakeCheckpoint(bool withEvents)
     {
         var image = Context.TakeImage();
-        var head = HasCheckpoints ? new Head(image, Machine, withEvents) : null;
+        var head = HasCheckpoints ? new Head(image, Machine, withEvents, Options.SavedEventBytes) : null;
         return new StateCheckpoint(LastApplied, Machine.LastTerm, image.Changes!, head);
     }
 }

@@ -35,8 +35,8 @@ public sealed class EventLog
     private const int FirstSegmentBytes = 2 << 10;
     private const int MaxSegmentBytes = 64 << 10;
 
-    /// <summary>Only in segments: a put whose value is stored outside.</summary>
-    private const ShardEventKind LongPut = (ShardEventKind)0x81;
+    /// <summary>Most readers are within this many segments of the end, so the search for their position begins there.</summary>
+    private const int RecentSegments = 32;
 
     /// <summary>Only among the older events: a put whose value is not kept.</summary>
     private const ShardEventKind LostPut = (ShardEventKind)0x82;
@@ -48,6 +48,8 @@ public sealed class EventLog
     private volatile EventLog? _olderLog; // the second log, see "Older events" in the remarks; null if there is none
     private long _bytesUntilOlderLogIsDropped; // counts down as segments are allocated
     private volatile EventSegment _head;
+    private volatile EventSegment _recent; // at most RecentSegments before the tail, and never before the head
+    private int _segmentsAfterRecent;
     private EventSegment _tail;
     private long _bytes;
     private int _nextSegmentBytes = FirstSegmentBytes;
@@ -65,14 +67,14 @@ public sealed class EventLog
         MaxBytes = maxBytes;
         _entry = WithOffset(from);
         _afterNewest = End(from);
-        _head = _tail = new EventSegment([], _afterNewest);
+        _head = _recent = _tail = new EventSegment([], _afterNewest);
     }
 
     private EventLog(long maxBytes, EventPosition from)
     {
         MaxBytes = maxBytes;
         _afterNewest = from;
-        _head = _tail = new EventSegment([], from);
+        _head = _recent = _tail = new EventSegment([], from);
     }
 
     /// <summary>The most bytes to keep.</summary>
@@ -87,11 +89,45 @@ public sealed class EventLog
     /// <summary>Bytes in memory without the older events, including free space in the last segment. Only for the writer's thread.</summary>
     public long Bytes => _bytes;
 
-    /// <summary>All events, to restore after a restart. Their memory never changes. The last item is empty, and marks their end.</summary>
-    internal List<SavedEvents> Save()
+    /// <summary>Bytes in memory, including the older events. Only for the writer's thread.</summary>
+    public long TotalBytes => _bytes + (_olderLog?.Bytes ?? 0);
+
+    /// <summary>
+    /// When the oldest event after the floor was added. Null if there is none, or if it was restored. Only for the writer's thread.
+    /// </summary>
+    public Instant? OldestAddedAt => (_head.Bytes.Length == 0 ? _head.Next : _head)?.CreatedAt;
+
+    /// <summary>The time of the events that are added next.</summary>
+    internal Instant? Now { get; set; }
+
+    /// <summary>Lowers the limit, and frees the memory beyond it at once. Only for the writer's thread.</summary>
+    public void ShrinkTo(long maxBytes)
     {
+        MaxBytes = Math.Min(MaxBytes, maxBytes);
+        if (_bytes > MaxBytes)
+        {
+            _bytesUntilOlderLogIsDropped = 0; // Copying so many events to the older log could stall the replica.
+            DropOldest();
+            ExtendOlderLog(); // The remaining segments may contain large values.
+        }
+    }
+
+    /// <summary>
+    /// The newest events, to restore after a restart. Their memory never changes. The last item is empty, and marks their end.
+    /// </summary>
+    /// <param name="maxBytes">The most bytes to save, unless the newest segment alone is larger.</param>
+    internal List<SavedEvents> Save(long maxBytes = long.MaxValue)
+    {
+        var first = _head;
+        var bytes = _bytes;
+        while (bytes > maxBytes && first != _tail)
+        {
+            bytes -= first.MemoryBytes;
+            first = first.Next!;
+        }
+
         var saved = new List<SavedEvents>();
-        for (var segment = _head; segment is not null; segment = segment.Next)
+        for (var segment = first; segment is not null; segment = segment.Next)
         {
             _ = segment.TryLend(); // Keeps the array from being reused. It cannot fail, since only this thread takes arrays back.
             var events = segment.Bytes.AsMemory(0, segment.Length);
@@ -108,7 +144,7 @@ public sealed class EventLog
         segment.LongValue = saved.LongValue.ToArray();
         _head = _bytes == 0 ? segment : _head; // The first restored segment replaces the empty one.
         _tail.Next = segment;
-        _tail = segment;
+        _recent = _tail = segment;
         _afterNewest = saved.Before;
         _bytes += saved.Segment.Length + saved.LongValue.Length;
         ExtendOlderLog(); // The segment may contain a large value.
@@ -144,7 +180,7 @@ public sealed class EventLog
     {
         ExtendOlderLog();
         var segment = AddSegment(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
-        var at = WriteHead(segment, LongPut);
+        var at = WriteHead(segment, EventSegmentReader.LongPut);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         segment.LongValue = value;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, key);
@@ -224,7 +260,7 @@ public sealed class EventLog
                 return null;
             }
 
-            var reader = new Cursor(segment);
+            var reader = new EventSegmentReader(segment);
             while (reader.TryRead(out var read))
             {
                 if (read.Kind == ShardEventKind.Frozen && read.Move == move && read.After > from)
@@ -256,7 +292,7 @@ public sealed class EventLog
                 return reached > from; // The writer has overtaken this reader. The next read reports the gap.
             }
 
-            var reader = new Cursor(segment);
+            var reader = new EventSegmentReader(segment);
             while (reader.TryRead(out var read))
             {
                 if (read.After <= from)
@@ -315,7 +351,8 @@ public sealed class EventLog
     /// <summary>The segment with the events after a position; null if some were dropped.</summary>
     private EventSegment? SegmentAfter(EventPosition from)
     {
-        var segment = _head;
+        var recent = _recent;
+        var segment = from >= recent.Before ? recent : _head;
         if (from < segment.Before)
         {
             return null;
@@ -377,11 +414,22 @@ public sealed class EventLog
 
         // Reuses the array of the dropped segment, if it has the right size and no reader has borrowed it.
         var array = dropped?.Bytes.Length == space && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(space);
-        var segment = new EventSegment(array, _afterNewest);
+        var segment = new EventSegment(array, _afterNewest) { CreatedAt = Now };
         _tail.Next = segment;
         _tail = segment;
+        if (++_segmentsAfterRecent > RecentSegments)
+        {
+            AdvanceRecent();
+        }
+
         DropOldest(); // The previous tail could not be dropped until now.
         return segment;
+    }
+
+    private void AdvanceRecent()
+    {
+        _recent = _recent.Next!;
+        _segmentsAfterRecent--;
     }
 
     /// <summary>Removes segments until the log is within its limit. Returns the last of them.</summary>
@@ -392,7 +440,12 @@ public sealed class EventLog
         {
             dropped = _head;
             KeepAsOlder(dropped);
-            _bytes -= _head.Bytes.Length + _head.LongValue.Length;
+            if (_recent == dropped)
+            {
+                AdvanceRecent();
+            }
+
+            _bytes -= dropped.MemoryBytes;
             _head = _head.Next!;
         }
 
@@ -413,7 +466,7 @@ public sealed class EventLog
 
         var older = _olderLog ??= new EventLog(MaxBytes / 2, segment.Before);
         older.MaxBytes = MaxBytes / 2;
-        var reader = new Cursor(segment);
+        var reader = new EventSegmentReader(segment);
         while (reader.TryRead(out var read))
         {
             older.AddOlder(in read);
@@ -437,58 +490,4 @@ public sealed class EventLog
             Add(read.Kind, read.Key.Span, read.Value.Span, read.Version);
         }
     }
-
-    private struct Cursor(EventSegment segment)
-    {
-        private readonly ReadOnlyMemory<byte> _bytes = segment.Bytes.AsMemory(0, segment.Length);
-        private int _at;
-
-        public bool TryRead(out ShardEvent read)
-        {
-            read = default;
-            if (_at == _bytes.Length)
-            {
-                return false;
-            }
-
-            var reader = new EncodedReader<Defect>(_bytes[_at..]);
-            var kind = (ShardEventKind)reader.Byte();
-            var entry = new LogIndex(reader.Varint(ulong.MaxValue));
-            var after = new EventPosition(entry.Previous, (uint)reader.Varint(uint.MaxValue) + 1);
-            if (kind is ShardEventKind.Frozen or ShardEventKind.Came or ShardEventKind.Ended)
-            {
-                read = new ShardEvent(
-                    kind, after, default, default, Version.None,
-                    new ShardId((int)reader.Varint(int.MaxValue)), new LogIndex(reader.Varint(ulong.MaxValue)))
-                {
-                    SourceGroup = new GroupId(reader.Varint(ulong.MaxValue)),
-                };
-            }
-            else
-            {
-                var version = reader.Version();
-                var key = reader.Bytes();
-                read = kind == LongPut
-                    ? new ShardEvent(ShardEventKind.Put, after, key, segment.LongValue, version, default, default)
-                    : new ShardEvent(kind, after, key, reader.Bytes(), version, default, default);
-            }
-
-            _at += reader.At;
-            return true;
-        }
-    }
-
-    // This object wrote the bytes that it reads.
-    private sealed class Defect : IMalformed
-    {
-        public static Exception At(string what, int offset) =>
-            new InvalidOperationException($"A replica's events are damaged in memory: {what} at {offset}.");
-    }
-}
-
-/// <summary>A segment of an <see cref="EventLog"/>. Checkpoints contain it, so its encoding is a format.</summary>
-internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue)
-{
-    /// <summary>Identifies the segment without keeping it in memory.</summary>
-    public object Token { get; init; } = new();
 }

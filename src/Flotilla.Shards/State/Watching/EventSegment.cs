@@ -1,3 +1,5 @@
+using Flotilla.Raft;
+
 namespace Flotilla.Shards.State.Watching;
 
 /// <summary>
@@ -14,6 +16,12 @@ internal sealed class EventSegment(byte[] bytes, EventPosition before)
     public volatile EventSegment? Next;
 
     public byte[] Bytes => bytes;
+
+    /// <summary>The size of the array and of the long value.</summary>
+    public long MemoryBytes => bytes.Length + LongValue.Length;
+
+    /// <summary>When the first event was added. Null for a segment that was restored from a checkpoint.</summary>
+    public Instant? CreatedAt { get; init; }
 
     /// <summary>Identifies the segment without keeping it in memory.</summary>
     public object Token { get; } = new();

@@ -216,6 +216,9 @@ public sealed record NodeOptions : IProcessOptions
     /// <summary>The bytes of recent events that all replicas keep, so that watches can resume. Null to follow the memory.</summary>
     public long? WatchHistoryBytes { get; init; }
 
+    /// <summary>The memory for the subscriptions of Redis clients, in bytes. Null to follow the node's memory.</summary>
+    public long? SubscriptionBytes { get; init; }
+
     /// <summary>
     /// The default timeout of a client's request, after which the answer is <c>no_quorum</c> or <c>indeterminate</c>. Default 5 s.
     /// </summary>

@@ -136,6 +136,7 @@ internal sealed class NodeListeners(
             loggers,
             cancellation);
         problems.Register(Obstacles.SourceOf("accepting new connections of Redis clients", () => _redis.Connections.Problem));
+        problems.Register(_redis.SubscriptionMemory.Problems);
         problems.Register(_ => _redis.Metrics.Refusals.ProblemsOf(options.NodeId.Value));
     }
 

@@ -91,6 +91,11 @@ internal static class NodeFlags
         "Memory for the recent events from which watches resume, shared by the node's shards [default: follows the memory, 48MiB for 2GiB]",
         Readers.Size(1 << 20, 16L << 30));
 
+    private static Flag<long> SubscriptionMemory { get; } = new(
+        "--subscription-memory", "SIZE",
+        "Memory for the pub/sub subscriptions of Redis clients. 1MiB holds about 1,000 [default: follows the memory, 96MiB for 2GiB]",
+        Readers.Size(1 << 20, 1L << 40));
+
     private static Flag<TimeSpan> ScriptTimeout { get; } = new(
         "--script-timeout", "TIME", "How long a Lua script may run, not counting disk waits. The default is capped at --request-timeout",
         Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "5s");
@@ -132,7 +137,7 @@ internal static class NodeFlags
     public static IReadOnlyList<Flag> Tuning { get; } =
     [
         ElectionTimeout, Heartbeat, DiskStall, RequestTimeout, Memory, SegmentSize, MaxKey, MaxValue, MaxEntry, MaxWaiting, MaxUncommitted,
-        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest, MaxWatches, WatchHistory, AllowedHosts,
+        LogCache, Leaders, Reads, ScriptTimeout, SlowRequest, MaxWatches, WatchHistory, SubscriptionMemory, AllowedHosts,
     ];
 
     /// <summary>The given mode.</summary>
@@ -195,6 +200,7 @@ internal static class NodeFlags
             SlowRequest = invocation.Get(SlowRequest),
             MaxWatches = invocation.TryGet(MaxWatches, out var maxWatches) ? maxWatches : null,
             WatchHistoryBytes = invocation.TryGet(WatchHistory, out var watchHistory) ? watchHistory : null,
+            SubscriptionBytes = invocation.TryGet(SubscriptionMemory, out var subscriptionMemory) ? subscriptionMemory : null,
             ScriptTimeout = scriptTimeout,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },

@@ -56,6 +56,8 @@ public sealed partial class RedisServer : IAsyncDisposable
             ScriptTimeLimitMs = options.Scripts.TimeLimitMs,
         };
         Subscribers = new Subscribers(options.Memory.MaxBytes, _log);
+        SubscriptionMemory = dataServer?.SubscriptionMemory ?? new SubscriptionMemory(options.SubscriptionBytes);
+        Metrics.AddSubscriptions(() => SubscriptionMemory.Held, SubscriptionMemory.MaxBytes);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
         _loops = options.Loops ?? Machine.Current.SharedLoops;
         Sentinel = dataServer is null ? null : new Sentinel(this, dataServer);
@@ -109,6 +111,9 @@ public sealed partial class RedisServer : IAsyncDisposable
 
     /// <summary>The clients that get published messages.</summary>
     internal Subscribers Subscribers { get; }
+
+    /// <summary>The memory of the subscriptions on all ports.</summary>
+    internal SubscriptionMemory SubscriptionMemory { get; }
 
     /// <summary>The cursors of the <c>SCAN</c> iterations in progress, including those of other nodes.</summary>
     internal ScanCursors Cursors { get; } = new();

@@ -3,6 +3,7 @@ using Flotilla.Contracts.Security;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Wire.Resp;
@@ -62,6 +63,9 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// </summary>
     public int MaxConnections { get; init; } = 10_000;
 
+    /// <summary>The limit for the memory of all subscriptions, in bytes. Default 128 MiB.</summary>
+    public long SubscriptionBytes { get; init; } = 128L << 20;
+
     /// <summary>The limits for the commands of a client that has authenticated.</summary>
     internal RespLimits CommandLimits => new()
     {
@@ -83,6 +87,7 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
         Database = node.RespDatabase,
         Scripts = node.Replica.Scripts,
         RequestTimeout = node.RequestTimeout,
+        SubscriptionBytes = node.SubscriptionBytes ?? MemoryBudget.OfProcess.SubscriptionBytes,
         IfFree = node.RespIfFree,
         Credentials = node.Credentials,
     };

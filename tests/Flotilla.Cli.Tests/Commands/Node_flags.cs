@@ -45,6 +45,13 @@ public sealed class Node_flags
     }
 
     [Fact]
+    public async Task The_memory_for_subscriptions_follows_that_of_the_node_unless_it_is_set()
+    {
+        Assert.Null((await Terminal.RunAsync(Plain)).Node!.SubscriptionBytes);
+        Assert.Equal(64L << 20, (await Terminal.RunAsync([.. Plain, "--subscription-memory", "64MiB"])).Node!.SubscriptionBytes);
+    }
+
+    [Fact]
     public async Task The_defaults_are_those_of_the_options()
     {
         var node = (await Terminal.RunAsync(Plain)).Node!;

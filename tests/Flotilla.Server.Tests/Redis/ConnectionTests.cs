@@ -180,7 +180,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         _ = await client.CallAsync("UNSUBSCRIBE", $"0{text}");
         Assert.EndsWith($" :{count}]", await client.CallAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
         Assert.Equal("+RESET", await client.CallAsync("RESET"));
-        Assert.Equal(0, _server!.Subscribers.Subscribed.Held);
+        Assert.Equal(0, _server!.SubscriptionMemory.Held);
     }
 
     [Fact]

@@ -36,6 +36,9 @@ public sealed record MemoryBudget(long HeapBytes)
     /// <summary>The limit for requests and answers under way with clients.</summary>
     public long RequestBytes => AtMost(256L << 20, heapDivisor: 8);
 
+    /// <summary>The default limit for the memory of Redis clients' subscriptions.</summary>
+    public long SubscriptionBytes => HeapBytes / 16;
+
     /// <summary>What the running Lua scripts may allocate.</summary>
     public long ScriptBytes => AtMost(Scripts.ScriptEngine.DefaultMemoryBytes, heapDivisor: 8);
 
@@ -85,7 +88,8 @@ public sealed record MemoryBudget(long HeapBytes)
     public string? Refusal(NodeOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
-        return SizeRefusal("--watch-history", options.WatchHistoryBytes, maxBytes: HeapBytes / 8);
+        return SizeRefusal("--watch-history", options.WatchHistoryBytes, maxBytes: HeapBytes / 8)
+            ?? SizeRefusal("--subscription-memory", options.SubscriptionBytes, maxBytes: HeapBytes / 4);
     }
 
     private static string? SizeRefusal(string flag, long? bytes, long maxBytes) => bytes > maxBytes

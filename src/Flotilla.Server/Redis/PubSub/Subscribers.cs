@@ -1,6 +1,5 @@
 using System.Text;
 using Flotilla.Node;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Redis;
 using Flotilla.Redis.Notifications;
 using Microsoft.Extensions.Logging;
@@ -34,9 +33,6 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
     /// <summary>The bytes of messages that wait for clients.</summary>
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
-
-    /// <summary>The memory of all subscriptions. It has its own limit, so that subscriptions leave memory for messages.</summary>
-    public RequestMemory Subscribed { get; } = new(maxWaitingBytes / 2);
 
     /// <summary>How many patterns have subscribers.</summary>
     public int PatternCount

@@ -327,22 +327,20 @@ internal sealed class Subscriptions(RedisClient client)
         return client.FlushAsync(FlushBytes);
     }
 
-    /// <summary>
-    /// Reserves memory for a subscription. Clients with many subscriptions must leave a quarter of it to clients with few.
-    /// </summary>
     private bool TryReserve(long bytes)
     {
-        var memory = client.Server.Subscribers.Subscribed;
-        var hasFewSubscriptions = _subscribedBytes + bytes <= RequestMemory.Small;
-        var mayTake = hasFewSubscriptions || memory.Held + bytes <= memory.MaxBytes / 4 * 3;
-        var fits = mayTake && memory.TryTake(bytes);
-        _subscribedBytes += fits ? bytes : 0;
-        return fits;
+        if (!client.Server.SubscriptionMemory.TryTake(bytes, _subscribedBytes))
+        {
+            return false;
+        }
+
+        _subscribedBytes += bytes;
+        return true;
     }
 
     private void ReleaseMemory(long bytes)
     {
-        client.Server.Subscribers.Subscribed.Return(bytes);
+        client.Server.SubscriptionMemory.Return(bytes);
         _subscribedBytes -= bytes;
     }
 
@@ -361,9 +359,6 @@ internal sealed class Subscriptions(RedisClient client)
         kind == Kind.Sharded ? ChannelNames.OfSharded(argument.Span) : argument;
 
     private static ReadOnlyMemory<byte> ClientNameOf(string name) => ChannelNames.Shown(System.Text.Encoding.Latin1.GetBytes(name));
-
-    // The memory of one subscription. Its name is kept as two UTF-16 strings and as bytes, and it has an entry in three tables.
-    private static long CostOf(string name) => (5L * name.Length) + 400;
 
     private HashSet<string> Names(Kind kind) => kind switch
     {
@@ -391,9 +386,9 @@ internal sealed class Subscriptions(RedisClient client)
             var name = Subscribers.NameOf(NameOf(command[i], kind));
             if (!subscriptions.Names(kind).Contains(name))
             {
-                if (!subscriptions.TryReserve(CostOf(name)))
+                if (!subscriptions.TryReserve(SubscriptionMemory.CostOf(name)))
                 {
-                    return client.Fail("OOM this node has no memory for more subscriptions; confirmed subscriptions stay active");
+                    return client.Fail(SubscriptionMemory.Full);
                 }
 
                 if (subscriptions.Count == 0)
@@ -432,7 +427,7 @@ internal sealed class Subscriptions(RedisClient client)
         await subscriptions.SendAsync(); // No message may be sent after the confirmation.
         foreach (var name in leaving)
         {
-            subscriptions.ReleaseMemory(names.Remove(name) ? CostOf(name) : 0);
+            subscriptions.ReleaseMemory(names.Remove(name) ? SubscriptionMemory.CostOf(name) : 0);
             subscriptions.Confirm(kind, "unsubscribe", ClientNameOf(name));
         }
 

@@ -113,6 +113,15 @@ internal sealed class RedisMetrics : IDisposable
         .AggregateBy(static pair => pair.Key.Word, 0L, static (sum, pair) => sum + pair.Value, StringComparer.Ordinal)
         .OrderBy(static pair => pair.Key, StringComparer.Ordinal);
 
+    /// <summary>Exports the memory that subscriptions use, and its limit.</summary>
+    public void AddSubscriptions(Func<long> usedBytes, long maxBytes)
+    {
+        _meter.CreateObservableGauge("flotilla_redis_subscriptions_bytes", usedBytes, "By", "Memory of the pub/sub subscriptions.");
+        _meter.CreateObservableGauge(
+            "flotilla_redis_subscriptions_limit_bytes", () => maxBytes, "By",
+            "Limit for the memory of subscriptions. Clients with many subscriptions are refused at 75 % of this limit.");
+    }
+
     /// <summary>The counters of a command.</summary>
     public CommandCounts CountsOf(RedisCommand entry) => _commands[entry.Number];
 

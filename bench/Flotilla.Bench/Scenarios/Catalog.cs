@@ -7,7 +7,7 @@ internal static class Catalog
     [
         .. RedisScenarios.All, .. CallScenarios.All, .. TransferScenarios.All, .. CollectionScenarios.All, .. MemoryScenarios.All,
         .. RestartScenarios.All, .. ChangeScenarios.All, .. ShippingScenarios.All, .. IdleScenarios.All, .. LockScenarios.All,
-        .. JobScenarios.All,
+        .. JobScenarios.All, .. WatchScenarios.All,
     ];
 
     public static readonly OrderedDictionary<string, string> Groups = new(StringComparer.Ordinal)

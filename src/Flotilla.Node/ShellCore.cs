@@ -101,7 +101,7 @@ internal sealed class ShellCore
         Gateway = new Gateway(cluster, transport, Status, options.RequestTimeout, log) { Clock = Clock };
         InsightCalls = new InsightCalls(network.Calls, transport, log);
         var sources = new WatchSources(cluster, transport, node?.Watches);
-        var watchLimits = WatchLimits.ForHeap(MemoryBudget.OfProcess.HeapBytes);
+        var watchLimits = WatchLimits.For(MemoryBudget.OfProcess.HeapBytes, Machine.Current.MaxOpenFiles);
         watchLimits = watchLimits with { MaxWatches = options.MaxWatches ?? watchLimits.MaxWatches };
         var watches = new Watches(cluster, sources, watchLimits, options.RequestTimeout, log);
         problems.Register(watches.Problems);

@@ -1,3 +1,5 @@
+using Flotilla.Machines.Real;
+
 namespace Flotilla.Node;
 
 /// <summary>The limits on the watches of one process.</summary>
@@ -10,13 +12,17 @@ public sealed record WatchLimits(int MaxWatches, long MaxQueuedBytes)
     /// <summary>Every process accepts this many watches, however little memory it has.</summary>
     private const int LeastWatches = 256;
 
-    /// <summary>A watch needs about a quarter of this if its client stalls, including the buffers of its connection.</summary>
+    /// <summary>An idle watch needs a fraction of this, mostly for its connection. Unsent events count as the memory of requests.</summary>
     private const int HeapBytesPerWatch = 128 << 10;
 
     private const int MostWatches = 100_000;
 
-    /// <summary>The default limits of a process whose heap has a given limit.</summary>
-    public static WatchLimits ForHeap(long heapBytes) => new(
-        (int)Math.Clamp(heapBytes / HeapBytesPerWatch, LeastWatches, MostWatches),
-        MaxQueuedBytes: Math.Min(heapBytes / 32, 256L << 20));
+    /// <summary>The default limits of a process.</summary>
+    /// <param name="heapBytes">The limit of its heap.</param>
+    /// <param name="maxOpenFiles">Its limit on open files. Clients may use 3/4 of them, and watches 5/6 of that part.</param>
+    public static WatchLimits For(long heapBytes, long maxOpenFiles)
+    {
+        var fittingWatches = Math.Min(heapBytes / HeapBytesPerWatch, OpenFiles.ForClients(quarters: 3, maxOpenFiles) / 6 * 5);
+        return new WatchLimits((int)Math.Clamp(fittingWatches, LeastWatches, MostWatches), Math.Min(heapBytes / 32, 256L << 20));
+    }
 }

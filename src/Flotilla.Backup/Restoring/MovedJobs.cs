@@ -33,6 +33,7 @@ internal sealed class MovedJobs(RestorePlan plan, Selection selection, RetryBudg
             OnRecord = (key, _, _, _) => RememberIfJob(key),
         };
         await reader.ReadAsync(stop);
+        budget.Stored(); // The time for reading does not count as an outage of the cluster.
 
         foreach (var queue in _backedUp.Keys)
         {

@@ -38,7 +38,7 @@ public sealed class ClientFiles
     internal void Return() => Interlocked.Decrement(ref _borrowed);
 
     /// <summary>Whether a listener can't use the rest of its share, because it has been borrowed.</summary>
-    /// <param name="connections">The listener's open connections.</param>
+    /// <param name="connections">The listener's open connections, without those that have borrowed a descriptor.</param>
     /// <param name="extra">How many connections are accepted beyond the limits, only to tell their clients why they are refused.</param>
     internal bool HaveRunOutFor(int connections, int extra) =>
         Volatile.Read(ref _borrowed) > 0 && Volatile.Read(ref _open) >= Total + extra && connections >= (Total / GuaranteedOneIn) + extra;

@@ -168,8 +168,11 @@ public sealed partial class ConnectionLimit
     }
 
     // Whether one more connection fits beside the given number, if the limits are exceeded by "extra".
-    private bool HasRoomBeside(int connections, int extra = 0) =>
-        connections < _maxServed + Volatile.Read(ref _borrowed) + extra && !_files.HaveRunOutFor(connections, extra);
+    private bool HasRoomBeside(int connections, int extra = 0)
+    {
+        var inOwnShare = connections - Volatile.Read(ref _borrowed);
+        return inOwnShare < _maxServed + extra && !_files.HaveRunOutFor(inOwnShare, extra);
+    }
 
     // Checks up to "visits" connections round-robin, and closes up to "wanted" idle connections. Returns how many it has closed.
     private int CloseIdle(int visits, int wanted)

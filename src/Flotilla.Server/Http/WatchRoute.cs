@@ -5,7 +5,6 @@ using System.Text;
 using System.Text.Json;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
-using Flotilla.Node.Replicas.Memory;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.State.Watching;
 using Microsoft.Extensions.Logging;
@@ -25,8 +24,8 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     /// <summary>Bytes to write before a flush. Nothing more is written while the client does not read.</summary>
     private const int FlushBytes = 32 << 10;
 
-    /// <summary>About how many bytes the name, the field names and the line ends add to an event.</summary>
-    private const int EventOverheadBytes = 32;
+    /// <summary>About how many bytes the buffers of a connection hold while its client does not read.</summary>
+    private const int UnsentBytes = 128 << 10;
 
     /// <summary>
     /// True if the client is a browser's <c>EventSource</c>. It gives up for good on any status but 200, and connects again after
@@ -45,7 +44,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         JsonSerializer.Serialize(writer, document, DocumentsJson.Default.Problem);
 
         // Repeat the client's last cursor: after an event without one it might forget the cursor.
-        _ = Write(events, exchange.Headers["Last-Event-ID"].ToString(), "refused"u8, json.Written);
+        _ = ServerSentEvents.Write(events, exchange.Headers["Last-Event-ID"].ToString(), "refused"u8, json.Written);
         return exchange.Send(200, "text/event-stream", events.WrittenSpan);
     }
 
@@ -136,6 +135,13 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
 
         // Watches have a limit of their own, so they do not use up the limits on requests and connections.
         using var borrowedFile = exchange.Connection?.TryBorrowFile();
+        if (borrowedFile is null && exchange.Connection is not null)
+        {
+            await exchange.Fail(Problems.Overloaded, "This node has no file descriptor for another watch (ulimit -n). Try another node.");
+            return;
+        }
+
+        PipeWriter? output = null;
         exchange.Permit.Pause();
         try
         {
@@ -151,7 +157,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             await using var stream = opening.Stream;
             exchange.ResponseHeaders.CacheControl = "no-store";
             exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
-            var output = await exchange.Begin(200, "text/event-stream");
+            output = await exchange.Begin(200, "text/event-stream");
             output.Write("retry: 500\n"u8);
             if (await Send(exchange, stream, form, output, ended.Token) && !exchange.ClientIsGone)
             {
@@ -165,7 +171,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         }
         catch (Exception e)
         {
-            if (!exchange.ClientIsGone)
+            if (!exchange.ClientIsGone && !IsClosed(output))
             {
                 LogBroken(logger, e);
             }
@@ -178,15 +184,19 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         }
     }
 
+    /// <summary>The server closes the output of a broken connection a moment before it reports that the client is gone.</summary>
+    private static bool IsClosed(PipeWriter? output) =>
+        output?.FlushAsync().AsTask() is { IsCompletedSuccessfully: true } flushed && flushed.Result.IsCompleted;
+
     /// <summary>Sends events, with heartbeats between them, until the stream ends, the client disconnects or the process stops.</summary>
     /// <returns>
-    /// False if an event found no memory. The stream's cursor is then past this event, and must not be sent: the client
-    /// continues with the last one that it got.
+    /// False if the connection is closed, or an event found no memory. The stream's cursor may then be past what the client has got, and
+    /// must not be sent: the client continues with the last one that it got.
     /// </returns>
     private static async Task<bool> Send(HttpExchange exchange, IWatchStream stream, Form form, PipeWriter output, CancellationToken ended)
     {
         var beatAt = Machine.Current.GetTimestamp();
-        Heartbeat(output, stream);
+        ServerSentEvents.WriteHeartbeat(output, stream);
         while (!ended.IsCancellationRequested)
         {
             if (stream.TryTake() is { } first)
@@ -196,7 +206,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 var next = first;
                 while (next is not null)
                 {
-                    if (await TryWrite(exchange, output, next, form) is not { } bytes)
+                    if (await ServerSentEvents.TryWriteChange(exchange, output, next, form.HasValues) is not { } bytes)
                     {
                         return false;
                     }
@@ -213,13 +223,12 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             if (Machine.Current.GetElapsedTime(beatAt) >= form.Heartbeat)
             {
                 beatAt = Machine.Current.GetTimestamp();
-                Heartbeat(output, stream);
+                ServerSentEvents.WriteHeartbeat(output, stream);
             }
 
-            // Only the wait is cancelled. Data on its way to a connected client is still sent.
-            if ((await output.FlushAsync(CancellationToken.None)).IsCompleted)
+            if (!await TryFlush(exchange, output))
             {
-                break;
+                return false;
             }
 
             var timeout = form.Heartbeat - Machine.Current.GetElapsedTime(beatAt);
@@ -230,6 +239,30 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         }
 
         return true;
+    }
+
+    /// <summary>
+    /// Sends what was written, and waits if the client does not read. False if the connection is closed. The unsent bytes of a waiting
+    /// watch count as the memory of requests, so thousands of stalled clients are disconnected before they exhaust the heap.
+    /// </summary>
+    private static async ValueTask<bool> TryFlush(HttpExchange exchange, PipeWriter output)
+    {
+        // The end of the watch does not cancel the flush. Data on its way to a connected client is still sent.
+        var flushing = output.FlushAsync(CancellationToken.None);
+        if (flushing.IsCompleted)
+        {
+            return !(await flushing).IsCompleted;
+        }
+
+        if (!exchange.Permit.TryHold(UnsentBytes, isForAnswer: true))
+        {
+            exchange.Abort();
+        }
+
+        using var unread = exchange.AwaitClient();
+        var flushed = await flushing;
+        exchange.Permit.Release();
+        return !flushed.IsCompleted;
     }
 
     private static async ValueTask WaitAsync(IWatchStream stream, TimeSpan timeout, CancellationToken ended)
@@ -263,101 +296,6 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 kind, opening.Detail, kind == Problems.NotLeader ? new LeaderHint(opening.Leader.Value, opening.LeaderHttp) : null));
     }
 
-    /// <summary>Writes a change. Returns about how many bytes that took, or null if there was no memory for it.</summary>
-    private static async ValueTask<long?> TryWrite(HttpExchange exchange, PipeWriter output, WatchEvent read, Form form)
-    {
-        if ((form.HasValues ? read.Encodings?.WithValue : read.Encodings?.WithDigest) is { } encoded)
-        {
-            return Write(output, read.Cursor, NameOf(read.Kind), encoded);
-        }
-
-        var value = ShownValue.Of(read.Value);
-        if (!form.HasValues || value.Bytes.Length <= RequestMemory.Small)
-        {
-            return EncodeAndWrite(output, read, value, form);
-        }
-
-        // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so it needs reserved
-        // memory.
-        var hasMemory = value.Type is null || exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true);
-        return hasMemory ? await WriteLong(exchange, output, read, value) : null;
-    }
-
-    // Writes an event with a long value in chunks, at the speed of the client. The event is a put, because only puts have values.
-    private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
-    {
-        BeginEvent(output, read.Cursor, "put"u8);
-        using (exchange.AwaitClient())
-        {
-            await LongRecord.OfJson(read.Key.Span, value, read.Version.ToString()).WriteAsync(output);
-        }
-
-        output.Write("\n\n"u8);
-        exchange.Permit.Release();
-        return value.Bytes.Length;
-    }
-
-    private static int EncodeAndWrite(PipeWriter output, WatchEvent read, in ShownValue value, Form form)
-    {
-        var json = JsonScratch.Begin(out var writer);
-        if (read.Kind == ShardEventKind.Put && form.HasValues)
-        {
-            RecordAnswers.WriteRecord(writer, read.Key.Span, value, read.Version.ToString());
-        }
-        else
-        {
-            writer.WriteStartObject();
-            RecordAnswers.WriteKey(writer, read.Key.Span);
-            if (read.Kind == ShardEventKind.Put)
-            {
-                writer.WriteString("digest"u8, ValueDigest.Of(value.Bytes.Span));
-                if (value.Type is not null)
-                {
-                    writer.WriteString("type"u8, value.Type);
-                }
-            }
-
-            writer.WriteString("version"u8, read.Version.ToString());
-            writer.WriteEndObject();
-        }
-
-        var data = json.Written;
-        if (form.HasValues)
-        {
-            read.Encodings?.WithValue = data.ToArray();
-        }
-        else
-        {
-            read.Encodings?.WithDigest = data.ToArray();
-        }
-
-        return Write(output, read.Cursor, NameOf(read.Kind), data);
-    }
-
-    private static ReadOnlySpan<byte> NameOf(ShardEventKind kind) => kind switch
-    {
-        ShardEventKind.Put => "put"u8,
-        ShardEventKind.Delete => "delete"u8,
-        _ => "expire"u8,
-    };
-
-    private static void Heartbeat(PipeWriter output, IWatchStream stream)
-    {
-        var cursor = stream.Cursor;
-        var json = JsonScratch.Begin(out var writer);
-        writer.WriteStartObject();
-        writer.WriteString("cursor"u8, cursor);
-        writer.WriteStartArray("leaderless"u8);
-        foreach (var shard in stream.Leaderless)
-        {
-            writer.WriteNumberValue(shard.Value);
-        }
-
-        writer.WriteEndArray();
-        writer.WriteEndObject();
-        Write(output, cursor, "heartbeat"u8, json.Written);
-    }
-
     private void WriteLastEvent(PipeWriter output, IWatchStream stream)
     {
         if (stream.End == WatchEnd.Mode)
@@ -382,7 +320,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             $"Shard {stream.EndShard} was switched to mode quorum or async, which has no events. "
             + "After a switch back to raft, sync or chain, continue with the cursor: you then get the latest change of each record.");
         writer.WriteEndObject();
-        Write(output, cursor, "mode"u8, json.Written);
+        ServerSentEvents.Write(output, cursor, "mode"u8, json.Written);
         LogCut(logger, "mode");
     }
 
@@ -407,31 +345,8 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         writer.WriteString("cursor"u8, cursor);
         writer.WriteString("detail"u8, detail);
         writer.WriteEndObject();
-        Write(output, cursor, "cut"u8, json.Written);
+        ServerSentEvents.Write(output, cursor, "cut"u8, json.Written);
         LogCut(logger, reason);
-    }
-
-    // JSON has no line breaks outside of escapes, so each field is one line.
-    private static int Write(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name, ReadOnlySpan<byte> data)
-    {
-        BeginEvent(output, cursor, name);
-        output.Write(data);
-        output.Write("\n\n"u8);
-        return cursor.Length + data.Length + EventOverheadBytes;
-    }
-
-    private static void BeginEvent(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name)
-    {
-        if (cursor.Length > 0)
-        {
-            output.Write("id: "u8);
-            Encoding.ASCII.GetBytes(cursor, output);
-            output.Write("\n"u8);
-        }
-
-        output.Write("event: "u8);
-        output.Write(name);
-        output.Write("\ndata: "u8);
     }
 
     [LoggerMessage(

@@ -17,7 +17,7 @@ internal sealed class WatchMetrics : IDisposable
             "flotilla_watch_queue_bytes", () => watches.Load.QueuedBytes, "By", "Memory of the events that wait for watches.");
         _meter.CreateObservableGauge(
             "flotilla_watch_lag_seconds", () => watches.Load.Lag.TotalSeconds, "s",
-            "How long the oldest queued event has waited for the slowest watch. Watches that are catching up do not count.");
+            "How long the oldest queued event has waited for the slowest watch.");
     }
 
     /// <inheritdoc/>

@@ -132,7 +132,7 @@ public sealed class WatchFeedTests
 
         var stalled = await Task.WhenAll(Enumerable.Range(0, 300).Select(_ => OpenAsync(watches, "", cursor)));
         await using var reading = await OpenAsync(watches, "", cursor);
-        await Claim.PassAsync(1.1);
+        await Claim.PassAsync(0.3);
         await TakesAsync(reading, keys);
         await TakesAsync(stalled[0], keys);
         await Task.WhenAll(stalled.Select(static one => one.DisposeAsync().AsTask()));

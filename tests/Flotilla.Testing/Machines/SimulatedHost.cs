@@ -41,6 +41,9 @@ public sealed class SimulatedHost
     /// <summary>The limit of each process's heap.</summary>
     public long HeapBytes { get; set; } = 4L << 30;
 
+    /// <summary>How many files and sockets a process believes that it may open.</summary>
+    public long MaxOpenFiles { get; set; } = 1 << 16;
+
     /// <summary>The bytes of each heap besides the records.</summary>
     public long OtherBytes { get; set; } = 8 << 20;
 

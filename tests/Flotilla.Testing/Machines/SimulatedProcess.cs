@@ -93,7 +93,7 @@ public sealed class SimulatedProcess : Machine
 
     public override long ResidentBytes => Host.OtherBytes;
 
-    public override long MaxOpenFiles => 1 << 16;
+    public override long MaxOpenFiles => Host.MaxOpenFiles;
 
     /// <summary>What its kernel closes when it dies: sockets and locks.</summary>
     internal List<Action> Handles { get; } = [];

@@ -12,10 +12,17 @@ namespace Flotilla.Node.Gateways.Watching;
 /// <param name="Log">Gets internal errors.</param>
 internal sealed record WatchServices(ClusterState Cluster, IWatchSources Sources, CurrentFeed Feed, ILogger Log)
 {
-    private const int MaxOwnReaders = 256;
+    /// <summary>Limits the watches that read by themselves.</summary>
+    public Turns ReaderTurns { get; } = new(256);
 
-    /// <summary>A semaphore that limits the watches which read by themselves. A watch writes to take a turn, and reads to end it.</summary>
-    public Channel<bool> ReaderTurns { get; } = Channel.CreateBounded<bool>(MaxOwnReaders);
+    /// <summary>Whether a watch at a position can continue with a subscription.</summary>
+    public bool CanJoin(WatchPosition position, FeedSubscription subscription)
+    {
+        // The feed would never report the end of a shard that was retired before it started. The watch must read that end by itself.
+        var awaitsRetiredShard = position.Shards.Any(
+            shard => !shard.IsOver && !subscription.Start.Has(shard.Shard) && Cluster.Table.Of(shard.Shard) is null);
+        return position.HasReached(subscription.Start) && !awaitsRetiredShard;
+    }
 }
 
 /// <summary>The events that a <see cref="CatchUp"/> hands to its watch at a time.</summary>
@@ -34,8 +41,8 @@ internal sealed record CatchUpStep(Queue<(WatchEvent Change, WatchPosition After
 /// Reads the events for one watch that is behind the feed, because it has resumed from a cursor or its client has been slow. This is what
 /// etcd calls an unsynced watcher. It subscribes to the feed first, and then reads with an <see cref="EventReader"/> of its own until it
 /// has reached the start of that subscription. So the goal stays fixed however many writes follow.
-/// <para>A reader costs memory and requests, so only a limited number of watches have one at a time. A watch whose client stops reading
-/// gives up its turn, and keeps only two steps of events.</para>
+/// <para>A reader costs memory and requests, so only a limited number of watches have one at a time. A turn ends after a few seconds, or
+/// as soon as the client stops reading. The watch then keeps only two steps of events.</para>
 /// </summary>
 internal sealed class CatchUp : IAsyncDisposable
 {
@@ -45,8 +52,11 @@ internal sealed class CatchUp : IAsyncDisposable
     /// <summary>A replica reports its position only after this time if it has no events for the watch, so it must be short.</summary>
     private const int PollMs = 20;
 
-    private static readonly TimeSpan StalledAfter = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan FeedCheckInterval = TimeSpan.FromMilliseconds(PollMs);
+    /// <summary>Longer than it takes <see cref="WatchSources"/> to conclude that events are gone while a replica is unreachable.</summary>
+    private const int TurnMs = 3000;
+
+    private static readonly TimeSpan StalledAfter = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan CheckInterval = TimeSpan.FromMilliseconds(PollMs);
 
     private readonly Channel<CatchUpStep> _steps = Channel.CreateBounded<CatchUpStep>(1);
     private readonly CancellationTokenSource _stop = new();
@@ -99,6 +109,9 @@ internal sealed class CatchUp : IAsyncDisposable
         {
             while (!await TryFinishInOneTurnAsync())
             {
+                // The next turn subscribes anew, because this subscription's start may name a shard that has vanished since.
+                Subscription?.Dispose();
+                Subscription = null;
                 _ = await _steps.Writer.WaitToWriteAsync(_stop.Token);
             }
         }
@@ -106,44 +119,44 @@ internal sealed class CatchUp : IAsyncDisposable
         {
             // The watch was disposed of.
         }
+        catch (Exception e)
+        {
+            _services.Log.WatchBroke(default, e);
+            await _steps.Writer.WriteAsync(new CatchUpStep([], _position) { Ending = WatchEnding.Failed }, _stop.Token).AsTask().Quietly();
+            _wake();
+        }
         finally
         {
             NodeMetrics.WatchesCatchingUp.Add(-1);
         }
     }
 
-    /// <summary>Waits for a turn, and reads. Returns true after the last step, and false if the client has stopped taking steps.</summary>
+    /// <summary>Waits for a turn, and reads. Returns true after the last step, and false if the turn has ended before that.</summary>
     private async Task<bool> TryFinishInOneTurnAsync()
     {
-        await _services.ReaderTurns.Writer.WriteAsync(true, _stop.Token);
-        try
+        using var turn = await _services.ReaderTurns.TakeAsync(_stop.Token);
+        await using var reader = new EventReader(_services.Cluster, _services.Sources, _plan, _position, _services.Log);
+        var turnEndsAtMs = Machine.Current.NowMs + TurnMs;
+        while (Machine.Current.NowMs < turnEndsAtMs && await WaitForRoomAsync())
         {
-            await using var reader = new EventReader(_services.Cluster, _services.Sources, _plan, _position, _services.Log);
-            while (await WaitForRoomAsync())
+            var step = ReadStep(reader);
+            var isLast = step.HasReachedFeed || step.Ending is not null;
+            if (isLast || step.Reached != _position)
             {
-                var step = ReadStep(reader);
-                var isLast = step.HasReachedFeed || step.Ending is not null;
-                if (isLast || step.Reached != _position)
-                {
-                    _position = step.Reached;
-                    _ = _steps.Writer.TryWrite(step);
-                    _wake();
-                }
-
-                if (isLast)
-                {
-                    return true;
-                }
-
-                await WaitForEventsAsync(reader);
+                _position = step.Reached;
+                _ = _steps.Writer.TryWrite(step);
+                _wake();
             }
 
-            return false;
+            if (isLast)
+            {
+                return true;
+            }
+
+            await WaitForEventsAsync(reader);
         }
-        finally
-        {
-            _ = _services.ReaderTurns.Reader.TryRead(out _);
-        }
+
+        return false;
     }
 
     private CatchUpStep ReadStep(EventReader reader)
@@ -164,7 +177,7 @@ internal sealed class CatchUp : IAsyncDisposable
 
         return new CatchUpStep(events, reader.Position)
         {
-            HasReachedFeed = Subscription is not null && reader.Position.HasReached(Subscription.Start),
+            HasReachedFeed = Subscription is not null && _services.CanJoin(reader.Position, Subscription),
             Ending = reader.Ending,
         };
     }
@@ -183,17 +196,17 @@ internal sealed class CatchUp : IAsyncDisposable
         }
     }
 
-    /// <summary>Waits for the reader. The wait is short while there is no feed, because the feed may start at any time.</summary>
+    /// <summary>Waits for the reader, but only briefly, because a feed may start or the turn may end meanwhile.</summary>
     private async ValueTask WaitForEventsAsync(EventReader reader)
     {
-        using var limit = new TimeLimit(Subscription is null ? FeedCheckInterval : Timeout.InfiniteTimeSpan, Machine.Current, _stop.Token);
+        using var limit = new TimeLimit(CheckInterval, Machine.Current, _stop.Token);
         try
         {
             await reader.WaitAsync(limit.Token);
         }
         catch (OperationCanceledException) when (!_stop.IsCancellationRequested)
         {
-            // It is time to look for the feed again.
+            // The reader has no news.
         }
     }
 }

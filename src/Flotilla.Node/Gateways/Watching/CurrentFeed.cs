@@ -96,6 +96,11 @@ internal sealed class CurrentFeed(ClusterState cluster, IWatchSources sources, W
         {
             return null;
         }
+        catch (Exception e)
+        {
+            log.WatchBroke(default, e);
+            return null;
+        }
     }
 
     /// <summary>An attempt to start a feed. Its result is null if a shard has not said where its events end.</summary>

@@ -21,13 +21,13 @@ namespace Flotilla.Node.Gateways.Watching;
 internal sealed class EventFeed : IAsyncDisposable
 {
     /// <summary>
-    /// The feed reads all keys, so it leaves out longer values, and fetches them only for watched keys (<see cref="WatchedValues"/>). Large
-    /// values of other keys then use no bandwidth, and it does not matter if the replicas no longer have them.
+    /// The feed reads all keys, so other nodes leave out longer values, and it fetches them only for watched keys
+    /// (<see cref="WatchedValues"/>). Large values of other keys then use no bandwidth, and it does not matter if they are lost.
     /// </summary>
     private const int MaxValueBytes = 1 << 10;
 
     // A replica may be partitioned, so the reader chooses a replica again each second.
-    private static readonly ReadPlan AllKeys = new(new EventFilter { MaxValueBytes = MaxValueBytes }, WaitMs: 1000, BytesAtOnce: 1 << 20);
+    private static readonly ReadPlan AllKeys = new(new EventFilter { MaxValueBytes = MaxValueBytes }, WaitMs: 1000, BytesAtOnce: 4 << 20);
 
     private readonly Lock _gate = new();
     private readonly FilterIndex<FeedSubscription> _subscriptions = new();
@@ -150,7 +150,8 @@ internal sealed class EventFeed : IAsyncDisposable
             if (_found.Count > 0)
             {
                 var after = _reader.Position;
-                var forClients = WatchEvent.Of(in change, after.Cursor, isShared: _found.Count > 1);
+                var wanted = _found.Exists(NeedsAllValues) ? change : change with { Value = default };
+                var forClients = WatchEvent.Of(in wanted, after.Cursor, isShared: _found.Count > 1);
                 Distribute(new FeedEvent(forClients, ShardPosition.In(shard, change.After), after, [.. _found]), change.IsValueOmitted);
             }
 
@@ -162,7 +163,7 @@ internal sealed class EventFeed : IAsyncDisposable
     {
         foreach (var subscription in next.Subscribers)
         {
-            if (isValueOmitted && subscription.Filter.NeedsAllValues)
+            if (isValueOmitted && NeedsAllValues(subscription))
             {
                 // The value could not be fetched, or the watch has subscribed only after the feed had left the value out.
                 next.LeaveQueue();
@@ -228,7 +229,9 @@ internal sealed class EventFeed : IAsyncDisposable
         {
             _found.Clear();
             _subscriptions.Find(key.Span, _found);
-            return _found.Exists(static subscription => subscription.Filter.NeedsAllValues);
+            return _found.Exists(NeedsAllValues);
         }
     }
+
+    private static bool NeedsAllValues(FeedSubscription subscription) => subscription.Filter.NeedsAllValues;
 }

@@ -18,7 +18,7 @@ internal sealed record ReadPlan(EventFilter Filter, int WaitMs, int BytesAtOnce)
     public bool Forward { get; init; } = true;
 
     /// <summary>How many bytes of events the reader requests from each shard.</summary>
-    public int BytesPerShard(int shards) => Math.Clamp(BytesAtOnce / Math.Max(1, shards), 4 << 10, 64 << 10);
+    public int BytesPerShard(int shards) => Math.Clamp(BytesAtOnce / Math.Max(1, shards), 4 << 10, 1 << 20);
 }
 
 /// <summary>
@@ -29,7 +29,7 @@ internal sealed record ReadPlan(EventFilter Filter, int WaitMs, int BytesAtOnce)
 /// </summary>
 /// <remarks>
 /// <para><em>Memory.</em> A task asks for more events only when its last ones are in the queue, and the queue's capacity is one
-/// batch of each shard. So a slow consumer costs at most two small batches for each shard. The replicas keep the unread events in their
+/// batch of each shard. So a slow consumer costs at most two batches for each shard. The replicas keep the unread events in their
 /// <see cref="EventLog"/>. If they drop events that the consumer still needs, the reader ends.</para>
 /// <para><em>Order.</em> The events of a key arrive in order:</para>
 /// 1. They are in the log of the shard that owned the slot at the time, and the queue keeps the order of one shard.
@@ -53,7 +53,7 @@ internal sealed class EventReader : IAsyncDisposable
     private readonly CancellationTokenSource _stop = new();
     private readonly Task _followingTable;
     private readonly HashSet<ShardId> _overAtStart;
-    private volatile Dictionary<ShardId, ShardTask> _tasks = []; // Replaced as a whole, so that any thread can read it.
+    private volatile Dictionary<ShardId, ShardTask> _tasks; // Replaced as a whole, so that any thread can read it.
     private volatile WatchEnding? _ending;
 
     // The consumer's state. Building a WatchPosition allocates, so the progress in the current batch is added only on demand.
@@ -74,9 +74,12 @@ internal sealed class EventReader : IAsyncDisposable
         var unfinished = start.Shards.Where(static shard => !shard.IsOver).ToList();
         _bytesPerShard = plan.BytesPerShard(unfinished.Count);
         _queue = Channel.CreateBounded<Batch>(new BoundedChannelOptions(Math.Max(1, unfinished.Count)) { SingleReader = true });
-        foreach (var shard in unfinished)
+
+        // A task that runs looks for the tasks of other shards, so all are registered before the first one starts.
+        _tasks = unfinished.ToDictionary(static shard => shard.Shard, static shard => new ShardTask(shard.Route!, shard.At));
+        foreach (var task in _tasks.Values)
         {
-            Begin(shard.Route!, shard.At);
+            Start(task);
         }
 
         _followingTable = Machine.Current.Pool.Run(FollowTableAsync);
@@ -210,7 +213,7 @@ internal sealed class EventReader : IAsyncDisposable
                 }
                 else if (task is null || (task.HasEnded && isOtherGroup))
                 {
-                    Begin(route, EventPosition.Zero);
+                    BeginNewShard(route);
                 }
                 else if (isOtherGroup && !route.Slots.IsEmpty)
                 {
@@ -220,15 +223,14 @@ internal sealed class EventReader : IAsyncDisposable
         }
     }
 
-    private void Begin(ShardRoute route, EventPosition at)
+    private void BeginNewShard(ShardRoute route)
     {
-        lock (_gate)
-        {
-            var task = new ShardTask(route, at);
-            _tasks = new Dictionary<ShardId, ShardTask>(_tasks) { [route.Shard] = task };
-            task.Running = Machine.Current.Pool.Run(() => RunAsync(task));
-        }
+        var task = new ShardTask(route, EventPosition.Zero);
+        _tasks = new Dictionary<ShardId, ShardTask>(_tasks) { [route.Shard] = task };
+        Start(task);
     }
+
+    private void Start(ShardTask task) => task.Running = Machine.Current.Pool.Run(() => RunAsync(task));
 
     private async Task RunAsync(ShardTask task)
     {

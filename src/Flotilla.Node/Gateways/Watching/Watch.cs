@@ -45,7 +45,7 @@ internal sealed class Watch : IWatchStream
         _closed = closed;
         _position = start;
         _timeout = Machine.Current.CreateTimer(_ => Wake(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
-        if (subscription is not null && start.HasReached(subscription.Start))
+        if (subscription is not null && services.CanJoin(start, subscription))
         {
             JoinFeed(subscription);
         }
@@ -110,7 +110,8 @@ internal sealed class Watch : IWatchStream
         _ = _signal.Reader.TryRead(out _); // An earlier signal is about news that the next line sees anyway.
         if (!HasNews)
         {
-            _timeout.Change(timeout, Timeout.InfiniteTimeSpan);
+            // A timer truncates to milliseconds, so it would fire too early, and the caller would spin for the rest.
+            _timeout.Change(TimeSpan.FromMilliseconds(Math.Ceiling(timeout.TotalMilliseconds)), Timeout.InfiniteTimeSpan);
             _ = await _signal.Reader.ReadAsync(cancellation);
         }
 

@@ -151,6 +151,12 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     {
         if (node == cluster.Self)
         {
+            if (!pull.Filter.NeedsAllValues)
+            {
+                // A local replica does not copy its values, so it leaves out only those that it no longer has.
+                pull = pull with { Filter = pull.Filter with { MaxValueBytes = int.MaxValue } };
+            }
+
             return route.Hosted is { } local && localServer is not null
                 ? localServer.AnswerAsync(route, local, pull, waitMs, cancellation)
                 : Unreachable;

@@ -23,6 +23,9 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
 
     private const double UnknownShardPauseMs = 100;
 
+    // When a node fails, thousands of its watches resume here at once. Each needs memory while it reads ahead.
+    private readonly Turns _readAheadTurns = new(64);
+
     /// <summary>Finds the start of a watch, within the timeout of a request.</summary>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     public async ValueTask<WatchStart> FindAsync(WatchRequest request, CancellationToken cancellation)
@@ -137,13 +140,13 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
         var ranges = ends.ConvertAll(end => new UnreadEvents(end.Route!, cursor.PositionIn(end.Shard), end.At));
         foreach (var (shard, at) in cursor.Unfinished.Where(position => table.Of(position.Shard) is null))
         {
-            // The shard has retired since the cursor was made, but its replicas still answer for a while. Its end is not known.
+            // The shard has retired since the cursor was made, but its replicas still answer for a while.
             if (table.OfAny(shard) is not { } retired)
             {
                 return Compacted($"The cursor names shard {shard}, which no longer exists.");
             }
 
-            ranges.Add(new UnreadEvents(retired, From: at, To: at));
+            ranges.Add(new UnreadEvents(retired, From: at, To: EventPosition.Over));
         }
 
         if (ranges.Find(static range => range.From > range.To) is { } pastEnd)
@@ -151,6 +154,7 @@ internal sealed class WatchStarts(ClusterState cluster, IWatchSources sources, T
             return Compacted($"The cursor is past the end of shard {pastEnd.Route.Shard}'s log: this is not the data that was watched.");
         }
 
+        using var turn = await _readAheadTurns.TakeAsync(search.Cancellation);
         var bytesPerShard = CatchUp.PlanOf(search.Request).BytesPerShard(ranges.Count);
         var readAhead = await Task.WhenAll(ranges.Select(range => ReadAheadAsync(range, bytesPerShard, search)));
         foreach (var (range, (code, arrivals)) in ranges.Zip(readAhead))

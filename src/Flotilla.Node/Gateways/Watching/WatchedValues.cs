@@ -1,4 +1,5 @@
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Wire.Peers;
@@ -7,12 +8,15 @@ namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
 /// Completes the replies that an <see cref="EventFeed"/> gets. Replicas leave long values out of them, so this class fetches each such
-/// event again, with its value, if a watch wants it. The value stays omitted if no replica has it any more.
+/// event again, with its value, if a watch wants it. The value stays omitted if no replica provides it soon.
 /// </summary>
 /// <param name="sources">Asks the replicas.</param>
 /// <param name="isWanted">Whether any watch needs the value of a key.</param>
 internal sealed class WatchedValues(IWatchSources sources, Func<ReadOnlyMemory<byte>, bool> isWanted) : IWatchSources
 {
+    /// <summary>All watches wait for the shard's later events meanwhile, so the fetch is not retried for long.</summary>
+    private const double RetryForMs = 50;
+
     /// <inheritdoc/>
     public async ValueTask<WatchReply> RequestAsync(
         ShardRoute route, WatchPull pull, int waitMs, bool forward, Instant deadline, CancellationToken cancellation)
@@ -33,7 +37,8 @@ internal sealed class WatchedValues(IWatchSources sources, Func<ReadOnlyMemory<b
             }
 
             var onlyThisEvent = new WatchPull(PullKind.Events, change.Before, new EventFilter(change.Key, IsKey: true), MaxBytes: 1);
-            var fetched = await sources.RequestAsync(route, onlyThisEvent, waitMs, forward, deadline, cancellation);
+            var giveUpAt = NodeClock.Now.PlusMs(RetryForMs);
+            var fetched = await sources.RequestAsync(route, onlyThisEvent, waitMs: 1, forward, giveUpAt, cancellation);
             return fetched.Events is [var first, ..] && first.After == change.After ? first : change;
         }
     }

@@ -88,7 +88,7 @@ internal sealed class Watches : IWatches
         if (open >= WarningShare * _maxWatches)
         {
             var text = $"{process} has {open} of at most {_maxWatches} watches: "
-                + "give it more memory, raise --max-watches, or spread the watches over more nodes or routers";
+                + "raise its memory and ulimit -n, or --max-watches if you have set it, or spread the watches over more nodes or routers";
             yield return new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.NearLimit, Node = process.Id.Value };
         }
     }

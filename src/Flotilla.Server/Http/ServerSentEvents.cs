@@ -1,0 +1,135 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Text;
+using Flotilla.Contracts.Http;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Shards.State.Watching;
+
+namespace Flotilla.Server.Http;
+
+/// <summary>Writes the events of a watch as server-sent events. The ID of each event is the cursor after it.</summary>
+internal static class ServerSentEvents
+{
+    /// <summary>About how many bytes the name, the field names and the line ends add to an event.</summary>
+    private const int EventOverheadBytes = 32;
+
+    /// <summary>Writes a change. Returns about how many bytes that took, or null if there was no memory for it.</summary>
+    public static async ValueTask<long?> TryWriteChange(HttpExchange exchange, PipeWriter output, WatchEvent read, bool hasValues)
+    {
+        if ((hasValues ? read.Encodings?.WithValue : read.Encodings?.WithDigest) is { } encoded)
+        {
+            return Write(output, read.Cursor, NameOf(read.Kind), encoded);
+        }
+
+        var value = ShownValue.Of(read.Value);
+        if (!hasValues || value.Bytes.Length <= RequestMemory.Small)
+        {
+            return EncodeAndWrite(output, read, value, hasValues);
+        }
+
+        // A value with a Type is a hash or collection that was converted to JSON. Unlike a string it is a copy, so it needs reserved
+        // memory.
+        var hasMemory = value.Type is null || exchange.Permit.TryHold(value.Bytes.Length, isForAnswer: true);
+        return hasMemory ? await WriteLong(exchange, output, read, value) : null;
+    }
+
+    // Writes an event with a long value in chunks, at the speed of the client. The event is a put, because only puts have values.
+    private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
+    {
+        BeginEvent(output, read.Cursor, "put"u8);
+        using (exchange.AwaitClient())
+        {
+            await LongRecord.OfJson(read.Key.Span, value, read.Version.ToString()).WriteAsync(output);
+        }
+
+        output.Write("\n\n"u8);
+        exchange.Permit.Release();
+        return value.Bytes.Length;
+    }
+
+    private static int EncodeAndWrite(PipeWriter output, WatchEvent read, in ShownValue value, bool hasValues)
+    {
+        var json = JsonScratch.Begin(out var writer);
+        if (read.Kind == ShardEventKind.Put && hasValues)
+        {
+            RecordAnswers.WriteRecord(writer, read.Key.Span, value, read.Version.ToString());
+        }
+        else
+        {
+            writer.WriteStartObject();
+            RecordAnswers.WriteKey(writer, read.Key.Span);
+            if (read.Kind == ShardEventKind.Put)
+            {
+                writer.WriteString("digest"u8, ValueDigest.Of(value.Bytes.Span));
+                if (value.Type is not null)
+                {
+                    writer.WriteString("type"u8, value.Type);
+                }
+            }
+
+            writer.WriteString("version"u8, read.Version.ToString());
+            writer.WriteEndObject();
+        }
+
+        var data = json.Written;
+        if (hasValues)
+        {
+            read.Encodings?.WithValue = data.ToArray();
+        }
+        else
+        {
+            read.Encodings?.WithDigest = data.ToArray();
+        }
+
+        return Write(output, read.Cursor, NameOf(read.Kind), data);
+    }
+
+    private static ReadOnlySpan<byte> NameOf(ShardEventKind kind) => kind switch
+    {
+        ShardEventKind.Put => "put"u8,
+        ShardEventKind.Delete => "delete"u8,
+        _ => "expire"u8,
+    };
+
+    /// <summary>Writes a heartbeat with the present cursor of a watch.</summary>
+    public static void WriteHeartbeat(PipeWriter output, IWatchStream stream)
+    {
+        var cursor = stream.Cursor;
+        var json = JsonScratch.Begin(out var writer);
+        writer.WriteStartObject();
+        writer.WriteString("cursor"u8, cursor);
+        writer.WriteStartArray("leaderless"u8);
+        foreach (var shard in stream.Leaderless)
+        {
+            writer.WriteNumberValue(shard.Value);
+        }
+
+        writer.WriteEndArray();
+        writer.WriteEndObject();
+        Write(output, cursor, "heartbeat"u8, json.Written);
+    }
+
+    /// <summary>Writes an event whose data is JSON, which has no line breaks. Returns about how many bytes that took.</summary>
+    public static int Write(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name, ReadOnlySpan<byte> data)
+    {
+        BeginEvent(output, cursor, name);
+        output.Write(data);
+        output.Write("\n\n"u8);
+        return cursor.Length + data.Length + EventOverheadBytes;
+    }
+
+    private static void BeginEvent(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name)
+    {
+        if (cursor.Length > 0)
+        {
+            output.Write("id: "u8);
+            Encoding.ASCII.GetBytes(cursor, output);
+            output.Write("\n"u8);
+        }
+
+        output.Write("event: "u8);
+        output.Write(name);
+        output.Write("\ndata: "u8);
+    }
+}

@@ -1,5 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Raft;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
@@ -49,6 +50,9 @@ public interface IClusterChanges
 
     /// <summary>Pauses or resumes healing and balancing. Copies under way are finished.</summary>
     Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout);
+
+    /// <summary>Changes Redis's setting <c>notify-keyspace-events</c> for the whole cluster.</summary>
+    Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan timeout);
 
     /// <summary>Sets the quota of a prefix, or with null removes it. Done when the logs of all shards have the new table.</summary>
     Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout);

@@ -143,6 +143,12 @@ public static class FormatLevel
     /// <summary>From this level on, no leader replaces a node that an operator has put into maintenance.</summary>
     public const int NodeMaintenance = 10;
 
+    /// <summary>From this level on, a RENAME or COPY between two shards names the keyspace notifications that it causes.</summary>
+    public const int AnnouncedEvents = 10;
+
+    /// <summary>From this level on, all nodes let a restore set <c>notify-keyspace-events</c> over HTTP.</summary>
+    public const int RestoredKeyspaceEvents = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

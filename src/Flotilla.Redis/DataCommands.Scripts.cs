@@ -15,17 +15,27 @@ internal static partial class DataCommands
     /// <summary>The command that replaces a script in the log. Its one argument is the trace of the script's calls.</summary>
     public const string TraceName = "script.trace";
 
+    /// <summary>
+    /// The command that replaces the keyspace notifications of the commands before it in a transaction. Its arguments are pairs of an
+    /// event's name and a key.
+    /// </summary>
+    public const string AnnounceName = "events.announce";
+
     /// <summary>What the names of the commands for loaded scripts begin with.</summary>
     public const string StoredScriptsPrefix = "scripts.";
 
     /// <summary>
-    /// Internal commands that only nodes send: the trace of a script, and copies of four commands that access the hash in which loaded
-    /// scripts are stored. The copies declare no keys, because that hash has a hidden key, which no client may name.
+    /// Internal commands that only nodes send: those with the names above, and copies of four commands that access the hash in which
+    /// loaded scripts are stored. The copies declare no keys, because that hash has a hidden key, which no client may name.
     /// </summary>
     public static IEnumerable<DataCommand> OfNodes => In(
         ScriptingGroup,
         [
             new(TraceName, 2, Write | Grows, NoKeys, RunsElsewhere) { FindKeys = static _ => default },
+            new(AnnounceName, -1, Write, NoKeys, static call => call.Reply.Ok())
+            {
+                FindKeys = static _ => default, Level = FormatLevel.AnnouncedEvents,
+            },
             .. All.Where(static row => row.Name is "hset" or "hsetnx" or "hmget" or "del").Select(static row =>
                 row with { Name = StoredScriptsPrefix + row.Name, FirstKey = 0, FindKeys = static _ => default }),
         ],

@@ -74,6 +74,9 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Whether all writes of the last <c>BITFIELD</c> failed with an overflow. It may still have padded the string.</summary>
     public bool HasOnlyPadded { get; set; }
 
+    /// <summary>Whether the last command has written a value whose expiry time had passed, which removes the key instead.</summary>
+    public bool HasPutExpired { get; private set; }
+
     /// <summary>The keys of the streams in which the last command has created a consumer; null for none.</summary>
     public List<ReadOnlyMemory<byte>>? NewConsumersIn { get; set; }
 
@@ -108,6 +111,7 @@ internal sealed class DataRun(IDataRecords records)
         Exceeded = null;
         HasTrimmed = false;
         HasOnlyPadded = false;
+        HasPutExpired = false;
         NewConsumersIn = null;
         Reply.Begin(maxReplyBytes);
         try
@@ -258,6 +262,7 @@ internal sealed class DataRun(IDataRecords records)
         if (LogTime.IsExpired(expiresAtMs, records.NowMs))
         {
             Writable.Remove(key);
+            HasPutExpired = true;
         }
         else
         {

@@ -43,6 +43,7 @@ internal sealed class BackedUpUsers
             // Pages that exist only for a setting, or for the record of the last backup, hold no real users.
             _users = UserChanges.HasOnlyLastBackup(pages) ? [] : [.. users];
             Quotas = UserChanges.QuotasIn(pages).All;
+            KeyspaceEvents = UserChanges.KeyspaceEventsIn(pages);
             foreach (var (identity, until) in documents.SelectMany(static page => page.Revoked ?? FrozenDictionary<string, long>.Empty))
             {
                 _revoked[identity] = until;
@@ -60,11 +61,14 @@ internal sealed class BackedUpUsers
     /// <summary>The quotas that were stored with the users, ordered by prefix.</summary>
     public IReadOnlyList<Quota> Quotas { get; }
 
+    /// <summary>Redis's setting <c>notify-keyspace-events</c>, which was stored with the users; null if it was empty.</summary>
+    public string? KeyspaceEvents { get; }
+
     /// <summary>
-    /// Whether the backup has quotas but no users or revocations. Quotas can be restored even to a cluster without access control, which
-    /// accepts no users.
+    /// Whether the backup has quotas or <see cref="KeyspaceEvents"/>, but no users or revocations. Such settings can be restored even to a
+    /// cluster without access control, which accepts no users.
     /// </summary>
-    public bool HasOnlyQuotas => Quotas.Count > 0 && _users.Length + _revoked.Count == 0;
+    public bool HasOnlySettings => (Quotas.Count > 0 || KeyspaceEvents is not null) && _users.Length + _revoked.Count == 0;
 
     /// <summary>The lowest format level at which a cluster accepts these users and quotas.</summary>
     public int Level
@@ -108,7 +112,7 @@ internal sealed class BackedUpUsers
             }
         }
 
-        if (HasOnlyQuotas)
+        if (HasOnlySettings)
         {
             return null;
         }

@@ -138,7 +138,7 @@ internal sealed class RestoreChecks(RestoreOptions options, IReporter reporter, 
         IClusterTransport cluster, RestoreTarget target, VerifiedBackup backup, BackedUpUsers users)
     {
         // Listing the users fails if the cluster has no access control, or if the user who runs the restore may not manage users.
-        if (!users.HasOnlyQuotas && await cluster.UsersAsync(stop) is { Document: null } failed)
+        if (!users.HasOnlySettings && await cluster.UsersAsync(stop) is { Document: null } failed)
         {
             return new RestoreRefusal.RequestFailed(failed.Outcome, failed.Error);
         }

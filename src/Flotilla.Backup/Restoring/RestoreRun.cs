@@ -4,6 +4,7 @@ using Flotilla.Backup.Stores;
 using Flotilla.Backup.Transport;
 using Flotilla.Machines;
 using Flotilla.Node.Access;
+using Flotilla.Primitives;
 using Flotilla.Shards.State;
 using Flotilla.Wire.Backups;
 
@@ -58,13 +59,19 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
 
         if (plan.Users is { } users)
         {
-            return await WriteUsersAsync(plan.Cluster, users) ?? outcome;
+            // The users come last, because restoring them may remove the permissions of the user who runs the restore.
+            return await WriteKeyspaceEventsAsync(plan, users.KeyspaceEvents) ?? await WriteUsersAsync(plan.Cluster, users) ?? outcome;
         }
 
         // Nobody expects a partial restore to change the cluster's quotas, so only a full one mentions them.
         if (options.Selection.IsAll && UserChanges.QuotasIn(plan.Backup.Access).All.Count > 0)
         {
             reporter.Report(new Notice.QuotasNotRestored());
+        }
+
+        if (options.Selection.IsAll && UserChanges.KeyspaceEventsIn(plan.Backup.Access) is { } setting)
+        {
+            reporter.Warn($"the backup's setting notify-keyspace-events {setting} was not restored; --only-users restores it");
         }
 
         return outcome;
@@ -118,6 +125,25 @@ internal sealed class RestoreRun(RestoreOptions options, IReporter reporter, Tim
             { HasSkipped: true } => new RestoreOutcome.CompleteWithoutRefused(),
             _ => new RestoreOutcome.Complete(),
         };
+    }
+
+    /// <summary>Restores Redis's setting <c>notify-keyspace-events</c>, if any. Returns null if the restore may continue.</summary>
+    private async Task<RestoreOutcome?> WriteKeyspaceEventsAsync(RestorePlan plan, string? setting)
+    {
+        if (setting is null)
+        {
+            return null;
+        }
+
+        // Nodes of earlier releases lack the route. That must not keep the users from being restored.
+        if (plan.Target.LevelRefusal($"restoring notify-keyspace-events {setting}", FormatLevel.RestoredKeyspaceEvents) is { } refusal)
+        {
+            reporter.Warn(refusal);
+            return null;
+        }
+
+        var result = await plan.Cluster.SetKeyspaceEventsAsync(setting, stop);
+        return result.Document is null ? new RestoreOutcome.UsersFailed(result.Outcome, result.Error) : null;
     }
 
     /// <summary>Restores the users and quotas. Returns null if that has succeeded.</summary>

@@ -43,6 +43,10 @@ internal sealed class ClientTransport(FlotillaClient client) : IClusterTransport
         client.SetQuotaAsync(quota, wait, cancel);
 
     /// <inheritdoc/>
+    public ValueTask<DocumentResult<ChangeDocument>> SetKeyspaceEventsAsync(string classes, CancellationToken cancel) =>
+        client.SetKeyspaceEventsAsync(classes, cancel);
+
+    /// <inheritdoc/>
     public ValueTask<WriteResult> RestoreUsersAsync(StoredUsersDocument users, CancellationToken cancel) =>
         client.RestoreUsersAsync(users, cancel);
 

@@ -42,6 +42,9 @@ internal interface IClusterTransport : IDisposable
     /// <summary>Creates or replaces a quota, and waits up to <paramref name="wait"/> for the shards to apply it.</summary>
     ValueTask<DocumentResult<ChangeDocument>> SetQuotaAsync(QuotaSetting quota, TimeSpan wait, CancellationToken cancel);
 
+    /// <inheritdoc cref="FlotillaRedisSettings.SetKeyspaceEventsAsync"/>
+    ValueTask<DocumentResult<ChangeDocument>> SetKeyspaceEventsAsync(string classes, CancellationToken cancel);
+
     /// <inheritdoc cref="FlotillaClient.RestoreUsersAsync"/>
     ValueTask<WriteResult> RestoreUsersAsync(StoredUsersDocument users, CancellationToken cancel);
 

@@ -148,6 +148,11 @@ internal sealed class RestoreCommand : CliCommand
             await shell.Err.WriteLineAsync($"A quota will be restored: {QuotaGrid.NameOf(prefix)} {effect} at {ByteSize.Text(maxBytes)}.");
         }
 
+        if (users.KeyspaceEvents is { } setting)
+        {
+            await shell.Err.WriteLineAsync($"The Redis setting notify-keyspace-events will be restored: {Printable.Field(setting)}");
+        }
+
         return invocation.Get(Yes) || await Consent.AskAsync(shell, "", "Nothing was written.");
     }
 

@@ -239,6 +239,10 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     public static QuotaTable QuotasIn(AccessPages pages) =>
         (pages?[0] is { } first ? UserPage.Read(first.Content).Quotas?.ToTable() : null) ?? QuotaTable.Empty;
 
+    /// <summary>The setting <c>notify-keyspace-events</c> in a document, such as that of a backup; null if it is empty.</summary>
+    public static string? KeyspaceEventsIn(AccessPages pages) =>
+        pages?[0] is { } first && UserPage.Read(first.Content).KeyspaceEvents is { Length: > 0 } setting ? setting : null;
+
     /// <summary>
     /// Refuses every certificate of these names that was made until now. Later ones are accepted. Returns once a new certificate is certain
     /// to count as later, up to a second from now.

@@ -46,6 +46,12 @@ internal sealed class CommandEvents(
                 notify(KeyEventKinds.NewKeys, "new", call[2]);
                 notify(KeyEventKinds.Generic, "copy_to", call[2]);
                 break;
+            case DataCommands.AnnounceName:
+                NotifyAsAnnounced();
+                break;
+            case "set" when call.HasPutExpired:
+                NotifyOfExpiredSet();
+                break;
             case "lmove" or "blmove":
                 NotifyOfMove(from: call.Option(3), to: call.Option(4));
                 break;
@@ -71,6 +77,24 @@ internal sealed class CommandEvents(
                 NotifyOfEachKey();
                 break;
         }
+    }
+
+    private void NotifyAsAnnounced()
+    {
+        for (var at = 1; at + 1 < call.Count; at += 2)
+        {
+            var name = Encoding.ASCII.GetString(call[at].Span);
+            notify(name == "new" ? KeyEventKinds.NewKeys : KeyEventKinds.Generic, name, call[at + 1]);
+        }
+    }
+
+    /// <summary>Redis stores a value even if its expiry time has passed, and then lets it expire.</summary>
+    private void NotifyOfExpiredSet()
+    {
+        NotifyIf(!changeOf(call[1]).Existed, KeyEventKinds.NewKeys, "new");
+        notify(KeyEventKinds.Strings, "set", call[1]);
+        notify(KeyEventKinds.Generic, "expire", call[1]);
+        notify(KeyEventKinds.Expired, "expired", call[1]);
     }
 
     private void NotifyOfEachKey()

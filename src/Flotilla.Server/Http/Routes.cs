@@ -79,6 +79,7 @@ internal static class Routes
         new("/config/mode", Put, Operate, AdminRoute.Of(ModeRoute.ParseAsync)),
         new("/config/ring", Put, Operate, AdminRoute.Of(RingRoute.ParseAsync)),
         new("/config/quota", Put | Delete, RoutePermission.Admin, AdminRoute.Of(QuotaRoute.ParseAsync)),
+        new("/config/keyspace-events", Put, RoutePermission.Admin, AdminRoute.Of(KeyspaceEventsRoute.Parse)),
         new("/addshard", Get | Post, Operate, static s => new ShardRoutes(s.Served.Cluster.Changes).Add),
         new("/removeshard", Get | Post, Operate, static s => new ShardRoutes(s.Served.Cluster.Changes).Remove),
 

@@ -315,6 +315,11 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     private void AddEvents(KeyEvents wanted)
     {
+        if (Call.Command.Name == DataCommands.AnnounceName)
+        {
+            changes.Events.Clear();
+        }
+
         var changed = changes.ChangedSince(_before.Changes, LogTimeMs);
         new CommandEvents(Call, ChangeOf, Add).Notify();
 

@@ -68,6 +68,56 @@ public sealed class NotificationTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task On_the_cluster_port_each_master_announces_only_its_own_slots()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var client = await cluster.RedisToAsync(0);
+        _ = await CallAsync(client, $"{Set} E$");
+        var listeners = await Task.WhenAll(
+            Enumerable.Range(0, 3).Select(node => ListenAsync(cluster, node, "__keyevent@0__:*", isCluster: true)));
+        _ = await CallAsync(client, [.. Enumerable.Range(0, 30).Select(static i => $"SET k{i} v")]);
+
+        for (var node = 0; node < 3; node++)
+        {
+            using var master = await cluster.RedisToAsync(node, isCluster: true);
+            var ownKeys = await master.CallWordsAsync("KEYS *");
+            var heard = (await HeardAsync(listeners[node])).Split(", ").Order(StringComparer.Ordinal);
+            Assert.Equal(ownKeys.Select(static key => $"set {key}"), heard, StringComparer.Ordinal);
+        }
+    }
+
+    // The expected events are those of redis-server 7.0.15.
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("SET # v", "RENAME # to", "new to, rename_from #, rename_to to")]
+    [InlineData("SET # v EX 100,SET to old", "RENAME # to", "new to, rename_from #, rename_to to")]
+    [InlineData("SET # v", "RENAMENX # to", "new to, rename_from #, rename_to to")]
+    [InlineData("SET # v,SET to old", "RENAMENX # to", "")]
+    [InlineData("SET to old", "RENAME # to", "")]
+    [InlineData("SET # v EX 100", "COPY # to", "new to, copy_to to")]
+    [InlineData("SET # v,SET to old", "COPY # to REPLACE", "new to, copy_to to")]
+    [InlineData("SET # v,SET to old", "COPY # to", "")]
+    [InlineData("PING", "SET # v PXAT 1", "new #, set #, expire #, expired #")]
+    [InlineData("SET # old", "SET # v EXAT 1 GET", "set #, expire #, expired #")]
+    [InlineData("SET # old", "SET # v PXAT 1 NX", "")]
+    [InlineData("SET # v", "PEXPIREAT # 1", "del #")]
+    [InlineData("SET # v", "GETEX # PXAT 1", "del #")]
+    public async Task A_command_sends_the_events_of_Redis_in_whichever_shards_its_keys_are(string setup, string command, string events)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 3, replicas: 1);
+        using var client = await cluster.RedisToAsync(0);
+        _ = await CallAsync(client, $"{Set} EAn");
+        using var listener = await ListenAsync(cluster, 0, "__keyevent@0__:*");
+        foreach (var key in new[] { "{to}", "a", "b", "c", "d", "e", "f" })
+        {
+            string WithKey(string text) => text.Replace("#", key, StringComparison.Ordinal);
+            _ = await CallAsync(client, ["DEL to", .. WithKey(setup).Split(',')]);
+            _ = await HeardAsync(listener);
+            _ = await CallAsync(client, WithKey(command));
+            Assert.Equal(WithKey(events), await HeardAsync(listener));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task Both_wait_for_the_end_of_an_upgrade()
     {
         var cluster = await SimulatedCluster.StartAsync(1, change: static one => one with { Level = FormatLevel.Collections });
@@ -94,9 +144,9 @@ public sealed class NotificationTests
         Assert.Equal("*[$sunsubscribe $news :0] +PONG", await CallAsync(sharded, "SUNSUBSCRIBE", "PING"));
     }
 
-    private static async Task<RedisConnection> ListenAsync(SimulatedCluster cluster, int node, string pattern)
+    private static async Task<RedisConnection> ListenAsync(SimulatedCluster cluster, int node, string pattern, bool isCluster = false)
     {
-        var listener = await cluster.RedisToAsync(node);
+        var listener = await cluster.RedisToAsync(node, isCluster);
         _ = await listener.CallAsync("PSUBSCRIBE", pattern);
         return listener;
     }

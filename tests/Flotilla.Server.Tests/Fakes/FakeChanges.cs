@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -48,6 +49,9 @@ internal sealed class FakeChanges : IClusterChanges
 
     public Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan timeout) =>
         Note($"maintenance of {node} for {duration.TotalSeconds} {timeout.TotalSeconds:0.#}");
+
+    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan timeout) =>
+        Note($"keyspace events {KeyEventSetting.TextOf(kinds)}");
 
     public ChangeAnswer PlanRemoval(NodeId node, ShardChoice shards, bool atOnce)
     {

@@ -115,6 +115,7 @@ public sealed class OpenApiTests
                 "/raft/maintenance" => "nodeid=n2&seconds=60",
                 "/raft/transfer" or "/raft/recover" => "shard=1",
                 "/config/quota" when method == "DELETE" => "prefix=a",
+                "/config/keyspace-events" => "classes=Egx",
                 "/queues/jobs" or "/queues/retry" or "/queues/purge" or "/queues/time" => "name=emails",
                 _ => "",
             };

@@ -379,7 +379,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var table = cluster.Table;
         var shards = new List<ShardRoute?>();
         var keys = new List<(ReadOnlyMemory<byte> Key, bool Locks)>();
-        var division = Division.Of(in request, key =>
+        var division = Division.Of(in request, ShareOf, lowestLevel: () => shards.Min(static route => route!.Members.Level));
+        return shards.Contains(null) ? null : new Plan(table, division, [.. shards.OfType<ShardRoute>()], keys);
+
+        int ShareOf(ReadOnlyMemory<byte> key)
         {
             var route = table.Of(key.Span);
             if (!shards.Contains(route))
@@ -389,8 +392,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
             keys.Add((key, Locks: route != shards[0]));
             return shards.IndexOf(route);
-        });
-        return shards.Contains(null) ? null : new Plan(table, division, [.. shards.OfType<ShardRoute>()], keys);
+        }
     }
 
     private async Task<Outcome> PrepareAsync(ShardRoute route, TransactionStep step, Instant deadline)

@@ -5,6 +5,7 @@ using Flotilla.Node.Gateways;
 using Flotilla.Node.Network;
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -94,6 +95,11 @@ internal sealed class ClusterChanges : IClusterChanges
         _cluster.Level < FormatLevel.NodeMaintenance
             ? UserChanges.NeedsUpgrade("the maintenance of one node")
             : _preview.RefusalIfUnknown(node) ?? await _document.SetMaintenanceAsync(node.Value, duration, timeout);
+
+    /// <inheritdoc/>
+    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan timeout) => _cluster.Level < FormatLevel.ReservedChannels
+        ? Task.FromResult(UserChanges.NeedsUpgrade("keyspace notifications"))
+        : _document.SetKeyspaceEventsAsync(kinds, timeout);
 
     /// <inheritdoc/>
     public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout) =>

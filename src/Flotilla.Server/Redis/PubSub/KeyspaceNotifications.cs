@@ -3,6 +3,7 @@ using Flotilla.Node;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Redis.Notifications;
+using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis.PubSub;
 
@@ -87,6 +88,12 @@ internal sealed record Audience(int Number, ReadOnlyMemory<byte> Key)
         var prefixOfKey = Key.Span[..RedisDatabase.PrefixLength(Key.Span)];
         var prefixOfClientDatabase = client.State.DatabaseOf(Number)?.Prefix ?? default;
         if (!prefixOfKey.SequenceEqual(prefixOfClientDatabase.Span))
+        {
+            return false;
+        }
+
+        // Cluster clients subscribe at every master, because in Redis Cluster a master announces only its own keys.
+        if (client.Ends.IsCluster && !client.Masters.Of(Slot.Of(Key.Span)).IsSelf)
         {
             return false;
         }

@@ -13,6 +13,8 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// <para>The source's shard prepares first: it locks the source key and returns the value. The target's shard (share 0, the
 /// <em>anchor</em>) then writes that value and decides the commit. So even a source that changes constantly needs no second attempt. If
 /// both keys are in one shard, that shard simply runs the client's command.</para>
+/// <para>The shares consist of other commands than the client's, such as <c>SET</c> and <c>DEL</c>. So each share ends with a command that
+/// replaces their keyspace notifications. The anchor announces the events of both keys, which keeps them in Redis's order.</para>
 /// </summary>
 internal sealed class CopyDivision : Division
 {
@@ -22,10 +24,12 @@ internal sealed class CopyDivision : Division
     private readonly ReadOnlyMemory<byte> _target;
     private readonly OnExistingTarget _onExistingTarget;
     private readonly bool _spansTwoShards;
+    private readonly Func<int> _lowestLevel;
     private Command _anchorShare;
 
-    public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf)
+    public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf, Func<int> lowestLevel)
     {
+        _lowestLevel = lowestLevel;
         var (command, arguments) = batch.Commands[0];
         _onExistingTarget = command.Name switch
         {
@@ -61,16 +65,16 @@ internal sealed class CopyDivision : Division
             return _anchorShare;
         }
 
-        // A rename deletes the source. A copy has the harmless TYPE in that place, so that Prepared always gets four replies.
+        // A rename deletes the source. A copy has the harmless TYPE in that place, so that Prepared always gets the same replies.
         var lastCommand = _name == "copy" ? "TYPE" : "DEL";
-        return RedisBatch.Of([OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(lastCommand)], [], _head);
+        return RedisBatch.Of([OnSource("GET"), OnSource("PEXPIRETIME"), OnSource("PTTL"), OnSource(lastCommand), .. Announce()], [], _head);
     }
 
     public override Command ToReserve() => RedisBatch.Of([[Word("TYPE"), _target]], [], _head);
 
     public override CommandResult? Prepared(int number, in CommandResult result)
     {
-        if (RedisBatch.RepliesOf(in result) is not [var value, var expiry, var lifetime, _])
+        if (RedisBatch.RepliesOf(in result) is not [var value, var expiry, var lifetime, ..])
         {
             return result; // The source's share has not run, so there are no replies.
         }
@@ -89,6 +93,9 @@ internal sealed class CopyDivision : Division
 
         var text = RedisDivision.BodyOf(value)[..^2]; // without the final CRLF
         var writes = WritesOf(text, RedisDivision.NumberIn(expiry.Span), RedisDivision.NumberIn(lifetime.Span));
+        writes.AddRange(_name == "copy"
+            ? Announce(Word("new"), _target, Word("copy_to"), _target)
+            : Announce(Word("new"), _target, Word("rename_from"), _source, Word("rename_to"), _target));
 
         // If the target must not be overwritten, the share watches it with the version of a missing key. Join turns a mismatch into the
         // reply 0.
@@ -128,6 +135,10 @@ internal sealed class CopyDivision : Division
             [Word("PEXPIRE"), _target, Number(lifetimeMs + ShardTime.StepMs), Word("LT")],
         ];
     }
+
+    // The command that replaces the notifications of a share by these pairs of event and key. There is none during an upgrade.
+    private ReadOnlyMemory<byte>[][] Announce(params ReadOnlyMemory<byte>[] events) =>
+        _lowestLevel() >= FormatLevel.AnnouncedEvents ? [[Word(DataCommands.AnnounceName), .. events]] : [];
 
     private ReadOnlyMemory<byte>[] OnSource(string command) => [Word(command), _source];
 

@@ -109,6 +109,9 @@ internal sealed class SimulatedTransport(WholeRun run) : IClusterTransport
     public ValueTask<DocumentResult<ChangeDocument>> SetQuotaAsync(QuotaSetting quota, TimeSpan wait, CancellationToken cancel) =>
         throw OnlyRecords();
 
+    public ValueTask<DocumentResult<ChangeDocument>> SetKeyspaceEventsAsync(string classes, CancellationToken cancel) =>
+        throw OnlyRecords();
+
     public void Dispose()
     {
         // Each request closes its own connection.

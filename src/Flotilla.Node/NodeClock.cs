@@ -4,7 +4,7 @@ using Flotilla.Shards.Hosting;
 namespace Flotilla.Node;
 
 /// <summary>The clocks of the <see cref="Machine"/>, in the types that the projects with the deterministic logic take.</summary>
-internal static class NodeClock
+public static class NodeClock
 {
     /// <summary>The monotonic clock, in microseconds. It begins at 1, because a default <see cref="Instant"/> stands for none.</summary>
     public static Instant Now => new(1 + (Machine.Current.GetTimestamp() / 1000));

@@ -149,6 +149,9 @@ public static class FormatLevel
     /// <summary>From this level on, all nodes let a restore set <c>notify-keyspace-events</c> over HTTP.</summary>
     public const int RestoredKeyspaceEvents = 10;
 
+    /// <summary>From this level on, the log has the pub/sub messages of scripts and transactions, and leaders publish them.</summary>
+    public const int LoggedMessages = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

@@ -13,6 +13,9 @@ public static class ChannelNames
     /// <summary>The channel whose messages are lists of keyspace notifications.</summary>
     public static ReadOnlyMemory<byte> Notifications { get; } = (byte[])[.. HiddenRange.Mark, (byte)'n'];
 
+    /// <summary>The beginning of a name that holds the channel of a script's or transaction's message, and its place in a log.</summary>
+    public static ReadOnlyMemory<byte> LoggedMark { get; } = (byte[])[.. HiddenRange.Mark, (byte)'l'];
+
     /// <summary>Whether a channel name is reserved.</summary>
     public static bool IsReserved(ReadOnlySpan<byte> name) => HiddenRange.Contains(name);
 

@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Primitives;
 
 namespace Flotilla.Redis;
@@ -57,6 +58,8 @@ public sealed record DataCommand : CommandSpec
 {
     private static readonly CommandTable<DataCommand> Table = new(DataCommands.All.Concat(DataCommands.OfNodes));
 
+    private static readonly byte[] PublishName = Encoding.ASCII.GetBytes(DataCommands.PublishName);
+
     internal DataCommand(string name, int arity, DataFlags flags, (int First, int Last, int Step) keys, Action<DataRun> run)
         : base(name, arity)
     {
@@ -67,6 +70,12 @@ public sealed record DataCommand : CommandSpec
 
     /// <summary>All commands.</summary>
     public static IReadOnlyCollection<DataCommand> All { get; } = DataCommands.All;
+
+    /// <summary>
+    /// The internal command that publishes a message when its script or transaction commits. Clients can't call it. Its arguments come from
+    /// <see cref="ArgumentsToPublish"/>.
+    /// </summary>
+    public static DataCommand Publish { get; } = Table.Find(PublishName)!;
 
     /// <summary>See <see cref="DataFlags"/>.</summary>
     public DataFlags Flags { get; }
@@ -121,6 +130,12 @@ public sealed record DataCommand : CommandSpec
 
     /// <summary>The command with this name, in any case; null for none.</summary>
     public static DataCommand? Find(ReadOnlySpan<byte> name) => Table.Find(name);
+
+    /// <summary>The arguments of <see cref="Publish"/>, with its name.</summary>
+    /// <param name="channel">The channel, under the name that nodes use internally (<see cref="ChannelNames"/>).</param>
+    /// <param name="payload">The message.</param>
+    public static ReadOnlyMemory<byte>[] ArgumentsToPublish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> payload) =>
+        [PublishName, channel, payload];
 
     /// <summary>The keys, or beginnings of keys, that a user must be allowed to read or to write, without the database's prefix.</summary>
     /// <param name="arguments">All arguments, with the name.</param>

@@ -21,6 +21,9 @@ internal static partial class DataCommands
     /// </summary>
     public const string AnnounceName = "events.announce";
 
+    /// <summary>The command that stands for <c>PUBLISH</c> and <c>SPUBLISH</c> in the log: <see cref="DataCommand.Publish"/>.</summary>
+    public const string PublishName = "messages.publish";
+
     /// <summary>What the names of the commands for loaded scripts begin with.</summary>
     public const string StoredScriptsPrefix = "scripts.";
 
@@ -35,6 +38,10 @@ internal static partial class DataCommands
             new(AnnounceName, -1, Write, NoKeys, static call => call.Reply.Ok())
             {
                 FindKeys = static _ => default, Level = FormatLevel.AnnouncedEvents,
+            },
+            new(PublishName, 3, None, NoKeys, static call => call.Reply.Number(0))
+            {
+                FindKeys = static _ => default, Level = FormatLevel.LoggedMessages,
             },
             .. All.Where(static row => row.Name is "hset" or "hsetnx" or "hmget" or "del").Select(static row =>
                 row with { Name = StoredScriptsPrefix + row.Name, FirstKey = 0, FindKeys = static _ => default }),

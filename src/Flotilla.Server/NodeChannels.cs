@@ -1,5 +1,6 @@
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Raft;
 using Flotilla.Redis.Notifications;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Redis.PubSub;
@@ -10,7 +11,7 @@ namespace Flotilla.Server;
 
 /// <summary>
 /// Connects the replicas of a node, with or without a Redis port, to the pub/sub subscribers at all nodes: it publishes the replicas'
-/// keyspace notifications in the background, and counts the subscribers of a channel. Thread-safe.
+/// keyspace notifications and messages in the background, and counts the subscribers of a channel. Thread-safe.
 /// </summary>
 internal sealed class NodeChannels : IChannels
 {
@@ -22,6 +23,7 @@ internal sealed class NodeChannels : IChannels
     /// <summary>The maximum size of the pending events. Further events are dropped, and their subscribers are disconnected.</summary>
     private readonly long _maxWaitingBytes = MemoryBudget.OfProcess.RequestBytes / 2;
 
+    private readonly LoggedMessageSender _messages = new(MemoryBudget.OfProcess.RequestBytes / 2);
     private readonly Lock _lock = new();
     private List<KeyEvent> _waiting = [];
     private long _waitingBytes;
@@ -39,6 +41,7 @@ internal sealed class NodeChannels : IChannels
     {
         _subscribers = redis?.Subscribers;
         _served = served;
+        _messages.Broadcast = served.Broadcast;
         return served;
     }
 
@@ -62,12 +65,21 @@ internal sealed class NodeChannels : IChannels
         }
     }
 
-    /// <summary>Completes when the events so far are published.</summary>
+    /// <inheritdoc/>
+    public void Publish(LoggedMessage message) => _messages.Add(message);
+
+    /// <inheritdoc/>
+    public bool IsPublishing(GroupId group) => _messages.IsPublishing(group);
+
+    /// <inheritdoc/>
+    public void WhenPublished(GroupId group, Action action) => _messages.WhenPublished(group, action);
+
+    /// <summary>Completes when the events and messages so far are published.</summary>
     public Task SentAsync()
     {
         lock (_lock)
         {
-            return _sending ?? Task.CompletedTask;
+            return Task.WhenAll(_sending ?? Task.CompletedTask, _messages.SentAsync());
         }
     }
 

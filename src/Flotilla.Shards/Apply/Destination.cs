@@ -46,10 +46,11 @@ internal abstract class Destination
             End(changes);
         }
 
-        /// <summary>Passes on the notifications of the changes, and leaves the set empty. Call it when all changes are written.</summary>
+        /// <summary>Passes on the notifications and messages, and leaves the set empty. Call it when all changes are written.</summary>
         public void End(ChangeSet changes)
         {
             entry.Machine.KeyEvents?.Committed.AddRange(changes.Events);
+            entry.Messages.AddRange(changes.Messages);
             changes.Clear();
         }
 

@@ -26,6 +26,9 @@ internal sealed class EntryContext(StateMachine machine)
     /// <summary>The undecided changes of the batch that runs. Empty between two commands of the entry.</summary>
     public ChangeSet Changes { get; } = new(machine.Store);
 
+    /// <summary>The pub/sub messages of the entry's committed scripts and transactions. They are slices of the entry.</summary>
+    public List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> Messages { get; } = [];
+
     /// <summary>Holds changed pages of collections until the store has copied them.</summary>
     public PageMemory PageMemory { get; } = new();
 
@@ -46,6 +49,7 @@ internal sealed class EntryContext(StateMachine machine)
 
     public void BeginEntry(long workOfPayload)
     {
+        Messages.Clear();
         Position = 0;
         WorkDone = workOfPayload;
         _furtherVersions = 0;

@@ -65,6 +65,9 @@ public sealed class EntryRun
     /// <summary>The <see cref="Work"/> so far for the paused entry, or else for the last one.</summary>
     internal long WorkDone => _context.WorkDone;
 
+    /// <inheritdoc cref="EntryContext.Messages"/>
+    internal List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> Messages => _context.Messages;
+
     /// <summary>The memory for the changes and replies of a batch that has paused.</summary>
     internal long RunningBytes => _context.Changes.Bytes + (_executor.PausedBatch?.ReplyBytes ?? 0);
 

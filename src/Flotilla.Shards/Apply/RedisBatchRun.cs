@@ -56,7 +56,8 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // Whether a batch that exceeds a limit is refused. Below this format level it loses its later commands or its long replies instead.
     private bool RefusesAtLimit => records.Level >= FormatLevel.WholeTransactions;
 
-    private bool HasChanges => entry.Changes.Count > 0 || destination.Step is not null;
+    // A message counts as a change, so that a retry gets the stored reply and does not publish the message again.
+    private bool HasChanges => entry.Changes.Count > 0 || entry.Changes.Messages.Count > 0 || destination.Step is not null;
 
     private int ReplySpace => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
 

@@ -152,6 +152,11 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         Steps += Call.Steps + (Call.ReadBytes / BytesPerStep);
         Named = [];
 
+        if (ReferenceEquals(command, DataCommand.Publish) && outcome == RunOutcome.Done)
+        {
+            changes.Messages.Add((arguments[1], arguments[2]));
+        }
+
         // Only a write that has succeeded causes notifications.
         if (KeyEvents is { } wanted && outcome == RunOutcome.Done && command.IsWrite && !IsError(Reply.Last.Span))
         {

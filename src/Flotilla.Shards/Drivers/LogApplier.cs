@@ -25,6 +25,7 @@ internal sealed class LogApplier(
 {
     private readonly List<CommandResult> _results = [];
     private readonly ReadAhead _readAhead = new(context, committed);
+    private readonly MessageOutbox _outbox = new(context);
     private bool _wantsResults; // Clients wait at this replica for the results of the current entry.
     private long _bytesBeforeEntry; // The size of all records when the current entry began.
 
@@ -132,6 +133,7 @@ internal sealed class LogApplier(
             Options.Channels!.Notify(events);
         }
 
+        _outbox.NoteApplied(in entry, Run.Messages);
         registers.NoteEpoch(epochBefore, clock);
         saves.NoteApplied(in entry, Run.WorkDone, Machine.Records.Bytes - _bytesBeforeEntry, clock);
     }

@@ -1,3 +1,4 @@
+using Flotilla.Raft;
 using Flotilla.Redis.Notifications;
 
 namespace Flotilla.Shards.Hosting;
@@ -15,4 +16,13 @@ public interface IChannels
 
     /// <summary>Publishes the events of an applied entry, behind those of earlier ones.</summary>
     void Notify(IReadOnlyList<KeyEvent> events);
+
+    /// <summary>Publishes a message of a script or transaction, behind the earlier ones of its shard.</summary>
+    void Publish(LoggedMessage message);
+
+    /// <summary>Whether messages of a shard that were given to <see cref="Publish"/> have not reached all nodes yet.</summary>
+    bool IsPublishing(GroupId group);
+
+    /// <summary>Runs an action, on any thread, once no later message can overtake those that a shard has published so far.</summary>
+    void WhenPublished(GroupId group, Action action);
 }

@@ -74,6 +74,15 @@ public sealed class SubBatchTests
     }
 
     [Fact]
+    [Trait("Hazard", "115")]
+    public void A_message_counts_as_a_change_so_that_a_retry_does_not_publish_it_again()
+    {
+        var subBatch = SubBatch("DEL n", "messages.publish news x", "GET n").In(_log.Open(0), 1);
+        Assert.Equal(":0 :0 _", Shown(_log.One(0, subBatch)));
+        Assert.Equal(":0 :0", Shown(_log.One(0, subBatch)));
+    }
+
+    [Fact]
     [Trait("Hazard", "70")]
     public void A_log_of_an_earlier_level_takes_none()
     {

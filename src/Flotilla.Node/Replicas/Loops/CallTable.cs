@@ -1,6 +1,7 @@
 using Flotilla.Calls;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -46,6 +47,13 @@ internal sealed class CallTable
         var call = Remove(id);
         call?.Complete(_positions[IndexOf(id)], in outcome);
         return call?.BeganAt ?? Instant.Never;
+    }
+
+    /// <summary>The command of the request with an id; null if there is none.</summary>
+    public Command? CommandOf(RequestId id)
+    {
+        var index = IndexOf(id);
+        return index < _used && _generations[index] == GenerationOf(id) ? _calls[index]?.CommandAt(_positions[index]) : null;
     }
 
     /// <summary>Removes and returns the request of an id; null if there is none.</summary>

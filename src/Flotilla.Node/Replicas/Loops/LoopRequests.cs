@@ -3,6 +3,7 @@ using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
@@ -51,6 +52,7 @@ internal sealed class LoopRequests(LoopServices services)
         var latencies = default(Latencies);
         var template = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = !hosted.Replica.Cache!.Records.IsWhole };
         var stall = services.Host.StalledBecause;
+        var isPublishing = hosted.Replica.Options.Channels?.IsPublishing(hosted.Genesis.Group) == true;
         foreach (var (id, result) in output.Replies)
         {
             var answer = template with { Result = result, Detail = result.Reason is { } reason ? Explanations.Of(hosted, reason) : null };
@@ -58,6 +60,13 @@ internal sealed class LoopRequests(LoopServices services)
             {
                 // Another node is about to lead, and has space. NoQuorum makes the gateway retry there.
                 answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
+            }
+
+            if (isPublishing && result.Code == ResultCode.Ok
+                && hosted.Calls.CommandOf(id) is { } command && RedisBatch.IsScriptOrTransaction(in command))
+            {
+                AnswerWhenPublished(hosted, id, answer);
+                continue;
             }
 
             var beganAt = hosted.Calls.Complete(id, stall is null ? answer : DiskRules.DuringStall(in answer, stall));
@@ -84,6 +93,12 @@ internal sealed class LoopRequests(LoopServices services)
             }
         }
     }
+
+    // Whatever follows the answer must not overtake the pub/sub messages that the shard has published so far. That may be the client's
+    // next PUBLISH, or the commit of a transaction at another shard.
+    private static void AnswerWhenPublished(HostedReplica hosted, RequestId id, Outcome answer) =>
+        hosted.Replica.Options.Channels!.WhenPublished(
+            hosted.Genesis.Group, () => hosted.Tell((_, _) => hosted.Calls.Complete(id, in answer)));
 
     private void BeginWrites(HostedReplica target, Attempt call, bool servesByLog, ClockReading clock)
     {

@@ -1,8 +1,10 @@
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Primitives;
+using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Server.Redis.PubSub;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
@@ -71,7 +73,9 @@ internal readonly struct ExecBatch(
     {
         if (data.Length > 0)
         {
-            return Array.ConvertAll(data, static queued => RespArguments.Of(queued.Command));
+            return Array.ConvertAll(data, static queued => queued.Entry.Publishes
+                ? DataCommand.ArgumentsToPublish(Publishing.ChannelOf(queued.Command), queued.Command[2])
+                : RespArguments.Of(queued.Command));
         }
 
         // Even without data commands, something must run to find out whether the watched records have changed. So send an EXISTS of the

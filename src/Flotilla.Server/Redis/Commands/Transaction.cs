@@ -333,6 +333,8 @@ internal sealed class Transaction
             return;
         }
 
+        await TransactionMessages.AttachAsync(client, commands, slots);
+        data = Array.FindAll(commands, static queued => queued.Data is not null);
         if (spansSlots && IsTooLargeForSeveralSlots(data))
         {
             client.Trace.Limit = TooLargeForSlots;
@@ -357,11 +359,16 @@ internal sealed class Transaction
         client.Reply.WriteArrayHeader(commands.Length);
         var nextReply = 0;
         transaction.IsRunning = true;
-        foreach (var (entry, onReplica, queued, script, error) in commands)
+        foreach (var (entry, onReplica, queued, script, error, subscriberCount) in commands)
         {
             if (error is not null)
             {
                 await client.Fail(error);
+            }
+            else if (subscriberCount is { } count)
+            {
+                nextReply++; // The replicas do not know the count, so their reply is skipped.
+                client.Reply.WriteInteger(count);
             }
             else if (script is not null)
             {
@@ -448,5 +455,6 @@ internal sealed class Transaction
 /// <param name="Command">The command as the client sent it.</param>
 /// <param name="Script">The script that the command runs. It is looked up at <c>EXEC</c>.</param>
 /// <param name="Error">The command's reply if its script is unknown or invalid; otherwise null.</param>
+/// <param name="SubscriberCount">The reply to a <c>PUBLISH</c> that goes into the log (<see cref="TransactionMessages"/>).</param>
 internal readonly record struct TransactionCommand(
-    RedisCommand Entry, DataCommand? Data, RespCommand Command, Script? Script = null, string? Error = null);
+    RedisCommand Entry, DataCommand? Data, RespCommand Command, Script? Script = null, string? Error = null, int? SubscriberCount = null);

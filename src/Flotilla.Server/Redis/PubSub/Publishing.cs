@@ -123,7 +123,8 @@ internal sealed class Publishing(RedisClient client)
         return ChannelNames.IsReserved(command[1].Span) ? Reserved : null;
     }
 
-    private static ReadOnlyMemory<byte> ChannelOf(RespCommand command) =>
+    /// <summary>The channel of a <c>PUBLISH</c> or <c>SPUBLISH</c>, under the name that nodes use internally.</summary>
+    public static ReadOnlyMemory<byte> ChannelOf(RespCommand command) =>
         RespArguments.Is(command[0], "spublish") ? ChannelNames.OfSharded(command[1].Span) : command[1];
 
     private async ValueTask PublishAsync()

@@ -23,6 +23,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     private readonly Dictionary<string, SubscriberSet> _channels = new(StringComparer.Ordinal);
     private readonly Dictionary<string, SubscriberSet> _patterns = new(StringComparer.Ordinal);
     private readonly HashSet<Subscriptions> _clients = []; // Includes clients that have unsubscribed, until their messages are sent.
+    private readonly LoggedMessageReceiver _logged = new();
     private SubscriberSet[]? _allPatterns; // A copy; null after a change.
     private long _waitingBytes;
     private long _lastNumber;
@@ -152,6 +153,11 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <inheritdoc/>
     public int Take(ChannelMessage message, Task<string?> release)
     {
+        if (LoggedMessageCodec.IsEncoded(message.Channel))
+        {
+            return _logged.Take(message, release, this);
+        }
+
         if (!message.Channel.Span.SequenceEqual(ChannelNames.Notifications.Span))
         {
             return Take(message, release, audience: null);

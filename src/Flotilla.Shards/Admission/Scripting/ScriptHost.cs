@@ -209,13 +209,13 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         _exceededLimit = records.Exceeded;
 
-        // The reply to TIME is filled in here, and is not traced. Other calls are traced if they change records, or if reads are logged.
+        // The reply to TIME is filled in here, and is not traced. Other calls are traced if they have an effect, or if reads are logged.
         if (call.Command.Name == "time")
         {
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds % MicrosecondsPerSecond}"));
         }
-        else if (LogsReads || records.HasChanged)
+        else if (LogsReads || records.HasChanged || ReferenceEquals(call.Command, DataCommand.Publish))
         {
             ScriptTrace.AddCall(_tracedCalls, call with { Picks = randomsDrawnBefore });
             _digest.Add(records.Reply.Last.Span);
@@ -238,10 +238,18 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         _ => null,
     };
 
-    // The client's node sends the message after the commit. Other nodes are queried only if the script uses the subscriber count.
+    // The message is sent after the commit. Other nodes are queried only if the script uses the subscriber count.
     private IEnumerable<Pause> Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message, bool usesReply)
     {
-        ScriptReply.AddMessage(_reply, channel.Span, message.Span);
+        if (records.Level >= FormatLevel.LoggedMessages)
+        {
+            _ = TryRun(new ScriptCall(DataCommand.Publish, DataCommand.ArgumentsToPublish(channel, message), IsResp2: true));
+        }
+        else
+        {
+            ScriptReply.AddMessage(_reply, channel.Span, message.Span);
+        }
+
         _publishedMessages++;
         var count = usesReply && options.Channels is not null ? CountSubscribers(channel) : null;
         while (count is { Answer: null })

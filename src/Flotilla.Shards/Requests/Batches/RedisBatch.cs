@@ -153,6 +153,14 @@ public static class RedisBatch
     /// <summary>Whether a valid batch has scripts. It reads only the head.</summary>
     public static bool HasScripts(in Command batch) => RedisBatchCodec.HeadOf(batch.Value).HasScripts;
 
+    /// <summary>Whether a valid command has a script, or is a transaction or a step of one. No other command can publish.</summary>
+    public static bool IsScriptOrTransaction(in Command command) => command.Kind switch
+    {
+        CommandKind.RedisBatch => FormOf(in command) == BatchForm.Transaction || HasScripts(in command),
+        CommandKind.Transact => true,
+        _ => false,
+    };
+
     /// <summary>The form of a batch; null for another command.</summary>
     internal static BatchForm? FormOf(in Command command) =>
         command.Kind is CommandKind.RedisBatch or CommandKind.RedisRead ? RedisBatchCodec.FormOf(command.Value.Span) : null;

@@ -3,7 +3,8 @@ using Flotilla.Primitives;
 namespace Flotilla.Shards.Requests.Scripting;
 
 /// <summary>
-/// The reply of a script, preceded by the messages that the script has published. The client's node delivers the messages after the commit.
+/// The reply of a script. Below <see cref="FormatLevel.LoggedMessages"/> it is preceded by the messages that the script has published, and
+/// the client's node delivers them after the commit.
 /// </summary>
 /// <remarks><code>reply = (0:u8  channel:bytes  message:bytes) …   RESP3</code></remarks>
 public static class ScriptReply

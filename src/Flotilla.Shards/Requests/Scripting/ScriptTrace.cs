@@ -104,7 +104,9 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
             arguments[i] = reader.Bytes();
         }
 
-        var command = ScriptCommands.Find(arguments[0].Span);
+        var command = Ascii.Equals(arguments[0].Span, DataCommands.PublishName)
+            ? DataCommand.Publish
+            : ScriptCommands.Find(arguments[0].Span);
         reader.Require(command?.Accepts(arguments.Length) == true, "a script has called an unknown command");
         unread = unread[reader.At..];
         return new(command!, arguments, IsResp2: picksAndProtocol % 2 == 1) { Picks = (uint)(picksAndProtocol / 2) };

@@ -45,6 +45,9 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The keyspace notifications of the Redis commands that have made the changes.</summary>
     public List<KeyEvent> Events { get; } = [];
 
+    /// <summary>The pub/sub messages that are published if the changes are committed.</summary>
+    public List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> Messages { get; } = [];
+
     /// <summary>The keys that were changed since a <see cref="Mark"/>, each with whether it had a record before.</summary>
     public Dictionary<ReadOnlyMemory<byte>, bool> ChangedSince(int mark, long nowMs)
     {
@@ -184,6 +187,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         _undo.Clear();
         _sortedWrittenKeys = null;
         Events.Clear();
+        Messages.Clear();
         Bytes = 0;
         if (_changes.Capacity > MaxRetainedCapacity)
         {

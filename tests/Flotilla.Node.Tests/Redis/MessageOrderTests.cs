@@ -1,0 +1,201 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Testing;
+using Flotilla.Topology;
+using static Flotilla.Node.Tests.Redis.OneRedisTests;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary><c>PUBLISH</c> in a script or transaction: the message leaves with its write.</summary>
+[Trait("Hazard", "115")]
+public sealed class MessageOrderTests
+{
+    /// <summary>Publishes the next number of a counter.</summary>
+    private const string Count = "EVAL redis.call('publish','news',redis.call('incr','n')) 1 n";
+
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
+    private static readonly ShardId OnlyShard = new(1);
+
+    [SimulatedFact]
+    public async Task Messages_of_scripts_arrive_once_and_in_order_while_the_leader_changes()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var listeners = await Task.WhenAll(Enumerable.Range(0, 3).Select(node => ListenAsync(cluster, node)));
+        var writers = Task.WhenAll(Enumerable.Range(0, 9).Select(writer => RepeatAsync(cluster, writer % 3, 60, static _ => [Count])));
+        while (!writers.IsCompleted)
+        {
+            var next = (cluster.LeaderOf(OnlyShard) + 1) % 3;
+            _ = await cluster[next].Changes.TransferAsync(OnlyShard, SimulatedCluster.Id(next), Timeout);
+            await Claim.PassAsync(0.01);
+        }
+
+        await writers;
+        foreach (var listener in listeners)
+        {
+            Assert.Equal(Numbers(540), await HeardAsync(listener));
+        }
+    }
+
+    [SimulatedTheory(Seeds = "1"), InlineData(false), InlineData(true)]
+    public async Task Messages_of_transactions_arrive_in_the_order_of_their_writes(bool spansShards)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var listener = await ListenAsync(cluster, 0);
+        await Task.WhenAll(Enumerable.Range(0, 6).Select(writer => RepeatAsync(cluster, writer % 3, 30, round =>
+        [
+            "MULTI", $"SET {(spansShards ? $"k{round}" : "{list}")} v", $"RPUSH list {writer}-{round}", $"PUBLISH news {writer}-{round}",
+            "EXEC",
+        ])));
+
+        using var client = await cluster.RedisToAsync(0);
+        var written = (await client.CallAsync("LRANGE", "list", "0", "-1"))![2..^1].Replace("$", "", StringComparison.Ordinal);
+        Assert.Equal(180, written.Split(' ').Length);
+        Assert.Equal(written, await HeardAsync(listener));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Only_a_transaction_that_commits_publishes_and_its_reply_counts_the_subscribers()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var listener = await ListenAsync(cluster, 1);
+        using var second = await ListenAsync(cluster, 2);
+        using var client = await cluster.RedisToAsync(0);
+        _ = await CallAsync(client, "WATCH a", "SET a 0", "MULTI", "SET b 1", "PUBLISH news watched", "EXEC");
+        _ = await CallAsync(client, "MULTI", "PUBLISH news limited", "SET a 1", "SETRANGE c 9000000 x", "EXEC");
+        _ = await CallAsync(client, "EVAL redis.call('publish','news','stopped')redis.call('get','b') 1 a");
+        Assert.Equal("", await HeardAsync(listener));
+
+        var replies = await CallAsync(
+            client, "MULTI", "PUBLISH news 1", "INCR n", "EVAL return(redis.call('publish','news',2)) 0", "PING", "PUBLISH other x",
+            "SPUBLISH news x", "PUBLISH news 3", "EXEC");
+        Assert.EndsWith("*[:2 :1 :2 +PONG :0 :0 :2]", replies, StringComparison.Ordinal);
+        Assert.EndsWith("*[+OK :2]", await CallAsync(client, "MULTI", "RENAME a b", "PUBLISH news 4", "EXEC"), StringComparison.Ordinal);
+        Assert.Equal(Numbers(4), await HeardAsync(listener));
+    }
+
+    [SimulatedFact]
+    public async Task No_message_overtakes_that_of_a_script_which_has_returned()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        var listeners = await Task.WhenAll(Enumerable.Range(0, 3).Select(node => ListenAsync(cluster, node)));
+        var clients = await Task.WhenAll(Enumerable.Range(0, 3).Select(node => cluster.RedisToAsync(node)));
+        for (var i = 1; i <= 60; i++)
+        {
+            var command = i % 2 == 0 ? $"PUBLISH news {i}" : $"EVAL_RO redis.call('publish','news',ARGV[1]) 1 k{i} {i}";
+            _ = await CallAsync(clients[i % 3], command);
+        }
+
+        foreach (var listener in listeners)
+        {
+            Assert.Equal(Numbers(60), await HeardAsync(listener));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_write_is_announced_although_its_client_never_gets_the_reply()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static one => one with { RespDatabase = App });
+        var leader = cluster.LeaderOf(OnlyShard);
+        using var listener = await ListenAsync(cluster, leader);
+        using var client = await cluster.RedisToAsync((leader + 1) % 3);
+        _ = await client.CallAsync("SET", "large", new string('x', 500_000));
+
+        // The client reads nothing, so its node is soon unable to write further replies.
+        var commands = RedisConnection.Encode("GET", "large") + RedisConnection.Encode(Count.Split(' '));
+        await client.WriteAsync(string.Concat(Enumerable.Repeat(commands, 100)));
+        await Claim.PassAsync(1);
+        using var reader = await cluster.RedisToAsync(leader);
+        var written = int.Parse((await reader.CallAsync("GET", "n"))![1..]);
+        Assert.Equal(Numbers(written), await HeardAsync(listener));
+    }
+
+    [SimulatedTheory, InlineData(false), InlineData(true)]
+    public async Task A_subscriber_sees_no_gap_and_no_duplicate_when_the_leader_fails(bool isKilled)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster.LeaderOf(OnlyShard);
+        var survivor = (leader + 1) % 3;
+        using var listener = await ListenAsync(cluster, survivor);
+        var writers = Task.WhenAll(Enumerable.Range(0, 4).Select(_ => RepeatAsync(cluster, survivor, 50, static _ => [Count])));
+        Assert.Equal("*[$message $news $1]", await listener.ReadAsync());
+        if (isKilled)
+        {
+            await cluster[leader].KillAsync();
+        }
+        else
+        {
+            cluster.Isolate(leader);
+        }
+
+        // The subscriber is disconnected in the end, because the failed node may have published other messages.
+        var next = 2;
+        while (await listener.ReadAsync() is { } message)
+        {
+            Assert.Equal($"*[$message $news ${next++}]", message);
+        }
+
+        await writers;
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Each_message_arrives_once_while_an_upgrade_is_finished()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, change: static one => one with { Level = FormatLevel.ScriptGuards });
+        using var listener = await ListenAsync(cluster, 0);
+        var writer = RepeatAsync(cluster, 1, 200, static round => round % 2 == 0
+            ? [Count]
+            : ["MULTI", "INCR n", $"PUBLISH news {round + 1}", "EXEC"]);
+        Assert.Equal("*[$message $news $1]", await listener.ReadAsync());
+        _ = await cluster[0].Changes.FinishUpgradeAsync(Timeout);
+        await writer;
+        Assert.Equal(Numbers(200), $"1 {await HeardAsync(listener)}");
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_node_that_replays_its_log_publishes_nothing_again()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
+        await RepeatAsync(cluster, 0, 3, static _ => [Count]);
+        await cluster[0].KillAsync();
+        await cluster[0].StartAsync();
+        await Claim.PassAsync(0.1);
+        using var listener = await ListenAsync(cluster, 0);
+        await RepeatAsync(cluster, 0, 1, static _ => [Count]);
+        Assert.Equal("4", await HeardAsync(listener));
+    }
+
+    private static RedisDatabase? App => RedisDatabase.Named("app");
+
+    private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));
+
+    private static async Task RepeatAsync(SimulatedCluster cluster, int node, int rounds, Func<int, string[]> commandsOf)
+    {
+        using var client = await cluster.RedisToAsync(node);
+        for (var round = 0; round < rounds; round++)
+        {
+            _ = await CallAsync(client, commandsOf(round));
+        }
+    }
+
+    private static async Task<RedisConnection> ListenAsync(SimulatedCluster cluster, int node)
+    {
+        var listener = await cluster.RedisToAsync(node);
+        _ = await listener.CallAsync("SUBSCRIBE", "news");
+        return listener;
+    }
+
+    // The messages that have arrived since the last call, with spaces between them.
+    private static async Task<string> HeardAsync(RedisConnection listener)
+    {
+        await Claim.PassAsync(0.1);
+        var heard = new List<string>();
+        for (var reply = await listener.CallAsync("PING"); reply != "*[$pong $]"; reply = await listener.ReadAsync())
+        {
+            Assert.NotNull(reply);
+            heard.Add(reply.TrimEnd(']').Split(" $")[^1]);
+        }
+
+        return string.Join(' ', heard);
+    }
+}

@@ -16,7 +16,16 @@ public interface IWatches
     /// of a key arrive in order. Expected failures are results, not exceptions.
     /// </summary>
     ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation);
+
+    /// <summary>
+    /// Finds where the events of all shards end. Every write that was acknowledged before the call lies before the mark. Null if a shard
+    /// has not answered, or if the call is cancelled.
+    /// </summary>
+    ValueTask<WatchMark?> FindEndAsync(CancellationToken cancellation) => default;
 }
+
+/// <summary>A point in the events of all shards, for <see cref="IWatchStream.HasReached"/>.</summary>
+public abstract class WatchMark;
 
 /// <summary>The limit and the backlog of a process's watches.</summary>
 /// <param name="MaxWatches">The most watches at a time.</param>
@@ -145,6 +154,9 @@ public interface IWatchStream : IAsyncDisposable
 
     /// <summary>Shards without a known leader. Their new events can't be delivered now.</summary>
     IReadOnlyList<ShardId> Leaderless { get; }
+
+    /// <summary>Whether the reader has taken all its events before a mark.</summary>
+    bool HasReached(WatchMark mark) => false;
 
     /// <summary>The next event if it is already here, else null.</summary>
     WatchEvent? TryTake();

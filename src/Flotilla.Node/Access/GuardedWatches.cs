@@ -28,6 +28,9 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
             : opening;
     }
 
+    /// <inheritdoc/>
+    public ValueTask<WatchMark?> FindEndAsync(CancellationToken cancellation) => watches.FindEndAsync(cancellation);
+
     private sealed class GuardedStream(IWatchStream stream, ReadOnlyMemory<byte> prefix, Caller caller, Authorizer authorizer)
         : IWatchStream
     {
@@ -41,6 +44,8 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
         public ShardId EndShard => stream.EndShard;
 
         public IReadOnlyList<ShardId> Leaderless => stream.Leaderless;
+
+        public bool HasReached(WatchMark mark) => stream.HasReached(mark);
 
         public WatchEvent? TryTake()
         {

@@ -5,6 +5,7 @@ using Flotilla.Server.Redis.Connection;
 using Flotilla.Server.Redis.Masters;
 using Flotilla.Server.Redis.PubSub;
 using Flotilla.Server.Redis.Statistics;
+using Flotilla.Server.Redis.Tracking;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -28,6 +29,7 @@ internal sealed class RedisClient : IDisposable
         Meter = new CommandMeter(server.Metrics, ends);
         Trace = new CommandTrace(this);
         Subscriptions = new Subscriptions(this);
+        Tracking = new ClientTracking(this);
         stream.ReservedBytes = () => Memory.Bytes;
     }
 
@@ -55,6 +57,9 @@ internal sealed class RedisClient : IDisposable
     /// <summary>The client's pub/sub subscriptions.</summary>
     public Subscriptions Subscriptions { get; }
 
+    /// <summary>The client's part in client-side caching.</summary>
+    public ClientTracking Tracking { get; }
+
     /// <summary>The blocking command that the client is running, if any.</summary>
     public ClientBlocking Blocking { get; } = new();
 
@@ -63,6 +68,9 @@ internal sealed class RedisClient : IDisposable
 
     /// <summary>Samples the client's commands, and finds the slow ones.</summary>
     public CommandTrace Trace { get; }
+
+    /// <summary>The id that <c>CLIENT ID</c> returns. Any thread may read it.</summary>
+    public long Id => Server.ClientIdBase + Ends.Id;
 
     /// <summary>The client's id and addresses.</summary>
     public ClientEnds Ends => State.Ends;
@@ -115,6 +123,21 @@ internal sealed class RedisClient : IDisposable
     /// <summary>True if the connection is to be closed after the replies that have been written.</summary>
     public bool IsLeaving { get; set; }
 
+    /// <summary>True if pub/sub messages or invalidations may arrive. They complete <c>Subscriptions.Arrival</c>.</summary>
+    public bool GetsMessages => Subscriptions.Count > 0 || Tracking.IsActive;
+
+    /// <summary>Sends the pub/sub messages and the invalidations that are queued. No command may be in flight.</summary>
+    /// <exception cref="IOException">The connection is broken, or the client has missed a message.</exception>
+    public async ValueTask SendMessagesAsync()
+    {
+        await Subscriptions.SendAsync();
+        if (Tracking.IsActive)
+        {
+            await Tracking.SettleAsync();
+            await FlushAsync();
+        }
+    }
+
     /// <inheritdoc cref="ClientReplies.FlushAsync"/>
     public ValueTask FlushAsync(int atLeastBytes = 1) => Replies.FlushAsync(atLeastBytes);
 
@@ -123,6 +146,10 @@ internal sealed class RedisClient : IDisposable
     {
         State.Protocol = version;
         Replies.UseProtocol(version);
+        if (version == 3)
+        {
+            Tracking.NoteResp3();
+        }
     }
 
     /// <summary>Resets the client's identity and all its settings, as <c>RESET</c> does.</summary>
@@ -134,6 +161,7 @@ internal sealed class RedisClient : IDisposable
         Redirects = default;
         Switches = default;
         Transaction.End();
+        Tracking.TurnOff();
         Subscriptions.End();
     }
 
@@ -159,6 +187,7 @@ internal sealed class RedisClient : IDisposable
     public void Dispose()
     {
         Subscriptions.End();
+        Tracking.Close();
         Stream.Dispose();
         Replies.Dispose();
     }

@@ -2,6 +2,8 @@ using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using System.Security.Authentication;
+using System.Security.Cryptography;
+using System.Text;
 using Flotilla.Contracts;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Sockets;
@@ -12,6 +14,7 @@ using Flotilla.Server.Redis.Connection;
 using Flotilla.Server.Redis.Masters;
 using Flotilla.Server.Redis.PubSub;
 using Flotilla.Server.Redis.Statistics;
+using Flotilla.Server.Redis.Tracking;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Redis;
@@ -49,6 +52,9 @@ public sealed partial class RedisServer : IAsyncDisposable
         _log = loggers.CreateLogger<RedisServer>();
         Connections = dataServer?.Connections ?? new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
         Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
+        Tracker = new Tracker(options.Memory.MaxBytes / 4, _log);
+        Metrics.ObserveTracking(() => Tracker.Counts);
+        ClientIdBase = ClientIdBaseOf($"{Machine.Current.Process} {options.Listen} {options.ListenAsCluster} {Started:O}");
         Context = new ServerContext(options, new Served(new NoCluster(), loggers: loggers))
         {
             DefaultDatabase = options.Database,
@@ -106,7 +112,16 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>Counts the requests in flight, and their memory.</summary>
     internal Intake Intake { get; }
 
-    /// <summary>The connected clients, by their ids.</summary>
+    /// <summary>
+    /// What is added to a connection's number to get its client id. It differs between nodes, so that an id from another node, for example
+    /// in a <c>REDIRECT</c>, names no client here.
+    /// </summary>
+    internal long ClientIdBase { get; }
+
+    /// <summary>Tells clients when the keys in their caches change.</summary>
+    internal Tracker Tracker { get; }
+
+    /// <summary>The connected clients, by the numbers of their connections.</summary>
     internal ConcurrentDictionary<long, RedisClient> Clients { get; } = new();
 
     /// <summary>The clients that get published messages.</summary>
@@ -160,6 +175,9 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// </summary>
     internal long NewTicket() => _firstTicket.Value + Interlocked.Increment(ref _lastTicket);
 
+    /// <summary>The connected client with an id; null if there is none.</summary>
+    internal RedisClient? FindClient(long id) => Clients.GetValueOrDefault(id - ClientIdBase);
+
     /// <summary>Ends the loading state, and starts to serve commands with the given services.</summary>
     public void Serve(Served served)
     {
@@ -209,6 +227,11 @@ public sealed partial class RedisServer : IAsyncDisposable
         {
             socket.Abort();
         }
+
+        if (Tracker.UnusedWatchesClosed is { IsCompleted: false } closing)
+        {
+            await closing.Until(cancellation).Quietly();
+        }
     }
 
     /// <summary>Stops at once and closes all connections.</summary>
@@ -217,6 +240,13 @@ public sealed partial class RedisServer : IAsyncDisposable
         await StopAsync(new CancellationToken(canceled: true));
         Metrics.Dispose();
         _sentinelPort?.Metrics.Dispose();
+    }
+
+    // One of a million multiples of a billion. The ids then stay below 2^53, up to which JavaScript's numbers are exact.
+    private static long ClientIdBaseOf(string process)
+    {
+        var hash = BitConverter.ToUInt32(SHA256.HashData(Encoding.UTF8.GetBytes(process)));
+        return hash % 1_000_000 * 1_000_000_000L;
     }
 
     // Listens on all addresses of a host, and returns the address with its real port. Null if no address is wanted, or if the port is in

@@ -51,6 +51,9 @@ public sealed class Served(
     /// <summary>Gathers traffic, sizes and the use of quotas from all processes.</summary>
     internal ClusterInsight Insight => field ??= new ClusterInsight(Gateway, Traffic, BulkReads, _cluster?.InsightCalls);
 
+    /// <summary>Watches that check no permissions, for the server's own use; null until the node belongs to a cluster.</summary>
+    internal IWatches? WatchesOfAllKeys { get; } = cluster?.Watches;
+
     /// <summary>The slow log, and the sample of requests.</summary>
     internal Traffic Traffic { get; } = new();
 }

@@ -43,6 +43,16 @@ public sealed class PermissionsTests
     });
 
     [Fact]
+    public Task A_tracking_client_learns_only_of_keys_that_it_may_read() => WithUserAsync(["read {t}own"], async (ann, all) =>
+    {
+        _ = await ann.CallAsync("HELLO", "3");
+        var otherUsersId = (await all.CallAsync("CLIENT", "ID"))![1..];
+        Assert.Equal("-NOPERM +OK", await CallAsync(ann, $"CLIENT TRACKING ON REDIRECT {otherUsersId}, CLIENT TRACKING ON BCAST"));
+        Assert.Equal("+OK +OK", await CallAsync(all, "SET {t}secret 1, SET {t}own 1"));
+        Assert.Equal(">[$invalidate *[${t}own]]", await ann.ReadAsync());
+    });
+
+    [Fact]
     public Task A_user_without_permissions_runs_no_command_for_records_and_stores_no_script() => WithUserAsync([], async (ann, all) =>
     {
         var sha = Scripts.Script.ShaOf("return"u8);

@@ -59,18 +59,23 @@ public sealed class InfoTests : RedisTest
     {
         var (client, subscriber, other) = (await StartAsync(), await OpenAsync(), await OpenAsync());
         _ = await subscriber.CallAsync("SUBSCRIBE", "news");
-        Assert.Equal(":3", await CallAsync(other, "CLIENT ID"));
+        Assert.Equal($":{Id(3)}", await CallAsync(other, "CLIENT ID"));
         Assert.Equal("2", await IdsAsync("TYPE pubsub"));
-        HasAll(await CallAsync(client, "CLIENT LIST ID 2"), " flags=P db=0 sub=1 psub=0 ssub=0 multi=-1 cmd=subscribe user=default ");
+        HasAll(
+            await CallAsync(client, $"CLIENT LIST ID {Id(2)}"), " flags=P db=0 sub=1 psub=0 ssub=0 multi=-1 cmd=subscribe user=default ");
         Assert.Equal("1 3", await IdsAsync("TYPE normal"));
-        Assert.Equal("3", await IdsAsync("ID 3 9"));
-        Assert.Equal(":0 :0 :1", await CallAsync(client, "CLIENT KILL ID 1", "CLIENT KILL ID 3 TYPE pubsub", "CLIENT KILL TYPE normal"));
+        Assert.Equal("3", await IdsAsync($"ID {Id(3)} {Id(9)}"));
+        Assert.Equal(
+            ":0 :0 :1",
+            await CallAsync(client, $"CLIENT KILL ID {Id(1)}", $"CLIENT KILL ID {Id(3)} TYPE pubsub", "CLIENT KILL TYPE normal"));
         Assert.Null(await other.ReadAsync());
         Assert.Equal("1 2", await IdsAsync(""));
         Assert.Equal(":2", await CallAsync(client, "CLIENT KILL USER default SKIPME no"));
 
+        long Id(int connection) => Server.ClientIdBase + connection;
+
         async Task<string> IdsAsync(string filter) => string.Join(' ', (await CallAsync(client, $"CLIENT LIST {filter}"))[1..]
-            .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => line.Split('=', ' ')[1]));
+            .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(line => long.Parse(line.Split('=', ' ')[1]) - Server.ClientIdBase));
     }
 
     private static void HasAll(string text, params string[] parts) =>

@@ -8,7 +8,7 @@ namespace Flotilla.Node.Gateways.Watching;
 /// one for each length that the prefixes have. Not thread-safe.
 /// </summary>
 /// <typeparam name="T">A subscriber.</typeparam>
-internal sealed class FilterIndex<T>
+public sealed class FilterIndex<T>
 {
     private readonly Dictionary<ReadOnlyMemory<byte>, HashSet<T>> _byKey = new(SameBytes.Instance);
     private readonly Dictionary<ReadOnlyMemory<byte>, HashSet<T>> _byPrefix = new(SameBytes.Instance);
@@ -51,6 +51,7 @@ internal sealed class FilterIndex<T>
     /// <summary>Adds the subscribers of a key to a list.</summary>
     public void Find(ReadOnlySpan<byte> key, List<T> found)
     {
+        ArgumentNullException.ThrowIfNull(found);
         AddSubscribers(_byKey, key, found);
         for (var i = 0; i < _prefixCountByLength.Count; i++)
         {

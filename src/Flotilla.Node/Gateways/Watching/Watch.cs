@@ -55,21 +55,8 @@ internal sealed class Watch : IWatchStream
         }
     }
 
-    /// <summary>
-    /// The position after all events that were taken. An idle watch moves up to the feed here, so that its cursor does not get too old.
-    /// </summary>
-    public string Cursor
-    {
-        get
-        {
-            if (_ending is null && _subscription?.IdlePosition is { } ofFeed)
-            {
-                FollowFeedTo(ofFeed);
-            }
-
-            return _position.Cursor;
-        }
-    }
+    /// <inheritdoc/>
+    public string Cursor => UpdatePosition().Cursor;
 
     /// <inheritdoc/>
     public WatchEnd End => _ending?.Reason ?? WatchEnd.None;
@@ -87,6 +74,9 @@ internal sealed class Watch : IWatchStream
     ];
 
     private bool HasNews => _ending is not null || _step is not null || _catchUp is { HasStep: true } || _subscription is { IsIdle: false };
+
+    /// <inheritdoc/>
+    public bool HasReached(WatchMark mark) => UpdatePosition().HasReached((WatchPosition)mark);
 
     /// <inheritdoc/>
     public WatchEvent? TryTake()
@@ -140,6 +130,19 @@ internal sealed class Watch : IWatchStream
     }
 
     private void Wake() => _signal.Writer.TryWrite(true);
+
+    /// <summary>
+    /// The position after all events that were taken. An idle watch moves up to the feed here, so that its cursor does not get too old.
+    /// </summary>
+    private WatchPosition UpdatePosition()
+    {
+        if (_ending is null && _subscription?.IdlePosition is { } ofFeed)
+        {
+            FollowFeedTo(ofFeed);
+        }
+
+        return _position;
+    }
 
     /// <summary>Takes the next item of the subscription. Null if that was its end, or an event that the watch had already passed.</summary>
     private WatchEvent? TakeFromFeed(FeedSubscription subscription)

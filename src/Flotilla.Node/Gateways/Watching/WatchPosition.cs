@@ -31,7 +31,7 @@ internal readonly record struct ShardPosition(ShardId Shard, ShardRoute? Route, 
 /// How far a reader has come in the events of all shards. A reader is at the beginning of each shard that is not listed, because that shard
 /// was created later. Clients get the position as a cursor. Immutable.
 /// </summary>
-internal sealed class WatchPosition
+internal sealed class WatchPosition : WatchMark
 {
     private readonly ulong _clusterId;
     private readonly bool _cursorNamesGroups;

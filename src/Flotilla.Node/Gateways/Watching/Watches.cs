@@ -81,6 +81,20 @@ internal sealed class Watches : IWatches
         }
     }
 
+    /// <inheritdoc/>
+    public async ValueTask<WatchMark?> FindEndAsync(CancellationToken cancellation)
+    {
+        try
+        {
+            var end = await _starts.FindAsync(new WatchRequest(default, From: null), cancellation);
+            return end.Position;
+        }
+        catch (OperationCanceledException) when (cancellation.IsCancellationRequested)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Warns if the process is near its limit.</summary>
     public IEnumerable<StatusProblem> Problems(ReportingProcess process)
     {

@@ -3,7 +3,7 @@ using System.Net;
 namespace Flotilla.Server.Redis.Clients;
 
 /// <summary>The two ends of a client's connection.</summary>
-/// <param name="Id">The client's id, unique in this process.</param>
+/// <param name="Id">The connection's number in this process. Clients see <c>RedisClient.Id</c> instead.</param>
 /// <param name="From">The client's address.</param>
 /// <param name="To">The address that the client connected to.</param>
 /// <param name="IsCluster">True if the client connected to the cluster port.</param>

@@ -4,6 +4,7 @@ using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.Pipeline;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis.Commands;
 
@@ -150,10 +151,11 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private async Task ListenAsync(Task request)
     {
         var subscriptions = client.Subscriptions;
-        await client.Stream.ReceiveAheadAsync(subscriptions.Count > 0 ? [request, _end.Task, subscriptions.Arrival] : [request, _end.Task]);
-        if (subscriptions.Count > 0)
+        var getsMessages = client.GetsMessages;
+        await client.Stream.ReceiveAheadAsync(getsMessages ? [request, _end.Task, subscriptions.Arrival] : [request, _end.Task]);
+        if (getsMessages)
         {
-            await subscriptions.SendAsync();
+            await client.SendMessagesAsync();
         }
     }
 
@@ -212,17 +214,25 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         }
 
         client.Blocking.IsBlocked = false;
+        client.Tracking.Hold();
         var answer = await PopAsync();
         var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
         if (RedisBatch.TryTakeReply(ref replies, out var reply, out _) && !BlockingCommand.IsNothing(reply))
         {
             client.Reply.WriteEncoded(reply.Span);
             _isServed = true;
+            if (!_batch.IsRead)
+            {
+                client.State.OwnWrites?.NoteVersions(Slot.Of(_batch.Key.Span), answer.Result.Version, count: 1);
+            }
+
             return true;
         }
 
         // No element was returned, so a new wait begins.
         client.Memory.Release();
+        await client.Tracking.SettleAsync();
+        await client.FlushAsync();
         _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
         var hasPopFailed = reply.IsEmpty;
         if (hasPopFailed)

@@ -20,7 +20,7 @@ internal static class ClientCommands
 
     public static RedisCommand Client { get; } = RedisCommand.Of(
         "client", [],
-        new("client|id", 2, UsualFlags, static (client, _) => client.ReplyWith(client.Ends.Id)),
+        new("client|id", 2, UsualFlags, static (client, _) => client.ReplyWith(client.Id)),
         new("client|getname", 2, UsualFlags, GetName),
         new("client|setname", 3, UsualFlags, SetName),
         new("client|setinfo", 4, UsualFlags, SetInfo),
@@ -30,6 +30,10 @@ internal static class ClientCommands
         new("client|unblock", -3, AdminFlags, Unblock),
         new("client|no-evict", 3, AdminFlags, SetNoEvictOrNoTouch),
         new("client|no-touch", 3, UsualFlags, SetNoEvictOrNoTouch),
+        new("client|tracking", -3, UsualFlags, TrackingCommands.SetTrackingAsync),
+        new("client|caching", 3, UsualFlags, TrackingCommands.SetCaching),
+        new("client|getredir", 2, UsualFlags, static (client, _) => client.ReplyWith(TrackingCommands.RedirectOf(client))),
+        new("client|trackinginfo", 2, UsualFlags, TrackingCommands.Describe),
         new("client|reply", 3, UsualFlags, SetReply));
 
     /// <summary>
@@ -152,7 +156,7 @@ internal static class ClientCommands
                 ids.Add(id);
             }
 
-            isSelected = other => ids.Contains(other.Ends.Id);
+            isSelected = other => ids.Contains(other.Id);
         }
         else if (command.Count > 2)
         {
@@ -186,7 +190,7 @@ internal static class ClientCommands
             return client.Fail(DataErrors.NotInteger);
         }
 
-        var wasBlocked = client.Server.Clients.TryGetValue(id, out var other) && other.Blocking.TryUnblock(reason);
+        var wasBlocked = client.Server.FindClient(id) is { } other && other.Blocking.TryUnblock(reason);
         return client.ReplyWith(wasBlocked ? 1 : 0);
     }
 
@@ -248,7 +252,7 @@ internal static class ClientCommands
         };
         return name switch
         {
-            "id" when RespInteger.TryParse(value.Span, out var id) && id > 0 => other => other.Ends.Id == id,
+            "id" when RespInteger.TryParse(value.Span, out var id) && id > 0 => other => other.Id == id,
             "addr" => other => $"{other.Ends.From}" == text,
             "laddr" => other => $"{other.Ends.To}" == text,
             "user" when text == "default" || client.Served.Authorizer is not null => other => other.State.User == text,
@@ -304,13 +308,15 @@ internal static class ClientCommands
         var idle = (long)Machine.Current.GetElapsedTime(client.Meter.Arrived).TotalSeconds;
         var (transaction, subscriptions) = (client.Transaction, client.Subscriptions);
         var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.Blocking.IsBlocked ? "b" : "")
+            + TrackingCommands.LettersOf(client)
             + (client.Redirects.ReadsHere ? "r" : "") + (client.Switches.NoEvict ? "e" : "") + (client.Switches.NoTouch ? "T" : "");
         return string.Create(
             CultureInfo.InvariantCulture,
-            $"id={client.Ends.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "
+            $"id={client.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "
             + $"flags={(flags == "" ? "N" : flags)} db={client.State.DatabaseNumber} "
             + $"sub={subscriptions.Counts.Channels} psub={subscriptions.Counts.Patterns} ssub={subscriptions.Counts.Sharded} "
             + $"multi={(transaction.IsOpen ? transaction.Count : -1)} cmd={client.LastCommand} user={client.State.User} "
+            + $"redir={TrackingCommands.RedirectOf(client)} "
             + $"resp={client.State.Protocol} lib-name={client.Library.Name} lib-ver={client.Library.Version}\n");
     }
 }

@@ -193,7 +193,7 @@ internal static class ConnectionCommands
         reply.WriteBulkString("proto"u8);
         reply.WriteInteger(protocol);
         reply.WriteBulkString("id"u8);
-        reply.WriteInteger(client.Ends.Id);
+        reply.WriteInteger(client.Id);
         reply.WriteBulkString("mode"u8);
         reply.WriteBulkString(client.Mode);
         reply.WriteBulkString("role"u8);

@@ -65,7 +65,24 @@ internal readonly struct ExecBatch(
                 : BatchSender.NoMemory;
         }
 
+        NoteOwnWrites(in answer);
         return answer;
+    }
+
+    // The answer to a transaction over several slots does not have the versions of its writes.
+    private void NoteOwnWrites(in Answer answer)
+    {
+        var writes = Array.Exists(data, static queued => queued.Data!.IsWrite);
+        if (client.State.OwnWrites is not { } own || slot is not { } onlySlot || !writes || answer.Result.Code != ResultCode.Ok)
+        {
+            return;
+        }
+
+        own.NoteVersions(onlySlot, answer.Result.Version, count: 1);
+        foreach (var (queued, reply) in data.Zip(RedisBatch.RepliesOf(answer.Result)))
+        {
+            own.NoteDeletes(client.State.Prefix, queued.Data!, RespArguments.Of(queued.Command), reply.Span, answer.Result.Version);
+        }
     }
 
     // The arguments of each command of the batch.

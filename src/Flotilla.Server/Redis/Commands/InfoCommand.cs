@@ -65,6 +65,7 @@ internal static class InfoCommand
             ("connected_clients", client.Server.Clients.Count), ("maxclients", client.Server.Connections.Most),
             ("blocked_clients", client.Server.Clients.Values.Count(static other => other.Blocking.IsBlocked)),
             ("pubsub_clients", client.Server.Clients.Values.Count(static other => other.Subscriptions.Count > 0)),
+            ("tracking_clients", client.Server.Tracker.Counts.Clients),
         ],
         "Memory" => MemoryOf(client, quotas),
         "Persistence" => [("loading", client.Server.IsLoading ? 1 : 0), ("aof_enabled", 1)],
@@ -120,6 +121,8 @@ internal static class InfoCommand
         ("pubsub_channels", server.Subscribers.Names(isPattern: false).Count(static name => !ChannelNames.IsSharded(name.Span))),
         ("pubsub_patterns", server.Subscribers.PatternCount),
         ("pubsubshard_channels", server.Subscribers.Names(isPattern: false).Count(static name => ChannelNames.IsSharded(name.Span))),
+        ("tracking_total_keys", server.Tracker.Counts.Keys), ("tracking_total_items", server.Tracker.Counts.Items),
+        ("tracking_total_prefixes", server.Tracker.Counts.Prefixes),
         ("total_error_replies", server.Metrics.Errors.Sum(static one => one.Value)),
     ];
 

@@ -74,6 +74,9 @@ internal sealed class Transaction
     /// <summary>True while <c>EXEC</c> runs the commands that this node answers itself. They must not block then.</summary>
     public bool IsRunning { get; private set; }
 
+    /// <summary>The queued commands.</summary>
+    public IReadOnlyList<TransactionCommand> Commands => _commands;
+
     /// <summary>The number of queued commands.</summary>
     public int Count => _commands.Count;
 

@@ -94,6 +94,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return isIdle && !usesTls ? socket.ReadAsync(default) : default;
     }
 
+    /// <summary>Starts the timeout for a partly received command that holds memory. Dispose of it when more bytes arrive.</summary>
+    public IDisposable? AbortIfStalled() => _heldBytes == 0 ? null : socket.AbortAfter(StalledMs);
+
     /// <summary>Waits for more bytes. False if the client sends no more.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
@@ -101,7 +104,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         if (!_hasUnread && !_hasEnded)
         {
-            using var stallTimer = _heldBytes == 0 ? null : socket.AbortAfter(StalledMs);
+            using var stallTimer = AbortIfStalled();
             if (_backgroundRead is not null)
             {
                 TakeBackgroundRead(await _backgroundRead);

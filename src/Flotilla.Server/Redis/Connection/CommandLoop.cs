@@ -2,6 +2,7 @@ using Flotilla.Machines.Connections;
 using Flotilla.Scripts;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.Commands;
+using Flotilla.Server.Redis.Tracking;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
 
@@ -25,6 +26,7 @@ internal sealed class CommandLoop(RedisClient client)
     private readonly ClientReplies _replies = client.Replies;
     private readonly CommandArrival _arrival = client.Arrival;
     private readonly Transaction _transaction = client.Transaction;
+    private readonly ClientTracking _tracking = client.Tracking;
     private readonly PipelineDriver _pipeline = new(client);
     private string? _fatalError; // An error that closes the connection, after the replies to earlier commands.
 
@@ -54,7 +56,7 @@ internal sealed class CommandLoop(RedisClient client)
         var staysBusy = !IsUntrusted && connection.TryBegin();
         while (!client.IsLeaving)
         {
-            if (client.Subscriptions.Count > 0)
+            if (client.GetsMessages)
             {
                 await SendMessagesUntilCommandAsync();
             }
@@ -76,6 +78,7 @@ internal sealed class CommandLoop(RedisClient client)
                 await RunAllAsync();
                 _ = await _pipeline.ReadLocallyAsync();
                 await _pipeline.FinishAsync(readsOn: !client.IsLeaving);
+                await SettleTrackingAsync();
                 EndArrival();
                 await _replies.FlushAsync();
                 _stream.Release();
@@ -101,14 +104,17 @@ internal sealed class CommandLoop(RedisClient client)
     /// <summary>As in Redis, the messages that were published before a command arrived are sent before its reply.</summary>
     private async Task SendMessagesUntilCommandAsync()
     {
+        using var stallTimer = _stream.AbortIfStalled();
         var hasCommand = false;
         while (!hasCommand)
         {
             await Waits.Any(_stream.Arrival, client.Subscriptions.Arrival);
             hasCommand = _stream.Arrival.IsCompleted;
-            await client.Subscriptions.SendAsync();
+            await client.SendMessagesAsync();
         }
     }
+
+    private ValueTask SettleTrackingAsync() => _tracking.IsActive ? _tracking.SettleAsync() : default;
 
     /// <summary>Executes or queues all complete commands that have arrived.</summary>
     private async ValueTask RunAllAsync()
@@ -224,6 +230,11 @@ internal sealed class CommandLoop(RedisClient client)
         // There are three ways to run a command: as a blocking command, in the pipeline, or else alone.
         var hasBlocked = !isAlone && entry!.Data is { MayBlock: true } && await TryRunBlockingAsync(entry, command);
         var isInPipeline = !isAlone && !hasBlocked && _pipeline.TryAdd(entry!, command, script);
+        if (isInPipeline && _tracking.IsActive)
+        {
+            _tracking.BeforeCommand(entry!, command);
+        }
+
         if (!hasBlocked && !isInPipeline)
         {
             await FinishPipelineAsync();
@@ -232,6 +243,11 @@ internal sealed class CommandLoop(RedisClient client)
         else if (!_pipeline.TryMakeRoom())
         {
             await FinishPipelineAsync();
+        }
+
+        if (_tracking.IsCachingGiven)
+        {
+            _tracking.EndCommand(entry);
         }
 
         if (isSkipped)
@@ -245,6 +261,7 @@ internal sealed class CommandLoop(RedisClient client)
     private async ValueTask FinishPipelineAsync(bool nextMayWait = false)
     {
         await _pipeline.FinishAsync(nextMayWait);
+        await SettleTrackingAsync();
         await _replies.FlushAsync(ClientReplies.FlushBytes);
         client.Memory.Release();
     }
@@ -277,7 +294,7 @@ internal sealed class CommandLoop(RedisClient client)
                 _replies.NoteWritingTransaction();
             }
 
-            await (TryReserveReply(entry) ? entry.Run(client, command) : RunAsLargeReadAsync(entry, command));
+            await (_tracking.Session is null ? ExecuteAsync(entry, command) : ExecuteTrackedAsync(entry, command));
             client.Trace.End(entry, command);
         }
         else if (_transaction.Add(client, entry!, command) is { } error)
@@ -292,6 +309,23 @@ internal sealed class CommandLoop(RedisClient client)
         _replies.End();
         client.Meter.End();
         await _replies.FlushAsync(ClientReplies.FlushBytes);
+    }
+
+    private ValueTask ExecuteAsync(RedisCommand entry, RespCommand command) =>
+        TryReserveReply(entry) ? entry.Run(client, command) : RunAsLargeReadAsync(entry, command);
+
+    /// <summary>Executes a command for a client that tracks keys. <c>EXEC</c> stands for the commands of its transaction.</summary>
+    private async ValueTask ExecuteTrackedAsync(RedisCommand entry, RespCommand command)
+    {
+        TransactionCommand[] commands = entry.Name == "exec" ? [.. _transaction.Commands] : [new(entry, entry.Data, command)];
+        TrackingCommands.RegisterReads(client, commands);
+        await ExecuteAsync(entry, command);
+        foreach (var executed in commands)
+        {
+            await _tracking.AfterReplyAsync(executed.Entry, executed.Command);
+        }
+
+        await _tracking.SettleAsync();
     }
 
     /// <summary>
@@ -338,6 +372,7 @@ internal sealed class CommandLoop(RedisClient client)
         else
         {
             await BlockAsync(entry, new BlockedCall(client, arguments, blocking.TimeoutMs));
+            await _tracking.AfterBlockingAsync(entry, command);
         }
 
         return true;
@@ -406,7 +441,8 @@ internal sealed class CommandLoop(RedisClient client)
     {
         if (_server.IsLoading)
         {
-            return entry.Publishes || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit");
+            return entry.Publishes || entry.Name == "client|tracking"
+                || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit");
         }
 
         var isHelloWithOptions = entry.Name == "hello" && command.Count > 2;

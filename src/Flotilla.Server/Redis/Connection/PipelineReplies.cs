@@ -36,7 +36,9 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
                 return;
             }
 
-            client.Replies.Begin(pipeline.Commands[_writtenCount].Entry);
+            var entry = pipeline.Commands[_writtenCount].Entry;
+            var command = pipeline.Commands[_writtenCount].Command;
+            client.Replies.Begin(entry);
             var sendsEachPart = BeginReply(pipeline.Commands[_writtenCount..end]);
             for (; _writtenCount < end; _writtenCount++)
             {
@@ -47,6 +49,10 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
             }
 
             client.Replies.End();
+            if (client.Tracking.IsActive)
+            {
+                await client.Tracking.AfterReplyAsync(entry, command);
+            }
         }
     }
 

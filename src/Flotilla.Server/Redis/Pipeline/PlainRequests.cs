@@ -40,6 +40,11 @@ internal static class PlainRequests
             return null; // A shard that accepts no sub-batches refuses the request, and its refusal explains why.
         }
 
+        if (!isPlain && client.OwnWrites is not null && command.Data.Name is "del" or "unlink")
+        {
+            return null; // NOLOOP needs the version of a delete, which the answer to a plain request lacks.
+        }
+
         var key = RedisDatabase.KeyOf(client.Prefix, command[1]);
         if (!command.Data.IsWrite)
         {

@@ -41,6 +41,10 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
 
             Take(ref commands[index], ref subBatch, requests[request].Kind, in answers[request], isFirst: index == 0);
             memory.Note(in commands[index]);
+            if (client.OwnWrites is { } own && answers[request].Result.Code == ResultCode.Ok)
+            {
+                NoteOwnWrite(own, in commands[index], requests[request].Kind, answers[request].Result, index == subBatch.First);
+            }
         }
 
         spanning?.TakeAnswers(commands);
@@ -71,6 +75,31 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         if (lacksMemory && kind == CommandKind.Get)
         {
             command.Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
+        }
+    }
+
+    private void NoteOwnWrite(OwnWrites own, in QueuedCommand command, CommandKind kind, CommandResult result, bool isFirstOfRequest)
+    {
+        if (isFirstOfRequest && kind is CommandKind.Put or CommandKind.PutIfAbsent)
+        {
+            own.NoteVersions(command.Slot, result.Version, count: 1);
+        }
+        else if (isFirstOfRequest && kind == CommandKind.RedisBatch && command.Dispatch != DispatchKind.Plain)
+        {
+            // Each command of a sub-batch that has run has taken one version, and has one reply.
+            var replies = result.Value;
+            var count = 0;
+            while (RedisBatch.TryTakeReply(ref replies, out _, out _))
+            {
+                count++;
+            }
+
+            own.NoteVersions(command.Slot, result.Version, count);
+        }
+
+        if (command is { IsAnswered: true, Data.IsWrite: true })
+        {
+            own.NoteDeletes(client.Prefix, command.Data, command.Arguments(), command.Reply.Span, result.Version);
         }
     }
 

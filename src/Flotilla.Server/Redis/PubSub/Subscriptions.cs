@@ -188,10 +188,16 @@ internal sealed class Subscriptions(RedisClient client)
         var mayHaveChanged = _checkedCaller is not { } known || authorizer.Renew(known) != known;
         if (mayHaveChanged)
         {
-            lock (_lock)
-            {
-                _arrival.TrySetResult();
-            }
+            Wake();
+        }
+    }
+
+    /// <summary>Completes <see cref="Arrival"/>. Any thread may call this.</summary>
+    public void Wake()
+    {
+        lock (_lock)
+        {
+            _arrival.TrySetResult();
         }
     }
 

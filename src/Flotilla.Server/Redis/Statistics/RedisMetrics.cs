@@ -171,6 +171,23 @@ internal sealed class RedisMetrics : IDisposable
     /// <summary>Counts bytes to a client.</summary>
     public void CountSent(int bytes) => Add(ref _sentBytes, bytes);
 
+    /// <summary>Creates the instruments for client-side caching.</summary>
+    public void ObserveTracking(Func<TrackingCounts> counts)
+    {
+        _meter.CreateObservableGauge(
+            "flotilla_redis_tracking_clients", () => counts().Clients, "{connection}", "Redis clients with CLIENT TRACKING on.");
+        _meter.CreateObservableGauge(
+            "flotilla_redis_tracking_bytes", () => counts().Bytes, "By", "Memory of the keys and prefixes that Redis clients track.");
+        _meter.CreateObservableGauge(
+            "flotilla_redis_tracking_limit_bytes", () => counts().MaxBytes, "By", "Maximum memory of tracked keys and prefixes.");
+        _meter.CreateObservableCounter(
+            "flotilla_redis_tracking_evictions_total", () => counts().Evictions, null,
+            "Tracked keys that were invalidated without a change, because their memory was at its limit.");
+        _meter.CreateObservableCounter(
+            "flotilla_redis_tracking_flushes_total", () => counts().Flushes, null,
+            "Times that all tracking clients were told to drop their caches, because the node may have missed changes.");
+    }
+
     /// <inheritdoc/>
     public void Dispose() => _meter.Dispose();
 

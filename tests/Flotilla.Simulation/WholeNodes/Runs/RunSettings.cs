@@ -67,6 +67,9 @@ internal sealed record RunSettings(
     /// <summary>The clients write to caches, whose quotas change.</summary>
     public bool HasQuotas { get; init; }
 
+    /// <summary>The clients cache values with <c>CLIENT TRACKING</c>.</summary>
+    public bool HasCachingClients { get; init; }
+
     /// <summary>Which wall clocks jump far; null for none.</summary>
     public Clocks.ClockJump? ClockJump { get; init; }
 

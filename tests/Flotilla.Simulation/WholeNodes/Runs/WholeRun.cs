@@ -5,6 +5,7 @@ using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Primitives;
 using Flotilla.Simulation.WholeNodes.Bootstraps;
+using Flotilla.Simulation.WholeNodes.Caching;
 using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Simulation.WholeNodes.Clocks;
 using Flotilla.Simulation.WholeNodes.Fleet;
@@ -57,6 +58,9 @@ public sealed class WholeRun
     /// <summary>From this one on, the seed's number says which sync fails before all nodes lose power.</summary>
     public const ulong FirstSyncSeed = 15_000_001;
 
+    /// <summary>A million seeds from this one on have clients that cache values with <c>CLIENT TRACKING</c>.</summary>
+    public const ulong FirstCachingSeed = 17_000_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
@@ -72,6 +76,7 @@ public sealed class WholeRun
         Settings = Settings with { AuditsScripts = seed % 7 > 1 };
         Settings = seed switch
         {
+            >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings with { HasCachingClients = true },
             >= FirstSyncSeed => Settings.ForFailedSync(SyncFault.Of(seed - FirstSyncSeed)),
             < FirstTransactionSeed => Settings,
             < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
@@ -258,6 +263,7 @@ public sealed class WholeRun
             { Rebuild: { } rebuild } => new BootstrapRun(this, rebuild).RunAsync(),
             { Restart: { } restart } => new RestartRun(this, restart).RunAsync(),
             { FailedSync: { } fault } => new SyncRun(this, fault).RunAsync(),
+            { HasCachingClients: true } => new CachingRun(this).RunAsync(),
             { HasQuotas: true } => new QuotaRun(this).RunAsync(),
             { PlacementFault: not PlacementFault.None } => new PlacementRun(this).RunAsync(),
             { Zones: > 0 } => new FleetRun(this).RunAsync(),

@@ -1,0 +1,304 @@
+using Flotilla.Node;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Tracking;
+
+/// <summary>
+/// One connection's part in client-side caching. It reports the connection's reads and writes to the <see cref="Tracker"/>, and sends
+/// invalidations. Only the connection's own task uses this class, except where a member says otherwise.
+/// <para>Callers check <see cref="IsActive"/> first, so that other connections pay for nothing but that check.</para>
+/// </summary>
+internal sealed class ClientTracking(RedisClient client)
+{
+    private readonly Lock _gate = new(); // Protects the changes of the next three fields.
+    private volatile bool _isActive;
+    private bool _isRecipient; // The connection has tracked, or has been the target of a REDIRECT. It then stays active.
+    private InvalidationSender? _sender;
+
+    private bool _hasReadsInFlight;
+
+    /// <summary>
+    /// Whether the connection watches for invalidations while it is idle. A connection that has switched to RESP3 does so until its first
+    /// data command, because another connection may redirect to it.
+    /// </summary>
+    public bool IsActive => _isActive;
+
+    /// <summary>The client's session; null while tracking is off. Any thread may read it.</summary>
+    public TrackingSession? Session { get; private set; }
+
+    /// <summary>Whether <c>CLIENT CACHING</c> applies to the next command, or to the open transaction.</summary>
+    public bool IsCachingGiven { get; set; }
+
+    /// <summary>Sends invalidations on this connection. Any thread may read it.</summary>
+    public InvalidationSender Sender
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _sender ??= new InvalidationSender(client);
+            }
+        }
+    }
+
+    private Tracker Tracker => client.Server.Tracker;
+
+    /// <summary>Records that the connection has switched to RESP3, in which it can get invalidations without subscribing.</summary>
+    public void NoteResp3() => _isActive = true;
+
+    /// <summary>Turns tracking on, or changes its options. Returns the error if that is not possible.</summary>
+    public async ValueTask<string?> TurnOnAsync(TrackingOptions options, IWatches watches)
+    {
+        if (options.Redirect is { } target && target != client && !target.Tracking.TryBecomeTarget())
+        {
+            return "ERR The client you want redirect to is in use for other commands. Subscribe it to __redis__:invalidate first";
+        }
+
+        var isNew = Session is null;
+        var session = Session ?? new TrackingSession(client, new InvalidationQueue(Tracker.QueueMemory));
+        if (isNew)
+        {
+            await client.FlushAsync(); // Finished replies must not wait for the shards.
+            session.DefaultDatabase = DefaultDatabase();
+            if (await Tracker.BeginAsync(session, watches) is { } error)
+            {
+                return error;
+            }
+        }
+
+        if (!Tracker.TrySetOptions(session, options))
+        {
+            if (isNew)
+            {
+                Tracker.End(session);
+            }
+
+            return "OOM this node has no memory for more tracked prefixes";
+        }
+
+        if (isNew)
+        {
+            Sender.NoteEmptyCache();
+        }
+
+        lock (_gate)
+        {
+            _isRecipient = true;
+            _isActive = true;
+        }
+
+        Session = session;
+        client.State.OwnWrites = session.OwnWrites;
+        return null;
+    }
+
+    /// <summary>Turns tracking off, if it is on.</summary>
+    public void TurnOff()
+    {
+        if (Session is { } session)
+        {
+            Tracker.End(session);
+            Session = null;
+            IsCachingGiven = false;
+            client.State.OwnWrites = null;
+        }
+    }
+
+    /// <summary>Turns tracking off, and drops the invalidations for this connection, which has closed.</summary>
+    public void Close()
+    {
+        TurnOff();
+        Sender.Close();
+    }
+
+    /// <summary>Registers the keys that a command reads. Call it before the command is sent.</summary>
+    public void BeforeCommand(CommandEntry entry, RespCommand command)
+    {
+        if (entry.Data is not { } data)
+        {
+            return;
+        }
+
+        if (Session is not { } session)
+        {
+            DeactivateUnlessRecipient();
+            return;
+        }
+
+        Hold();
+        if (!IsTrackedRead(session, data))
+        {
+            return;
+        }
+
+        _hasReadsInFlight = true;
+        foreach (var name in data.KeysOf(RespArguments.Of(command)))
+        {
+            var key = RedisDatabase.KeyOf(client.State.Prefix, name);
+            if (CanTrack(key.Span))
+            {
+                Tracker.Register(session, key);
+            }
+            else
+            {
+                Tracker.Invalidate(session, InvalidationOf(key));
+            }
+        }
+    }
+
+    /// <summary>Holds invalidations back until <see cref="SettleAsync"/>, because a request is about to be sent.</summary>
+    public void Hold()
+    {
+        if (Session is { IsHolding: false } session)
+        {
+            Tracker.Hold(session, DefaultDatabase());
+        }
+    }
+
+    /// <summary>Invalidates the keys that a command may have written. Call it after its reply, and before the next reply.</summary>
+    public ValueTask AfterReplyAsync(CommandEntry entry, RespCommand command)
+    {
+        if (Session is not { } session)
+        {
+            return default;
+        }
+
+        if (entry.Name is "flushdb" or "flushall")
+        {
+            Tracker.FlushAll(session); // As in Redis, NOLOOP does not apply here.
+        }
+        else if (entry.Data is { IsWrite: true } data && !session.Options.IsNoLoop)
+        {
+            foreach (var (name, isWrite) in data.NeededPermissions(RespArguments.Of(command)))
+            {
+                var key = RedisDatabase.KeyOf(client.State.Prefix, name);
+                if (isWrite && Tracker.TakeOwnWrite(session, key, _hasReadsInFlight))
+                {
+                    InvalidateOwnWrite(session, InvalidationOf(key));
+                }
+            }
+        }
+
+        return Sender.WriteAsync();
+    }
+
+    /// <summary>
+    /// Invalidates the keys of a blocking command after its reply, even if the command only reads. Its keys are not registered beforehand,
+    /// because invalidations can't be held back for as long as it waits.
+    /// </summary>
+    public async ValueTask AfterBlockingAsync(CommandEntry entry, RespCommand command)
+    {
+        if (Session is not { } session)
+        {
+            return;
+        }
+
+        Hold();
+        if (IsTrackedRead(session, entry.Data!))
+        {
+            foreach (var name in entry.Data!.KeysOf(RespArguments.Of(command)))
+            {
+                Tracker.Invalidate(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
+            }
+        }
+
+        await AfterReplyAsync(entry, command);
+        await SettleAsync();
+    }
+
+    /// <summary>Ends the effect of <c>CLIENT CACHING</c>, which outlasts other <c>CLIENT</c> commands and an open transaction.</summary>
+    public void EndCommand(CommandEntry? entry)
+    {
+        var isClientCommand = entry is not null && entry.Name.StartsWith("client|", StringComparison.Ordinal);
+        if (!isClientCommand && !client.Transaction.IsOpen)
+        {
+            IsCachingGiven = false;
+        }
+    }
+
+    /// <summary>Passes on the invalidations that were held back, and writes this connection's. No command may be in flight.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async ValueTask SettleAsync()
+    {
+        if (Session is { IsHolding: true } session)
+        {
+            if (session.Options.Redirect is not null)
+            {
+                await client.FlushAsync(); // The other connection must not send an invalidation before this one has sent the reply.
+            }
+
+            _hasReadsInFlight = false;
+            Tracker.Release(session);
+        }
+
+        if (Volatile.Read(ref _sender) is { } sender)
+        {
+            await sender.WriteAsync();
+        }
+    }
+
+    // A script may read its keys even if it also writes.
+    private bool IsTrackedRead(TrackingSession session, DataCommand data)
+    {
+        var isWanted = session.Options switch
+        {
+            { IsOptIn: true } => IsCachingGiven,
+            { IsOptOut: true } => !IsCachingGiven,
+            _ => true,
+        };
+        return isWanted && (!data.IsWrite || data.IsScript);
+    }
+
+    private bool CanTrack(ReadOnlySpan<byte> key)
+    {
+        // A client of the sharded key space can name a record of a database by its full key. Events would be reported under another name.
+        var hasOtherName = RedisDatabase.PrefixLength(key) != client.State.Prefix.Length;
+        var mayRead = client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
+            || authorizer.HasPermission(client.State.Caller, isWrite: false, key);
+        return mayRead && !hasOtherName;
+    }
+
+    private Invalidation InvalidationOf(ReadOnlyMemory<byte> key) => new(key.ToArray(), client.State.Prefix.Length);
+
+    // On the client's own connection, the invalidation goes right after the write's reply, and so after the replies to earlier reads.
+    private void InvalidateOwnWrite(TrackingSession session, in Invalidation invalidation)
+    {
+        if (session.Options.Redirect is null)
+        {
+            Sender.Add(in invalidation);
+        }
+        else
+        {
+            Tracker.Invalidate(session, in invalidation);
+        }
+    }
+
+    private ReadOnlyMemory<byte> DefaultDatabase() => client.State.DatabaseOf(0)?.Prefix ?? default;
+
+    private void DeactivateUnlessRecipient()
+    {
+        lock (_gate)
+        {
+            _isActive = _isRecipient;
+        }
+    }
+
+    // Called by the task of the connection that redirects. False if this connection would not notice invalidations while it is idle. In
+    // RESP2 that does not matter, because the connection gets invalidations only after it has subscribed.
+    private bool TryBecomeTarget()
+    {
+        lock (_gate)
+        {
+            if (!_isActive && client.State.Protocol == 3 && client.Subscriptions.Count == 0)
+            {
+                return false;
+            }
+
+            _isRecipient = true;
+            _isActive = true;
+            return true;
+        }
+    }
+}

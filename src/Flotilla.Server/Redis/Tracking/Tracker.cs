@@ -1,0 +1,329 @@
+using Flotilla.Node;
+using Flotilla.Node.Gateways.Watching;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Server.Redis.Statistics;
+using Flotilla.Shards.State.Watching;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Server.Redis.Tracking;
+
+/// <summary>
+/// Turns changes of records into invalidations for the clients of <c>CLIENT TRACKING</c>. A server has one tracker, which watches all keys
+/// while any client tracks. The protocol is that of Redis (https://redis.io/docs/latest/develop/reference/client-side-caching/).
+/// Thread-safe.
+/// </summary>
+/// <remarks>
+/// A cached value is always invalidated, because of these invariants:
+/// <list type="number">
+/// <item>A key is registered before its read is sent, and the read is linearizable. So a write that the read does not see has its event
+/// after the registration.</item>
+/// <item>A registration ends only together with an invalidation or a flush.</item>
+/// <item>An invalidation follows the replies to all reads that were in flight when it arose (<see cref="TrackingSession"/>).</item>
+/// <item>When the watch fails, all caches are flushed. Until a new watch is open, each read is invalidated right after its reply.</item>
+/// </list>
+/// </remarks>
+/// <param name="maxBytes">The memory for keys and prefixes. Waiting invalidations may take as much again.</param>
+/// <param name="log">Gets internal errors.</param>
+internal sealed class Tracker(long maxBytes, ILogger log)
+{
+    private const int BytesPerPrefix = 300;
+
+    private readonly Lock _gate = new();
+    private readonly HashSet<TrackingSession> _sessions = [];
+    private readonly TrackedKeys _keys = new();
+    private readonly FilterIndex<TrackingSession> _byPrefix = new();
+    private readonly List<TrackingSession> _found = []; // Reused for each event.
+    private TrackingFeed? _feed;
+    private Task _earlierFeedsStopped = Task.CompletedTask;
+    private int _feedUsers; // The sessions, and the clients that wait for the watch to open.
+    private long _prefixCount;
+    private long _prefixBytes;
+    private long _evictions;
+    private long _flushes;
+
+    /// <summary>The memory for invalidations that wait.</summary>
+    public RequestMemory QueueMemory { get; } = new(maxBytes);
+
+    /// <summary>The numbers for <c>INFO</c> and the metrics.</summary>
+    public TrackingCounts Counts
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return new TrackingCounts(_sessions.Count, _keys.Count, _keys.ReaderCount, _prefixCount)
+                {
+                    Bytes = _keys.Bytes + _prefixBytes,
+                    MaxBytes = maxBytes,
+                    Evictions = _evictions,
+                    Flushes = _flushes,
+                };
+            }
+        }
+    }
+
+    /// <summary>Completes when the watches that are no longer needed have closed.</summary>
+    public Task UnusedWatchesClosed => Volatile.Read(ref _earlierFeedsStopped);
+
+    /// <summary>Adds a session once the watch is open. Returns the error for the client if the watch can't be opened.</summary>
+    public async ValueTask<string?> BeginAsync(TrackingSession session, IWatches watches)
+    {
+        TrackingFeed feed;
+        lock (_gate)
+        {
+            _feedUsers++;
+            _feed ??= new TrackingFeed(watches, this, log);
+            feed = _feed;
+        }
+
+        var error = await feed.Opening;
+        lock (_gate)
+        {
+            if (error is null)
+            {
+                _sessions.Add(session);
+            }
+            else
+            {
+                ReleaseFeed();
+            }
+        }
+
+        return error;
+    }
+
+    /// <summary>Removes a session. The watch closes with the last one.</summary>
+    public void End(TrackingSession session)
+    {
+        lock (_gate)
+        {
+            _sessions.Remove(session);
+            _keys.RemoveAll(session);
+            RemovePrefixes(session);
+            _ = session.EndHolding();
+            ReleaseFeed();
+        }
+    }
+
+    /// <summary>Gives a session new options. False if there is no memory for their prefixes.</summary>
+    public bool TrySetOptions(TrackingSession session, TrackingOptions options)
+    {
+        lock (_gate)
+        {
+            // Prefixes can't be evicted, so they must leave half of the memory to keys.
+            if (_prefixBytes - BytesOfPrefixes(session.Options) + BytesOfPrefixes(options) > maxBytes / 2)
+            {
+                return false;
+            }
+
+            RemovePrefixes(session);
+            session.Options = options;
+            session.OwnWrites = options.IsNoLoop ? session.OwnWrites ?? new() : null;
+            session.IsRedirectBroken = false;
+            foreach (var prefix in options.Prefixes)
+            {
+                _byPrefix.Add(new EventFilter(prefix, IsKey: false), session);
+            }
+
+            _prefixCount += options.Prefixes.Count;
+            _prefixBytes += BytesOfPrefixes(options);
+            EvictBeyondLimit();
+            return true;
+        }
+    }
+
+    /// <summary>Holds a session's invalidations back until <see cref="Release"/>, because the client is about to send a command.</summary>
+    /// <param name="session">The session.</param>
+    /// <param name="defaultDatabase">The key prefix of the client's database 0, which changes with its user.</param>
+    public void Hold(TrackingSession session, ReadOnlyMemory<byte> defaultDatabase)
+    {
+        lock (_gate)
+        {
+            session.IsHolding = true;
+            session.DefaultDatabase = defaultDatabase;
+        }
+    }
+
+    /// <summary>Passes on the invalidations that were held back. The client must have no command in flight.</summary>
+    public void Release(TrackingSession session)
+    {
+        lock (_gate)
+        {
+            var held = session.EndHolding();
+            if (held.FlushesAll)
+            {
+                session.FlushAll();
+            }
+
+            foreach (var invalidation in held.Keys)
+            {
+                if (!session.Ignores(invalidation.Cause))
+                {
+                    InvalidateAndForget(session, invalidation with { Cause = null });
+                }
+            }
+        }
+    }
+
+    /// <summary>Registers a key that a client is about to read. Call <see cref="Hold"/> first.</summary>
+    public void Register(TrackingSession session, ReadOnlyMemory<byte> key)
+    {
+        lock (_gate)
+        {
+            var wouldEvictManyKeys = key.Length > maxBytes / 16;
+            if (_feed is not { IsComplete: true } || wouldEvictManyKeys)
+            {
+                session.Invalidate(Invalidation.Of(key.ToArray()));
+            }
+            else if (!session.Options.IsBroadcast)
+            {
+                _keys.Add(key, session);
+                EvictBeyondLimit();
+            }
+        }
+    }
+
+    /// <summary>Gives one session an invalidation that no event has caused.</summary>
+    public void Invalidate(TrackingSession session, in Invalidation invalidation)
+    {
+        lock (_gate)
+        {
+            session.Invalidate(in invalidation);
+        }
+    }
+
+    /// <summary>Tells the clients that may have cached a record of its change.</summary>
+    public void Invalidate(WatchEvent change)
+    {
+        var invalidation = Invalidation.Of(change.Key);
+        lock (_gate)
+        {
+            _byPrefix.Find(invalidation.Name, _found);
+            if (_keys.Find(change.Key) is { } entry)
+            {
+                _found.AddRange(entry.Readers);
+            }
+
+            foreach (var session in _found)
+            {
+                if (session.Options.IsBroadcast && !session.CanSelectDatabaseOf(change.Key.Span))
+                {
+                    continue;
+                }
+
+                if (session is { IsHolding: true, Options.IsNoLoop: true })
+                {
+                    // Only the replies will show whether this is the client's own write. The value would only take memory.
+                    session.Invalidate(invalidation with { Cause = change with { Value = default, Cursor = "", Encodings = null } });
+                }
+                else if (!session.Ignores(change))
+                {
+                    InvalidateAndForget(session, in invalidation);
+                }
+            }
+
+            _found.Clear();
+        }
+    }
+
+    /// <summary>
+    /// Whether a client may have cached a key that it has just written. If so, the caller must invalidate the key for that client.
+    /// </summary>
+    /// <param name="session">The client's session.</param>
+    /// <param name="key">The key of the record.</param>
+    /// <param name="hasReadsInFlight">A later read may rely on the registration, or on an invalidation that is held back.</param>
+    public bool TakeOwnWrite(TrackingSession session, ReadOnlyMemory<byte> key, bool hasReadsInFlight)
+    {
+        lock (_gate)
+        {
+            // The write's event may have come first. It has then ended the registration, and its invalidation is being held back.
+            var entry = _keys.Find(key);
+            var mayBeCached = entry?.Readers.Contains(session) == true || session.Held.MayContain(key)
+                || session.Options.Prefixes.Any(prefix => Invalidation.Of(key).Name.StartsWith(prefix));
+            if (mayBeCached && !hasReadsInFlight)
+            {
+                session.Held.Remove(key);
+                Forget(session, key);
+            }
+
+            return mayBeCached;
+        }
+    }
+
+    /// <summary>Tells one client to drop its whole cache.</summary>
+    public void FlushAll(TrackingSession session)
+    {
+        lock (_gate)
+        {
+            session.FlushAll();
+        }
+    }
+
+    /// <summary>Tells all clients to drop their caches, because a feed may have missed events. Ignores a feed that is stopping.</summary>
+    public void FlushAll(TrackingFeed feed)
+    {
+        lock (_gate)
+        {
+            if (feed != _feed || _sessions.Count == 0)
+            {
+                return;
+            }
+
+            _flushes++;
+            foreach (var session in _sessions)
+            {
+                _keys.RemoveAll(session);
+                session.FlushAll();
+            }
+        }
+    }
+
+    private static long BytesOfPrefixes(TrackingOptions options) => options.Prefixes.Sum(static one => BytesPerPrefix + (2L * one.Length));
+
+    private void InvalidateAndForget(TrackingSession session, in Invalidation invalidation)
+    {
+        Forget(session, invalidation.Key);
+        session.Invalidate(in invalidation);
+    }
+
+    private void Forget(TrackingSession session, ReadOnlyMemory<byte> key)
+    {
+        if (_keys.Find(key) is { } entry)
+        {
+            _keys.Remove(entry, session);
+        }
+    }
+
+    private void EvictBeyondLimit()
+    {
+        while (_keys.Bytes + _prefixBytes > maxBytes && _keys.Oldest is { } oldest)
+        {
+            _evictions++;
+            foreach (var reader in oldest.Readers.ToArray())
+            {
+                InvalidateAndForget(reader, Invalidation.Of(oldest.Key));
+            }
+        }
+    }
+
+    private void RemovePrefixes(TrackingSession session)
+    {
+        foreach (var prefix in session.Options.Prefixes)
+        {
+            _byPrefix.Remove(new EventFilter(prefix, IsKey: false), session);
+        }
+
+        _prefixCount -= session.Options.Prefixes.Count;
+        _prefixBytes -= BytesOfPrefixes(session.Options);
+    }
+
+    private void ReleaseFeed()
+    {
+        _feedUsers--;
+        if (_feedUsers == 0 && _feed is { } unused)
+        {
+            _feed = null;
+            _earlierFeedsStopped = Waits.All(_earlierFeedsStopped, Machine.Current.Pool.Run(() => unused.DisposeAsync().AsTask()));
+        }
+    }
+}

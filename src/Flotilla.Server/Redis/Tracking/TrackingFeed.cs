@@ -1,0 +1,156 @@
+using Flotilla.Node;
+using Flotilla.Shards.State.Watching;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Server.Redis.Tracking;
+
+/// <summary>
+/// Watches all keys for the <see cref="Tracker"/>, and opens a new watch whenever the last one has failed. Thread-safe.
+/// <para>A watch that delivers no events may be reading from a replica behind a network partition. So the feed keeps confirming the watch:
+/// it asks with linearizable reads where the events of all shards end, and checks that the watch reaches that point.</para>
+/// </summary>
+internal sealed partial class TrackingFeed : IAsyncDisposable
+{
+    /// <summary>The watch counts as failed if it may lack events that are this old.</summary>
+    private const int MaxUnconfirmedMs = 3000;
+
+    private const int ConfirmIntervalMs = 500;
+    private const int ReopenPauseMs = 250;
+    private const int MaxEventsBetweenChecks = 1000;
+
+    private static readonly TimeSpan CheckInterval = TimeSpan.FromMilliseconds(100);
+    private static readonly WatchRequest AllKeys = new(new EventFilter { MaxValueBytes = 0 }, From: null);
+
+    private readonly CancellationTokenSource _stop = new();
+    private readonly IWatches _watches;
+    private readonly Tracker _tracker;
+    private readonly ILogger _log;
+    private readonly Task _running;
+    private volatile TaskCompletionSource<string?> _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile bool _isComplete;
+
+    /// <summary>Starts to open the watch.</summary>
+    public TrackingFeed(IWatches watches, Tracker tracker, ILogger log)
+    {
+        _watches = watches;
+        _tracker = tracker;
+        _log = log;
+        _running = Machine.Current.Pool.Run(RunAsync);
+    }
+
+    /// <summary>Whether each write from now on is certain to cause an event, or else a flush of all caches.</summary>
+    public bool IsComplete => _isComplete;
+
+    /// <summary>Completes with null once the watch is open, or with the error for clients if the next attempt to open it fails.</summary>
+    public Task<string?> Opening => _opening.Task;
+
+    /// <summary>Closes the watch. Call it once.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await Machine.Current.CancelAsync(_stop);
+        await _running;
+        _stop.Dispose();
+    }
+
+    private static string ErrorOf(WatchOpening refused) => refused.Outcome switch
+    {
+        WatchOutcome.UnsupportedInMode => "ERR CLIENT TRACKING needs all shards in the mode raft, sync or chain, not in quorum or async",
+        WatchOutcome.Overloaded => $"TRYAGAIN CLIENT TRACKING needs one watch. {refused.Detail}",
+        _ => $"CLUSTERDOWN CLIENT TRACKING needs the events of all shards: {refused.Detail}",
+    };
+
+    [LoggerMessage(1037, LogLevel.Error,
+        "Internal error in CLIENT TRACKING. The clients of this node can't cache until all of them have disconnected. Please report it.")]
+    private static partial void FeedFailed(ILogger logger, Exception exception);
+
+    private async Task RunAsync()
+    {
+        try
+        {
+            while (true)
+            {
+                var opening = await _watches.OpenAsync(AllKeys, _stop.Token);
+                if (opening.Stream is { } stream)
+                {
+                    await FollowAsync(stream);
+                }
+                else
+                {
+                    var failed = _opening;
+                    _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
+                    failed.SetResult(ErrorOf(opening));
+                }
+
+                await Machine.Current.Delay(ReopenPauseMs, _stop.Token);
+            }
+        }
+        catch (OperationCanceledException)
+        {
+            // The feed was disposed of.
+        }
+        catch (Exception e)
+        {
+            FeedFailed(_log, e);
+        }
+        finally
+        {
+            _opening.TrySetResult("TRYAGAIN this node has stopped watching for changes; use another node");
+        }
+    }
+
+    private async Task FollowAsync(IWatchStream stream)
+    {
+        // Clients may have cached values while no watch was open, for example those that they wrote themselves.
+        _isComplete = true;
+        _tracker.FlushAll(this);
+        _opening.SetResult(null);
+        try
+        {
+            await DeliverWhileConfirmedAsync(stream);
+        }
+        finally
+        {
+            _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            _isComplete = false;
+            _tracker.FlushAll(this);
+            await stream.DisposeAsync();
+        }
+    }
+
+    private async Task DeliverWhileConfirmedAsync(IWatchStream stream)
+    {
+        var confirmedAtMs = Machine.Current.NowMs; // All writes before this time have been delivered, or came before the watch.
+        var requestedAtMs = confirmedAtMs;
+        Task<WatchMark?>? request = null;
+        while (stream.End == WatchEnd.None && Machine.Current.NowMs - confirmedAtMs < MaxUnconfirmedMs)
+        {
+            _stop.Token.ThrowIfCancellationRequested();
+            if (request is null && Machine.Current.NowMs - requestedAtMs >= ConfirmIntervalMs)
+            {
+                requestedAtMs = Machine.Current.NowMs;
+                request = _watches.FindEndAsync(_stop.Token).AsTask();
+            }
+
+            _ = await stream.WaitAsync(CheckInterval, _stop.Token);
+            for (var i = 0; i < MaxEventsBetweenChecks && stream.TryTake() is { } change; i++)
+            {
+                _tracker.Invalidate(change);
+            }
+
+            if (request is not { IsCompleted: true })
+            {
+                continue;
+            }
+
+            if (await request is not { } end)
+            {
+                request = null; // A shard has not answered, so ask again.
+            }
+            else if (stream.HasReached(end))
+            {
+                confirmedAtMs = requestedAtMs;
+                request = null;
+            }
+        }
+    }
+}

@@ -260,10 +260,12 @@ public sealed class BacklogTests : IAsyncDisposable
     private async Task<RequestMemory> StartAsync(int memoryMiB, bool hasUsers = false)
     {
         var memory = new RequestMemory(memoryMiB * MiB, _access.Clock);
-        _server = await RedisServer.StartAsync(
-            new RedisServerOptions(new RequestLimits { Memory = memory }) { Listen = new HostPort("127.0.0.1", 0) },
-            NullLoggerFactory.Instance,
-            TestContext.Current.CancellationToken);
+        var options = new RedisServerOptions(new RequestLimits { Memory = memory })
+        {
+            Listen = new HostPort("127.0.0.1", 0),
+            SubscriptionBytes = memory.MaxBytes / 2,
+        };
+        _server = await RedisServer.StartAsync(options, NullLoggerFactory.Instance, TestContext.Current.CancellationToken);
         _server.Serve(new Served(_store, hasUsers ? _access.Authorizer() : null));
         return memory;
     }

@@ -20,6 +20,16 @@ public sealed class AccessTests
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
+    [SimulatedFact]
+    public async Task A_change_right_after_the_start_waits_until_the_node_has_heard_of_the_users()
+    {
+        var cluster = SimulatedCluster.Make(3, shards: 1);
+        await cluster.StartAllAsync();
+        Assert.False(cluster[0].Access.State.IsKnown);
+        var change = await new UserChanges(cluster[0].Access).SetAsync("ann", [], Timeout);
+        Assert.Equal((ChangeCode.Done, (string?)null), Said(change.Answer));
+    }
+
     [SimulatedFact, Slow]
     public async Task A_change_at_one_node_is_known_to_all_and_outlasts_a_restart_of_all()
     {

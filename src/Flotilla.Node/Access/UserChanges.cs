@@ -34,6 +34,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     private const int MaxTokens = 10;
     private const int SecretBytes = 32;
     private const int RecordPauseMs = 100;
+    private const int MaxWaitForDocumentMs = 1000;
 
     private static readonly ChangeAnswer Done = new(ChangeCode.Done, [], null);
     private static readonly ChangeAnswer UsersNotKnown = new(
@@ -426,6 +427,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     {
         await Task.Yield(); // Continues outside the caller's lock.
         await before.Quietly();
+
+        // A process that has just started serves requests a moment before it hears of the document.
+        if (access.State is { IsKnown: false } unknown)
+        {
+            var waitMs = Math.Clamp(deadline.MsSince(NodeClock.Now), 0, MaxWaitForDocumentMs);
+            await Machine.Current.Delay(TimeSpan.FromMilliseconds(waitMs), unknown.Superseded).Quietly();
+        }
+
         while (true)
         {
             var state = access.State;

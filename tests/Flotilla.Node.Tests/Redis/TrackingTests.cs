@@ -38,7 +38,8 @@ public sealed class TrackingTests
     [InlineData("ZADD k 1 a", "ZSCORE k a", "ZINCRBY k 1 a")]
     [InlineData("XADD k * f 1", "XLEN k", "XADD k * f 2")]
     [InlineData("SET k 1", "MULTI, GET k, EXEC", "MULTI, SET k 2, SET other 2, EXEC")]
-    [InlineData("SET k 1", "EVAL_RO return(redis.call('get',KEYS[1])) 1 k", "EVAL redis.call('incr',KEYS[1]) 1 k")]
+    [InlineData("SET k 1", "GET k", "EVAL redis.call('incr',KEYS[1]) 1 k")]
+    [InlineData("RPUSH k 2 1", "SORT_RO k BY nosort GET #", "RPUSH k 3")]
     public async Task Every_kind_of_change_invalidates_in_every_database(string setUp, string read, string change)
     {
         var cluster = await SimulatedCluster.StartAsync(3);
@@ -98,7 +99,7 @@ public sealed class TrackingTests
         string[] writes =
         [
             "SET k 1", "INCR k, INCR k, EXPIRE k 100", "DEL k", "MULTI, RPUSH k a b, EXEC", "BLPOP k 0", "MULTI, DEL k, EXEC",
-            "EVAL redis.call('set',KEYS[1],1) 1 k", "GETDEL k",
+            "SET k 1", "GETDEL k",
         ];
         foreach (var write in writes)
         {
@@ -189,6 +190,30 @@ public sealed class TrackingTests
         var message = client.ReadAsync();
         await message.TakesAtMost(3.15);
         Assert.Equal(">[$invalidate _]", await message);
+    }
+
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("EVAL_RO return(redis.call('get','b')) 1 a", "$7 !a")]
+    [InlineData("EVAL_RO return(redis.call('get','b')) 0", $"$7 {Flush}")]
+    [InlineData("EVAL return(redis.call('get','b')) 1 a", "$7 !a")]
+    [InlineData("MULTI, EVAL_RO return(redis.call('get','b')) 1 a, EXEC", "+OK +QUEUED *[$7] !a")]
+    [InlineData("SORT_RO a BY nosort GET *", "*[$7] !a")]
+    [InlineData("SORT_RO a BY *", "*[$b] !a")]
+    public async Task A_result_that_may_depend_on_unnamed_keys_is_invalidated_after_its_reply(string read, string expected)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.TrackAsync(0, "NOLOOP");
+        _ = await client.ExchangeAsync("SELECT 2, RPUSH a b, SET b 7");
+        Assert.Equal(expected, await client.ExchangeAsync(read));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task NOLOOP_hides_the_writes_of_a_script_that_is_not_tracked()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.TrackAsync(0, "NOLOOP OPTOUT");
+        Assert.Equal("_ +OK :1", await client.ExchangeAsync("GET k, CLIENT CACHING NO, EVAL return(redis.call('incr',KEYS[1])) 1 k"));
+        Assert.Equal("", await client.InvalidatedAsync());
     }
 
     [SimulatedFact]

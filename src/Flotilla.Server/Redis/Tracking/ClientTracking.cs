@@ -134,10 +134,19 @@ internal sealed class ClientTracking(RedisClient client)
         }
 
         _hasReadsInFlight = true;
-        foreach (var name in data.KeysOf(RespArguments.Of(command)))
+        var arguments = RespArguments.Of(command);
+        if (data.IsScript && !data.KeysOf(arguments).Any())
+        {
+            Tracker.FlushAll(session); // No key identifies the result in the client's cache.
+            return;
+        }
+
+        // Keys that the command does not name can't be registered. Its result must then not stay in the cache.
+        var mayReadOtherKeys = data.IsScript || data.FindPrefixes?.Invoke(arguments).Any() == true;
+        foreach (var name in data.KeysOf(arguments))
         {
             var key = RedisDatabase.KeyOf(client.State.Prefix, name);
-            if (CanTrack(key.Span))
+            if (!mayReadOtherKeys && CanTrack(key.Span))
             {
                 Tracker.Register(session, key);
             }

@@ -217,6 +217,20 @@ public sealed class TrackingTests
     }
 
     [SimulatedFact]
+    public async Task A_client_that_blocks_on_an_unreachable_shard_gets_the_flush()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.TrackAsync(0);
+        _ = await client.ExchangeAsync("GET k");
+        cluster.Isolate(0);
+        await Claim.PassAsync(2);
+        await client.SendAsync("BLPOP", "q", "0");
+        var message = client.ReadAsync();
+        await message.TakesAtMost(1.3);
+        Assert.Equal(">[$invalidate _]", await message);
+    }
+
+    [SimulatedFact]
     public async Task Tracking_goes_on_across_a_killed_leader_and_a_move()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

@@ -249,6 +249,11 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     {
         if (isTransient && (_hasFoundNothing || LeftMs > 0))
         {
+            if (client.GetsMessages)
+            {
+                await client.SendMessagesAsync(); // The retries may go on for as long as the shard is down.
+            }
+
             await Machine.Current.Delay(PauseMs);
             return false;
         }

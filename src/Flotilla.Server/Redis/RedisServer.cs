@@ -113,8 +113,8 @@ public sealed partial class RedisServer : IAsyncDisposable
     internal Intake Intake { get; }
 
     /// <summary>
-    /// What is added to a connection's number to get its client id. It differs between nodes, so that an id from another node, for example
-    /// in a <c>REDIRECT</c>, names no client here.
+    /// What is added to a connection's number to get its client id. It almost always differs between nodes, so that an id from another
+    /// node, for example in a <c>REDIRECT</c>, is unlikely to name a client here.
     /// </summary>
     internal long ClientIdBase { get; }
 
@@ -242,11 +242,11 @@ public sealed partial class RedisServer : IAsyncDisposable
         _sentinelPort?.Metrics.Dispose();
     }
 
-    // One of a million multiples of a billion. The ids then stay below 2^53, up to which JavaScript's numbers are exact.
+    // Some programs read a client id into a 32-bit integer. With this base, the ids of the first 148 million connections fit.
     private static long ClientIdBaseOf(string process)
     {
         var hash = BitConverter.ToUInt32(SHA256.HashData(Encoding.UTF8.GetBytes(process)));
-        return hash % 1_000_000 * 1_000_000_000L;
+        return hash % 2000 * 1_000_000L;
     }
 
     // Listens on all addresses of a host, and returns the address with its real port. Null if no address is wanted, or if the port is in

@@ -231,6 +231,15 @@ public sealed class TrackingTests
     }
 
     [SimulatedFact]
+    public async Task A_client_id_fits_into_a_32_bit_integer()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.RedisToAsync(0);
+        var id = (await client.CallAsync("CLIENT", "ID"))![1..];
+        Assert.InRange(long.Parse(id, provider: null), 1, int.MaxValue);
+    }
+
+    [SimulatedFact]
     public async Task Tracking_goes_on_across_a_killed_leader_and_a_move()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

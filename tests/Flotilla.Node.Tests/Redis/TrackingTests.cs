@@ -240,6 +240,31 @@ public sealed class TrackingTests
     }
 
     [SimulatedFact]
+    public async Task A_client_can_turn_tracking_on_while_shards_are_unreachable()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        cluster.Isolate(0);
+        var connecting = cluster.TrackAsync(0);
+        await connecting.TakesAtMost(1.1);
+        (await connecting).Dispose();
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_node_without_a_free_watch_accepts_tracking_and_invalidates_each_read_until_it_has_one()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, change: static one => one with { MaxWatches = 1 });
+        var onlyWatch = await WatchLog.OpenAsync(cluster[0].Watches);
+        using var client = await cluster.TrackAsync(0);
+        Assert.Equal("_ !k", await client.ExchangeAsync("GET k"));
+
+        await onlyWatch.DisposeAsync();
+        Assert.Equal(Flush, await client.InvalidatedAsync(seconds: 1));
+        Assert.Equal("_", await client.ExchangeAsync("GET k"));
+        await cluster[0].Gateway.WriteAsync("k", "1");
+        Assert.Equal("!k", await client.InvalidatedAsync());
+    }
+
+    [SimulatedFact]
     public async Task Tracking_goes_on_across_a_killed_leader_and_a_move()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

@@ -62,9 +62,9 @@ internal sealed class ClientTracking(RedisClient client)
         {
             await client.FlushAsync(); // Finished replies must not wait for the shards.
             session.DefaultDatabase = DefaultDatabase();
-            if (await Tracker.BeginAsync(session, watches) is { } error)
+            if (!await Tracker.TryBeginAsync(session, watches))
             {
-                return error;
+                return "ERR CLIENT TRACKING needs all shards in the mode raft, sync or chain, not in quorum or async";
             }
         }
 

@@ -28,6 +28,9 @@ internal sealed class Tracker(long maxBytes, ILogger log)
 {
     private const int BytesPerPrefix = 300;
 
+    /// <summary>How long a new session waits for the watch. Libraries turn tracking on while they connect, so this must be short.</summary>
+    private static readonly TimeSpan MaxOpeningWait = TimeSpan.FromSeconds(1);
+
     private readonly Lock _gate = new();
     private readonly HashSet<TrackingSession> _sessions = [];
     private readonly TrackedKeys _keys = new();
@@ -65,8 +68,10 @@ internal sealed class Tracker(long maxBytes, ILogger log)
     /// <summary>Completes when the watches that are no longer needed have closed.</summary>
     public Task UnusedWatchesClosed => Volatile.Read(ref _earlierFeedsStopped);
 
-    /// <summary>Adds a session once the watch is open. Returns the error for the client if the watch can't be opened.</summary>
-    public async ValueTask<string?> BeginAsync(TrackingSession session, IWatches watches)
+    /// <summary>
+    /// Adds a session, even if the watch can't be opened now (invariant 4). False if the replication mode of a shard has no events.
+    /// </summary>
+    public async ValueTask<bool> TryBeginAsync(TrackingSession session, IWatches watches)
     {
         TrackingFeed feed;
         lock (_gate)
@@ -76,10 +81,12 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             feed = _feed;
         }
 
-        var error = await feed.Opening;
+        var opening = feed.Opening;
+        await ((Task)opening).Within(MaxOpeningWait).Quietly();
+        var isSupported = !opening.IsCompleted || await opening != WatchOutcome.UnsupportedInMode;
         lock (_gate)
         {
-            if (error is null)
+            if (isSupported)
             {
                 _sessions.Add(session);
             }
@@ -89,7 +96,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             }
         }
 
-        return error;
+        return isSupported;
     }
 
     /// <summary>Removes a session. The watch closes with the last one.</summary>

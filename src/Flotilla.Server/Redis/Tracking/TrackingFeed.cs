@@ -26,7 +26,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
     private readonly Tracker _tracker;
     private readonly ILogger _log;
     private readonly Task _running;
-    private volatile TaskCompletionSource<string?> _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile TaskCompletionSource<WatchOutcome> _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile bool _isComplete;
 
     /// <summary>Starts to open the watch.</summary>
@@ -41,8 +41,8 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
     /// <summary>Whether each write from now on is certain to cause an event, or else a flush of all caches.</summary>
     public bool IsComplete => _isComplete;
 
-    /// <summary>Completes with null once the watch is open, or with the error for clients if the next attempt to open it fails.</summary>
-    public Task<string?> Opening => _opening.Task;
+    /// <summary>The outcome of the next attempt to open the watch. Already complete while the watch is open.</summary>
+    public Task<WatchOutcome> Opening => _opening.Task;
 
     /// <summary>Closes the watch. Call it once.</summary>
     public async ValueTask DisposeAsync()
@@ -51,13 +51,6 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
         await _running;
         _stop.Dispose();
     }
-
-    private static string ErrorOf(WatchOpening refused) => refused.Outcome switch
-    {
-        WatchOutcome.UnsupportedInMode => "ERR CLIENT TRACKING needs all shards in the mode raft, sync or chain, not in quorum or async",
-        WatchOutcome.Overloaded => $"TRYAGAIN CLIENT TRACKING needs one watch. {refused.Detail}",
-        _ => $"CLUSTERDOWN CLIENT TRACKING needs the events of all shards: {refused.Detail}",
-    };
 
     [LoggerMessage(1037, LogLevel.Error,
         "Internal error in CLIENT TRACKING. The clients of this node can't cache until all of them have disconnected. Please report it.")]
@@ -78,7 +71,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
                 {
                     var failed = _opening;
                     _opening = new(TaskCreationOptions.RunContinuationsAsynchronously);
-                    failed.SetResult(ErrorOf(opening));
+                    failed.SetResult(opening.Outcome);
                 }
 
                 await Machine.Current.Delay(ReopenPauseMs, _stop.Token);
@@ -94,7 +87,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
         }
         finally
         {
-            _opening.TrySetResult("TRYAGAIN this node has stopped watching for changes; use another node");
+            _opening.TrySetResult(WatchOutcome.NoQuorum);
         }
     }
 
@@ -103,7 +96,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
         // Clients may have cached values while no watch was open, for example those that they wrote themselves.
         _isComplete = true;
         _tracker.FlushAll(this);
-        _opening.SetResult(null);
+        _opening.SetResult(WatchOutcome.Open);
         try
         {
             await DeliverWhileConfirmedAsync(stream);

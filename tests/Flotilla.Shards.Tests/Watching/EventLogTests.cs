@@ -257,6 +257,28 @@ public sealed class EventLogTests
         Assert.Equal(500, read.Count);
     }
 
+    [Fact]
+    public void A_log_that_shrinks_keeps_the_small_events_among_large_values()
+    {
+        var log = new LogOf();
+        log.Machine.KeepEvents(1 << 20);
+        for (var i = 1; i <= 500; i++)
+        {
+            log.Apply(1000, Command.Put(B("large"), new byte[4000]), Command.Increment(B("small"), 1));
+        }
+
+        var events = log.Machine.Events!;
+        events.ShrinkTo(256 << 10);
+        var read = new List<ShardEvent>();
+        for (var at = EventPosition.Zero; at < events.End(log.Machine.LastApplied);)
+        {
+            Assert.True(events.Read(at, log.Machine.LastApplied, new EventFilter(B("small"), IsKey: true), 1000, 1 << 20, read, out at));
+        }
+
+        Assert.Equal(Enumerable.Range(1, 500), read.Select(static one => int.Parse(one.Value.Span, provider: null)));
+        Assert.InRange(events.TotalBytes, 0, (256 + 128) << 10);
+    }
+
     [Fact, Slow]
     public async Task A_reader_on_another_thread_misses_no_small_event_while_large_ones_push_them_out()
     {

@@ -44,6 +44,9 @@ public sealed class EventLog
     /// <summary>The longest value among the older events.</summary>
     private const int SmallValueBytes = 128;
 
+    /// <summary>A log that shrinks by more than this gives up its older events, because copying so many could stall the replica.</summary>
+    private const int MaxBytesCopiedAtOnce = 64 << 20;
+
     private readonly ulong _indexOffset;
     private volatile EventLog? _olderLog; // the second log, see "Older events" in the remarks; null if there is none
     private long _bytesUntilOlderLogIsDropped; // counts down as segments are allocated
@@ -104,12 +107,15 @@ public sealed class EventLog
     public void ShrinkTo(long maxBytes)
     {
         MaxBytes = Math.Min(MaxBytes, maxBytes);
-        if (_bytes > MaxBytes)
+        if (_bytes - MaxBytes > MaxBytesCopiedAtOnce)
         {
-            _bytesUntilOlderLogIsDropped = 0; // Copying so many events to the older log could stall the replica.
+            _bytesUntilOlderLogIsDropped = 0;
             DropOldest();
             ExtendOlderLog(); // The remaining segments may contain large values.
         }
+
+        DropOldest();
+        _olderLog?.ShrinkTo(MaxBytes / 2);
     }
 
     /// <summary>

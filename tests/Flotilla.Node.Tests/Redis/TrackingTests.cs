@@ -264,6 +264,33 @@ public sealed class TrackingTests
         Assert.Equal("!k", await client.InvalidatedAsync());
     }
 
+    [SimulatedTheory, InlineData("GET k"), InlineData("SET k 1"), InlineData("MULTI, SET k 1, EXEC")]
+    public async Task The_flush_does_not_wait_for_a_command_in_flight_and_is_repeated_after_its_reply(string commands)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.TrackAsync(0);
+        await Claim.PassAsync(2);
+        var lines = commands.Split(", ");
+        foreach (var line in lines[..^1])
+        {
+            _ = await client.CallAsync(line.Split(' '));
+        }
+
+        cluster.Isolate(0);
+        await Claim.PassAsync(0.5);
+        await client.SendAsync(lines[^1].Split(' '));
+        var message = client.ReadAsync();
+        await message.TakesAtMost(2.65);
+        Assert.Equal(">[$invalidate _]", await message);
+        Assert.StartsWith("-", await client.ReadAsync(), StringComparison.Ordinal);
+        if (commands.Contains("SET", StringComparison.Ordinal))
+        {
+            Assert.Equal(">[$invalidate *[$k]]", await client.ReadAsync()); // The write may have happened.
+        }
+
+        Assert.Equal(">[$invalidate _]", await client.ReadAsync());
+    }
+
     [SimulatedFact]
     public async Task Tracking_goes_on_across_a_killed_leader_and_a_move()
     {

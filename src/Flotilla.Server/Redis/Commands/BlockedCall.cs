@@ -112,7 +112,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         // Until the shard has reported that it has no element, ask to enter the queue. A requestMs of 0 selects the default timeout.
         if (!HasEnded() && !_hasFoundNothing)
         {
-            return await RequestAsync(WaitStep.Enter, requestMs: 0);
+            return await client.Tracking.SendFlushesDuringAsync(RequestAsync(WaitStep.Enter, requestMs: 0));
         }
 
         // Send one long poll, and attend to the connection until the leader answers it or the wait ends.
@@ -215,7 +215,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
 
         client.Blocking.IsBlocked = false;
         client.Tracking.Hold();
-        var answer = await PopAsync();
+        var answer = await client.Tracking.SendFlushesDuringAsync(PopAsync());
         var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
         if (RedisBatch.TryTakeReply(ref replies, out var reply, out _) && !BlockingCommand.IsNothing(reply))
         {

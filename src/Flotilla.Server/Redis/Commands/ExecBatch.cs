@@ -31,7 +31,9 @@ internal readonly struct ExecBatch(
     private static readonly byte[] Exists = "EXISTS"u8.ToArray();
 
     /// <summary>Returns the answer to the last attempt.</summary>
-    public async ValueTask<Answer> ExecuteAsync()
+    public ValueTask<Answer> ExecuteAsync() => client.Tracking.SendFlushesDuringAsync(SendAttemptsAsync());
+
+    private async ValueTask<Answer> SendAttemptsAsync()
     {
         var head = Head();
         var commands = CommandsToSend(head);

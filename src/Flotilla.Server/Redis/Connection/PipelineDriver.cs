@@ -89,7 +89,8 @@ internal sealed class PipelineDriver
     /// If all commands are reads, runs them on the replicas of this node. <see cref="FinishAsync"/> does that too, but if the caller awaits
     /// this method first, <c>FinishAsync</c> can complete synchronously and allocates no task.
     /// </summary>
-    public ValueTask<bool> ReadLocallyAsync() => _messages.Any || _client.Replies.HasUnsent ? default : _pipeline.ReadLocallyAsync();
+    public ValueTask<bool> ReadLocallyAsync() =>
+        _messages.Any || _client.Replies.HasUnsent ? default : _client.Tracking.SendFlushesDuringAsync(_pipeline.ReadLocallyAsync());
 
     /// <summary>Executes the queued commands, and writes their replies.</summary>
     /// <param name="nextMayWait">True if the next command is for a shard that does not respond.</param>
@@ -115,8 +116,16 @@ internal sealed class PipelineDriver
         {
             await _client.FlushAsync();
             var round = _pipeline.RunNextAsync(timeoutMs);
-            var receivesMeanwhile = readsOn && _stream.SendsInBulk && WantsMoreCommands;
-            await (receivesMeanwhile ? ReceiveDuringAsync(round.AsTask()) : round);
+            if (_client.Tracking.IsActive)
+            {
+                await _client.Tracking.Sender.SendFlushesDuringAsync(round.AsTask());
+            }
+            else
+            {
+                var receivesMeanwhile = readsOn && _stream.SendsInBulk && WantsMoreCommands;
+                await (receivesMeanwhile ? ReceiveDuringAsync(round.AsTask()) : round);
+            }
+
             await _replies.WriteAnsweredAsync();
             timeoutMs = 0; // Later rounds have the default timeout.
         }

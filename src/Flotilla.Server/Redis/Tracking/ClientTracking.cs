@@ -166,6 +166,19 @@ internal sealed class ClientTracking(RedisClient client)
         }
     }
 
+    /// <inheritdoc cref="InvalidationSender.SendFlushesDuringAsync"/>
+    /// <remarks>Callers need not check <see cref="IsActive"/>.</remarks>
+    public ValueTask<T> SendFlushesDuringAsync<T>(ValueTask<T> request)
+    {
+        return IsActive && !request.IsCompleted ? WaitAsync(Sender, request.AsTask()) : request;
+
+        static async ValueTask<T> WaitAsync(InvalidationSender sender, Task<T> pending)
+        {
+            await sender.SendFlushesDuringAsync(pending);
+            return await pending;
+        }
+    }
+
     /// <summary>Invalidates the keys that a command may have written. Call it after its reply, and before the next reply.</summary>
     public ValueTask AfterReplyAsync(CommandEntry entry, RespCommand command)
     {

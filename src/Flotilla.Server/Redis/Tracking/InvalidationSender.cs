@@ -17,6 +17,9 @@ internal sealed class InvalidationSender(RedisClient client)
     private long? _brokenRedirect; // The id of a closed connection, of which this client has still to be told.
     private bool _isClosed;
 
+    // Complete from FlushAll until that flush is written.
+    private volatile TaskCompletionSource _flushQueued = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
     /// <summary>Whether the connection is closed. Any thread may read it.</summary>
     public bool IsClosed => Volatile.Read(ref _isClosed);
 
@@ -43,6 +46,7 @@ internal sealed class InvalidationSender(RedisClient client)
         lock (_gate)
         {
             _queue.FlushAll();
+            _flushQueued.TrySetResult();
         }
 
         client.Subscriptions.Wake();
@@ -78,6 +82,10 @@ internal sealed class InvalidationSender(RedisClient client)
             queued = _queue.Take();
             brokenRedirect = _brokenRedirect;
             _brokenRedirect = null;
+            if (_flushQueued.Task.IsCompleted)
+            {
+                _flushQueued = new(TaskCreationOptions.RunContinuationsAsynchronously);
+            }
         }
 
         if (brokenRedirect is { } targetId && client.State.Protocol == 3)
@@ -96,6 +104,31 @@ internal sealed class InvalidationSender(RedisClient client)
         {
             Write(in invalidation);
             await client.FlushAsync(FlushBytes);
+        }
+    }
+
+    /// <summary>
+    /// Waits for a request, and meanwhile sends each flush at once. The failure that causes a flush may also hold up the request.
+    /// </summary>
+    /// <param name="request">It must not use the connection, and no reply may be partly written.</param>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async ValueTask SendFlushesDuringAsync(Task request)
+    {
+        try
+        {
+            while (CanReceive && !request.IsCompleted)
+            {
+                await Waits.Any(request, _flushQueued.Task);
+                if (!request.IsCompleted)
+                {
+                    await WriteAsync();
+                    await client.FlushAsync();
+                }
+            }
+        }
+        finally
+        {
+            await request; // Even if the connection is broken, the request uses the connection's buffers until it ends.
         }
     }
 

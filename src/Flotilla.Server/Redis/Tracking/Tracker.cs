@@ -280,7 +280,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             foreach (var session in _sessions)
             {
                 _keys.RemoveAll(session);
-                session.FlushAll();
+                session.FlushAllAtOnce();
             }
         }
     }

@@ -60,19 +60,28 @@ internal sealed class TrackingSession(RedisClient client, InvalidationQueue held
         }
     }
 
-    /// <summary>Tells the client to drop its whole cache: at once, and again after any replies that are still to come.</summary>
+    /// <summary>Tells the client to drop its whole cache, after any replies that are still to come.</summary>
     public void FlushAll()
+    {
+        if (IsHolding && Options.Redirect is null)
+        {
+            held.FlushAll();
+        }
+        else
+        {
+            FlushAllAtOnce();
+        }
+    }
+
+    /// <summary>Tells the client to drop its whole cache: at once, and again after any replies that are still to come.</summary>
+    public void FlushAllAtOnce()
     {
         if (IsHolding)
         {
             held.FlushAll();
         }
 
-        // The client's own connection can send nothing before those replies anyway.
-        if (!IsHolding || Options.Redirect is not null)
-        {
-            FindSender()?.FlushAll();
-        }
+        FindSender()?.FlushAll();
     }
 
     /// <summary>Stops holding invalidations back, and returns those that were held.</summary>

@@ -291,6 +291,18 @@ public sealed class TrackingTests
         Assert.Equal(">[$invalidate _]", await client.ReadAsync());
     }
 
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("GET k"), InlineData("MULTI, SET k 1, EXEC"), InlineData("PUBLISH c m"), InlineData("BLPOP q 0.01")]
+    public async Task A_connection_that_is_used_for_other_commands_stops_listening_for_invalidations(string commands)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var target = await cluster.RedisToAsync(0, protocol: 3);
+        using var client = await cluster.RedisToAsync(0, protocol: 3);
+        var id = (await target.CallAsync("CLIENT", "ID"))![1..];
+        _ = await target.ExchangeAsync(commands);
+        Assert.Matches("^-ERR .* in use for other commands", await client.ExchangeAsync($"CLIENT TRACKING ON REDIRECT {id}"));
+    }
+
     [SimulatedFact]
     public async Task Tracking_goes_on_across_a_killed_leader_and_a_move()
     {

@@ -218,6 +218,10 @@ internal sealed class CommandLoop(RedisClient client)
         if (refusal is null)
         {
             client.Trace.Count(entry!, command);
+            if (_tracking.IsActive)
+            {
+                _tracking.NoteCommand(entry!);
+            }
         }
 
         // A refused command, and any command after MULTI, is answered outside the pipeline.

@@ -21,7 +21,7 @@ internal sealed class ClientTracking(RedisClient client)
 
     /// <summary>
     /// Whether the connection watches for invalidations while it is idle. A connection that has switched to RESP3 does so until its first
-    /// data command, because another connection may redirect to it.
+    /// data command or <c>PUBLISH</c>, because another connection may redirect to it.
     /// </summary>
     public bool IsActive => _isActive;
 
@@ -47,6 +47,18 @@ internal sealed class ClientTracking(RedisClient client)
 
     /// <summary>Records that the connection has switched to RESP3, in which it can get invalidations without subscribing.</summary>
     public void NoteResp3() => _isActive = true;
+
+    /// <summary>Deactivates a connection that turns out to be used for data or for publishing, unless it gets invalidations.</summary>
+    public void NoteCommand(CommandEntry entry)
+    {
+        if (Session is null && (entry.Data is not null || entry.Publishes))
+        {
+            lock (_gate)
+            {
+                _isActive = _isRecipient;
+            }
+        }
+    }
 
     /// <summary>Turns tracking on, or changes its options. Returns the error if that is not possible.</summary>
     public async ValueTask<string?> TurnOnAsync(TrackingOptions options, IWatches watches)
@@ -116,14 +128,8 @@ internal sealed class ClientTracking(RedisClient client)
     /// <summary>Registers the keys that a command reads. Call it before the command is sent.</summary>
     public void BeforeCommand(CommandEntry entry, RespCommand command)
     {
-        if (entry.Data is not { } data)
+        if (entry.Data is not { } data || Session is not { } session)
         {
-            return;
-        }
-
-        if (Session is not { } session)
-        {
-            DeactivateUnlessRecipient();
             return;
         }
 
@@ -298,14 +304,6 @@ internal sealed class ClientTracking(RedisClient client)
     }
 
     private ReadOnlyMemory<byte> DefaultDatabase() => client.State.DatabaseOf(0)?.Prefix ?? default;
-
-    private void DeactivateUnlessRecipient()
-    {
-        lock (_gate)
-        {
-            _isActive = _isRecipient;
-        }
-    }
 
     // Called by the task of the connection that redirects. False if this connection would not notice invalidations while it is idle. In
     // RESP2 that does not matter, because the connection gets invalidations only after it has subscribed.

@@ -14,6 +14,9 @@ public sealed class MessageOrderTests
     /// <summary>Publishes the next number of a counter.</summary>
     private const string Count = "EVAL redis.call('publish','news',redis.call('incr','n')) 1 n";
 
+    /// <summary>Writes a value of 1 MB as often as its argument says.</summary>
+    private const string WriteMegabytes = "for\ti=1,ARGV[1]+0\tdo\tredis.call('set','{a}large',string.rep('x',1000000))end";
+
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
     private static readonly ShardId OnlyShard = new(1);
 
@@ -163,6 +166,28 @@ public sealed class MessageOrderTests
         using var listener = await ListenAsync(cluster, 0);
         await RepeatAsync(cluster, 0, 1, static _ => [Count]);
         Assert.Equal("4", await HeardAsync(listener));
+    }
+
+    [SimulatedTheory(Seeds = "1"), InlineData("SET b 1"), InlineData("EVAL " + WriteMegabytes + " 1 a 12")]
+    public async Task Messages_do_not_make_a_transaction_too_large(string write)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 3, replicas: 1);
+        using var listener = await ListenAsync(cluster, 0);
+        using var client = await cluster.RedisToAsync(0);
+        var large = Enumerable.Repeat($"PUBLISH other {new string('x', 1_000_000)}", 5);
+        var replies = await CallAsync(client, ["MULTI", "INCR a", write, .. large, "PUBLISH news 1", "EXEC"]);
+        Assert.Matches(@"\*\[:1 \S+ :0 :0 :0 :0 :0 :1\]$", replies);
+        Assert.Equal("1", await HeardAsync(listener));
+    }
+
+    // The values and the messages together are 0.1 MB below the limit of 15 MiB.
+    [SimulatedTheory(Seeds = "1"), InlineData(FormatLevel.ScriptGuards), InlineData(FormatLevel.LoggedMessages)]
+    public async Task A_script_near_the_size_limit_can_publish_as_many_messages_as_at_earlier_levels(int level)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1, change: one => one with { Level = level });
+        using var client = await cluster.RedisToAsync(0);
+        const string Script = WriteMegabytes + " for i=1,10000 do redis.call('publish','other',string.rep('x',155)) end return 1";
+        Assert.Equal(":1", await client.CallAsync("EVAL", Script, "1", "a", "14"));
     }
 
     private static RedisDatabase? App => RedisDatabase.Named("app");

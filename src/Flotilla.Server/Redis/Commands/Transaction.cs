@@ -309,7 +309,7 @@ internal sealed class Transaction
             return;
         }
 
-        var data = Array.FindAll(commands, static queued => queued.Data is not null);
+        var data = DataOf(commands);
         if (data.Length > 0)
         {
             // The slow log shows the transaction as its first script, or else as its first data command.
@@ -336,8 +336,6 @@ internal sealed class Transaction
             return;
         }
 
-        await TransactionMessages.AttachAsync(client, commands, slots);
-        data = Array.FindAll(commands, static queued => queued.Data is not null);
         if (spansSlots && IsTooLargeForSeveralSlots(data))
         {
             client.Trace.Limit = TooLargeForSlots;
@@ -348,7 +346,7 @@ internal sealed class Transaction
         IReadOnlyList<ReadOnlyMemory<byte>> replies = [];
         if (slots.Length > 0)
         {
-            var answer = await new ExecBatch(client, spansSlots ? null : slots[0], data, watched).ExecuteAsync();
+            (var answer, commands) = await SendAsync(client, commands, slots, watched);
             if (answer.Result.Code != ResultCode.Ok)
             {
                 ReplyWithRefusal(client, in answer, hasWatched: watched.Length > 0);
@@ -391,6 +389,29 @@ internal sealed class Transaction
 
         transaction.IsRunning = false;
     }
+
+    // Sends the data commands to their shards. The transaction's messages go along, unless it then exceeds a limit: they must not make it
+    // fail. Returns the answer, and the transaction's commands in the form that the answer belongs to.
+    private static async ValueTask<(Answer Answer, TransactionCommand[] Commands)> SendAsync(
+        RedisClient client, TransactionCommand[] commands, Slot?[] slots, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+    {
+        var slot = slots is [var only] ? only : null;
+        if (await TransactionMessages.AttachAsync(client, commands, slots) is { } withMessages
+            && (slot is not null || !IsTooLargeForSeveralSlots(DataOf(withMessages))))
+        {
+            // Only the leader knows its limits, and how much a script adds to the log.
+            var answer = await new ExecBatch(client, slot, DataOf(withMessages), watched).ExecuteAsync();
+            if (!PipelineRetryPolicy.RefusalOf(answer.Result).IsDueToLimit())
+            {
+                return (answer, withMessages);
+            }
+        }
+
+        return (await new ExecBatch(client, slot, DataOf(commands), watched).ExecuteAsync(), commands);
+    }
+
+    private static TransactionCommand[] DataOf(TransactionCommand[] commands) =>
+        Array.FindAll(commands, static queued => queued.Data is not null);
 
     // Looks up the script of each script command, and stores it in `commands`. As in Redis, a script that is unknown or invalid gets its
     // own error, and the other commands run without it. But a script that hits a limit or a transient error would have run in Redis, so the

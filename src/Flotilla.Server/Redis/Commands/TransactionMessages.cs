@@ -12,15 +12,16 @@ namespace Flotilla.Server.Redis.Commands;
 /// </summary>
 internal static class TransactionMessages
 {
-    /// <summary>Changes the commands that publish, if the log can carry their messages, and counts their subscribers.</summary>
+    /// <summary>Changes the commands that publish, and counts their subscribers.</summary>
     /// <param name="client">The client that sent <c>EXEC</c>.</param>
     /// <param name="commands">All commands of the transaction.</param>
     /// <param name="slots">The slots of the transaction. A null stands for a command whose keys are in several slots.</param>
-    public static async ValueTask AttachAsync(RedisClient client, TransactionCommand[] commands, Slot?[] slots)
+    /// <returns>A changed copy of the commands; null if there is no message that the log can carry.</returns>
+    public static async ValueTask<TransactionCommand[]?> AttachAsync(RedisClient client, TransactionCommand[] commands, Slot?[] slots)
     {
         if (!Array.Exists(commands, static queued => queued.Entry.Publishes) || !CanBeLogged(client, commands, slots))
         {
-            return;
+            return null;
         }
 
         // The subscribers are counted before the write, because a subscriber may leave as soon as it has the message.
@@ -44,10 +45,13 @@ internal static class TransactionMessages
             }
         }
 
+        TransactionCommand[] changed = [.. commands];
         foreach (var (i, count) in messages)
         {
-            commands[i] = commands[i] with { Data = DataCommand.Publish, SubscriberCount = await count };
+            changed[i] = commands[i] with { Data = DataCommand.Publish, SubscriberCount = await count };
         }
+
+        return messages.Count > 0 ? changed : null;
     }
 
     private static bool CanBeLogged(RedisClient client, TransactionCommand[] commands, Slot?[] slots)

@@ -23,6 +23,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOptions options) : IScriptHost
 {
     private const int MaxMessages = 10_000;
+    private const int BytesAroundMessage = 24; // The most that a trace adds to a message: the command's name, and two numbers.
     private const int MaxChanges = 250_000;
     private const int BytesPerChange = 200;
     private const long MicrosecondsPerSecond = 1_000_000;
@@ -82,12 +83,18 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>The approximate memory of the uncommitted changes and of the trace.</summary>
     public long HeldBytes => MemoryOf(changes) + (2L * TraceBytes);
 
+    /// <summary>
+    /// The bytes of the trace that do not count towards <see cref="MaxLoggedBytes"/>. A message takes more space as a command than it did
+    /// in the reply at earlier format levels, and that must not stop a script which fitted there.
+    /// </summary>
+    public int UncountedBytes => records.Level >= FormatLevel.LoggedMessages ? _publishedMessages * BytesAroundMessage : 0;
+
     /// <summary>Why the script must be stopped; null if it need not.</summary>
     public string? Exceeded
     {
         get
         {
-            if (TraceBytes + OtherLoggedBytes > MaxLoggedBytes)
+            if (TraceBytes - UncountedBytes + OtherLoggedBytes > MaxLoggedBytes)
             {
                 return $"its commands, messages and reply exceed the limit of {MaxLoggedBytes >> 20} MiB";
             }

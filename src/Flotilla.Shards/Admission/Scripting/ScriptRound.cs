@@ -53,6 +53,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private bool _areRecordsTooLarge; // The records of the last command don't fit into memory together.
     private ulong _batchCount;
     private int _loggedBytes;
+    private int _uncountedBytes; // The largest ScriptHost.UncountedBytes of the present batch. A sum could exceed the size of a frame.
     private ulong _nextMark; // The mark that the next batch expects.
     private long _earliestExpiryMs = long.MaxValue; // The first expiry of a record that earlier batches have read or written.
 
@@ -193,6 +194,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     {
         var loggedCommands = batch.Commands.Select(static one => one.Arguments).ToArray();
         var bytes = Result.Value.Length + GuardBytes;
+        _uncountedBytes = 0;
         for (var i = 0; i < loggedCommands.Length && !_isAborted; i++)
         {
             var call = new ScriptCall(batch.Commands[i].Command, loggedCommands[i], batch.Head.IsResp2);
@@ -232,9 +234,10 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         }
 
         // A batch with WATCH may fail when it is applied, and one that is too long is refused.
-        _isAborted |= batch.Watched.Count > 0 || bytes > MaxLoggedBytes;
+        var isTooLong = bytes - _uncountedBytes > MaxLoggedBytes;
+        _isAborted |= batch.Watched.Count > 0 || isTooLong;
         _loggedBytes += bytes;
-        if (bytes > MaxLoggedBytes)
+        if (isTooLong)
         {
             Refusal = ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(MaxLoggedBytes));
             yield break;
@@ -332,6 +335,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         }
 
         Refusal = host.Growth?.Refusal;
+        _uncountedBytes = Math.Max(_uncountedBytes, host.UncountedBytes);
         _isAborted = _lastTrace!.IsStopped || _lastTrace.Reply.Length > head.ReplyBytes;
         if (_lastTrace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
         {

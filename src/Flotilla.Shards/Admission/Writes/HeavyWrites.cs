@@ -90,7 +90,9 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
-        if (command.Redis is { IsLarge: true })
+
+        // A batch with a guard comes from a ScriptRound, which has checked its size.
+        if (command.Redis is { IsLarge: true, Head.Guard: null })
         {
             var maxBytes = LargeBatch.MaxBytesFor(_maxBatchBytes);
             if (command.Command.Value.Length > maxBytes)

@@ -72,6 +72,9 @@ internal sealed class NodeChannels : IChannels
     public bool IsPublishing(GroupId group) => _messages.IsPublishing(group);
 
     /// <inheritdoc/>
+    public bool IsPublishing(GroupId group, Data.Version resultVersion) => _messages.IsPublishing(group, resultVersion);
+
+    /// <inheritdoc/>
     public void WhenPublished(GroupId group, Action action) => _messages.WhenPublished(group, action);
 
     /// <summary>Completes when the events and messages so far are published.</summary>

@@ -50,7 +50,7 @@ internal abstract class Destination
         public void End(ChangeSet changes)
         {
             entry.Machine.KeyEvents?.Committed.AddRange(changes.Events);
-            entry.Messages.AddRange(changes.Messages);
+            entry.MessagesOfCommand.AddRange(changes.Messages);
             changes.Clear();
         }
 

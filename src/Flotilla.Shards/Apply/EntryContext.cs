@@ -26,8 +26,11 @@ internal sealed class EntryContext(StateMachine machine)
     /// <summary>The undecided changes of the batch that runs. Empty between two commands of the entry.</summary>
     public ChangeSet Changes { get; } = new(machine.Store);
 
-    /// <summary>The pub/sub messages of the entry's committed scripts and transactions. They are slices of the entry.</summary>
-    public List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> Messages { get; } = [];
+    /// <summary>The pub/sub messages that the present command has committed. They are slices of the entry.</summary>
+    public List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> MessagesOfCommand { get; } = [];
+
+    /// <summary>The pub/sub messages of the commands that have ended, each with the version in its command's result.</summary>
+    public List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload, Version ResultVersion)> Messages { get; } = [];
 
     /// <summary>Holds changed pages of collections until the store has copied them.</summary>
     public PageMemory PageMemory { get; } = new();
@@ -58,8 +61,14 @@ internal sealed class EntryContext(StateMachine machine)
     /// <summary>Sets after how much more work the entry must pause; null for never.</summary>
     public void PauseAfter(int? work) => _pauseAtWork = work is null ? long.MaxValue : WorkDone + work.Value;
 
-    public void EndCommand()
+    public void EndCommand(Version resultVersion)
     {
+        foreach (var (channel, payload) in MessagesOfCommand)
+        {
+            Messages.Add((channel, payload, resultVersion));
+        }
+
+        MessagesOfCommand.Clear();
         Position++;
         Budget.EndCommand();
     }

@@ -66,7 +66,7 @@ public sealed class EntryRun
     internal long WorkDone => _context.WorkDone;
 
     /// <inheritdoc cref="EntryContext.Messages"/>
-    internal List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> Messages => _context.Messages;
+    internal List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload, Data.Version ResultVersion)> Messages => _context.Messages;
 
     /// <summary>The memory for the changes and replies of a batch that has paused.</summary>
     internal long RunningBytes => _context.Changes.Bytes + (_executor.PausedBatch?.ReplyBytes ?? 0);
@@ -222,7 +222,7 @@ public sealed class EntryRun
     private void EndCommand(in CommandResult result)
     {
         _results?.Add(result);
-        _context.EndCommand();
+        _context.EndCommand(result.Version);
         _fetcher.EndCommand();
     }
 }

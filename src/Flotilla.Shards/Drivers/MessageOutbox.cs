@@ -26,7 +26,8 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
     private Term _repeatedIn; // The last term in which this replica has repeated the messages of earlier leaders.
 
     /// <summary>Takes the messages of the entry that was just applied, and leaves the list empty.</summary>
-    public void NoteApplied(in Entry entry, List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)> messages)
+    public void NoteApplied(
+        in Entry entry, List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload, Data.Version ResultVersion)> messages)
     {
         if (Options.Channels is not { } channels)
         {
@@ -44,9 +45,12 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
         for (var number = 0; number < messages.Count; number++)
         {
             // The bytes are copied, because slices would keep the whole entry in memory.
-            var (channel, payload) = messages[number];
+            var (channel, payload, resultVersion) = messages[number];
             var position = new MessagePosition(entry.Term, entry.Index, number, Ownership.Time.ToWall(Machine.LogTimeMs), Now);
-            var message = new LoggedMessage(Context.Group, position, _last, channel.ToArray(), payload.ToArray());
+            var message = new LoggedMessage(Context.Group, position, _last, channel.ToArray(), payload.ToArray())
+            {
+                ResultVersion = resultVersion,
+            };
             _last = position;
             if (isOwnEntry)
             {

@@ -23,6 +23,9 @@ public interface IChannels
     /// <summary>Whether messages of a shard that were given to <see cref="Publish"/> have not reached all nodes yet.</summary>
     bool IsPublishing(GroupId group);
 
+    /// <summary>Whether one of a shard's messages that are still under way has this <see cref="LoggedMessage.ResultVersion"/>.</summary>
+    bool IsPublishing(GroupId group, Data.Version resultVersion);
+
     /// <summary>Runs an action, on any thread, once no later message can overtake those that a shard has published so far.</summary>
     void WhenPublished(GroupId group, Action action);
 }

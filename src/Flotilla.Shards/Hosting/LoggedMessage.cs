@@ -16,6 +16,12 @@ public sealed record LoggedMessage(
 {
     private const int OverheadBytes = 192;
 
+    /// <summary>
+    /// The version in the result of the request that has published the message. It identifies the response that must wait for the message,
+    /// also that to a retry. It is not sent to other nodes.
+    /// </summary>
+    public Data.Version ResultVersion { get; init; }
+
     /// <summary>Whether an earlier leader has proposed the write, and so may have sent the message already.</summary>
     public bool IsRepeated { get; init; }
 

@@ -55,6 +55,7 @@ public readonly record struct ParsedCommand
     {
         CommandKind.RedisBatch or CommandKind.RedisRead => Redis?.Level ?? RedisBatch.LevelOf(RedisBatchCodec.FormOf(Command.Value.Span)),
         CommandKind.RedisWait => FormatLevel.Collections,
+        CommandKind.Transact when Step is { PublishesAtAnchor: true } => Math.Max(FormatLevel.LoggedMessages, Redis?.Level ?? 0),
         CommandKind.Transact when Redis?.Level > FormatLevel.MergedWrites => Redis.Level,
         CommandKind.Transact when Step?.Overwritten.Count > 0 => FormatLevel.MergedWrites,
         CommandKind.Transact or CommandKind.Settle => FormatLevel.Transactions,

@@ -14,11 +14,17 @@ public sealed class MessageOrderTests
     /// <summary>Publishes the next number of a counter.</summary>
     private const string Count = "EVAL redis.call('publish','news',redis.call('incr','n')) 1 n";
 
+    /// <summary>A script that publishes its argument.</summary>
+    private const string Publish = "redis.call('publish','news',ARGV[1])";
+
     /// <summary>Writes a value of 1 MB as often as its argument says.</summary>
     private const string WriteMegabytes = "for\ti=1,ARGV[1]+0\tdo\tredis.call('set','{a}large',string.rep('x',1000000))end";
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
     private static readonly ShardId OnlyShard = new(1);
+
+    /// <summary>One key for each of three shards.</summary>
+    private static readonly string[] Keys = ["a", "b", "c"];
 
     [SimulatedFact]
     public async Task Messages_of_scripts_arrive_once_and_in_order_while_the_leader_changes()
@@ -190,9 +196,36 @@ public sealed class MessageOrderTests
         Assert.Equal(":1", await client.CallAsync("EVAL", Script, "1", "a", "14"));
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_message_that_waits_for_a_silent_node_delays_only_requests_that_publish()
+    {
+        var cluster = await StartWithSilentNodeAsync();
+        using var client = await cluster.RedisToAsync(0);
+        var publishers = Task.WhenAll(Keys.Select(key => RepeatAsync(cluster, 0, 1, _ => [$"EVAL {Publish} 1 {key} 1"])));
+        await Claim.PassAsync(0.05);
+
+        var others = CallAsync(client, "EVAL return(redis.call('incr','a')) 1 a", "MSET a 1 b 1 c 1", "MULTI", "INCR b", "INCR c", "EXEC");
+        await Claim.PassAsync(0.2);
+        Assert.True(others.IsCompleted);
+        Assert.False(publishers.IsCompleted);
+        Assert.Equal(":1 +OK +OK +QUEUED +QUEUED *[:2 :2]", await others);
+        await publishers;
+    }
+
     private static RedisDatabase? App => RedisDatabase.Named("app");
 
     private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));
+
+    // Three shards on three nodes, and a fourth node without replicas that has just stopped responding.
+    private static async Task<SimulatedCluster> StartWithSilentNodeAsync()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        var silent = cluster.Add(contact: 0);
+        await cluster[silent].StartAsync();
+        await Claim.PassAsync(1);
+        cluster.Isolate(silent);
+        return cluster;
+    }
 
     private static async Task RepeatAsync(SimulatedCluster cluster, int node, int rounds, Func<int, string[]> commandsOf)
     {

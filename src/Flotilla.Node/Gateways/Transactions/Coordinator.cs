@@ -311,6 +311,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 : new TransactionStep(StepKind.Prepare, attempt, route.Group, plan.Division.Share(share))
                 {
                     Overwritten = plan.ValuesOf(run.Overwritten, share),
+                    PublishesAtAnchor = plan.Division.Publishes && route.Members.Level >= FormatLevel.LoggedMessages,
                 };
             answers[share] = await PrepareAsync(route, step with { IsOneOfSeveral = isOneOfSeveral }, run.Deadline);
         }

@@ -4,6 +4,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
@@ -62,8 +63,7 @@ internal sealed class LoopRequests(LoopServices services)
                 answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
             }
 
-            if (isPublishing && result.Code == ResultCode.Ok
-                && hosted.Calls.CommandOf(id) is { } command && RedisBatch.IsScriptOrTransaction(in command))
+            if (isPublishing && result.Code == ResultCode.Ok && MustFollowMessages(hosted, id, in result))
             {
                 AnswerWhenPublished(hosted, id, answer);
                 continue;
@@ -94,8 +94,25 @@ internal sealed class LoopRequests(LoopServices services)
         }
     }
 
-    // Whatever follows the answer must not overtake the pub/sub messages that the shard has published so far. That may be the client's
-    // next PUBLISH, or the commit of a transaction at another shard.
+    // Whether a successful request is answered only after the shard's pub/sub messages, because what follows the answer may publish too.
+    private static bool MustFollowMessages(HostedReplica hosted, RequestId id, in CommandResult result)
+    {
+        if (hosted.Calls.CommandOf(id) is not { } command)
+        {
+            return false;
+        }
+
+        // The transaction will publish at another shard, and must not overtake the messages of earlier writes to its keys here.
+        if (command.Kind == CommandKind.Transact && TransactionStep.Of(in command).PublishesAtAnchor)
+        {
+            return true;
+        }
+
+        // The request has published. The client's next PUBLISH, or the next write to a key of its transaction, must not overtake that.
+        return RedisBatch.IsScriptOrTransaction(in command)
+            && hosted.Replica.Options.Channels!.IsPublishing(hosted.Genesis.Group, result.Version);
+    }
+
     private static void AnswerWhenPublished(HostedReplica hosted, RequestId id, Outcome answer) =>
         hosted.Replica.Options.Channels!.WhenPublished(
             hosted.Genesis.Group, () => hosted.Tell((_, _) => hosted.Calls.Complete(id, in answer)));

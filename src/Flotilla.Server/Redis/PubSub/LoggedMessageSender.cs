@@ -31,6 +31,7 @@ internal sealed class LoggedMessageSender(long maxWaitingBytes)
         lock (_lock)
         {
             _next.Groups.Add(message.Group);
+            _next.Results.Add((message.Group, message.ResultVersion));
             if (_next.Bytes < _maxRoundBytes)
             {
                 _next.Messages.Add(message);
@@ -45,7 +46,7 @@ internal sealed class LoggedMessageSender(long maxWaitingBytes)
         }
     }
 
-    /// <inheritdoc cref="IChannels.IsPublishing"/>
+    /// <inheritdoc cref="IChannels.IsPublishing(GroupId)"/>
     public bool IsPublishing(GroupId group)
     {
         if (_sending is null)
@@ -56,6 +57,15 @@ internal sealed class LoggedMessageSender(long maxWaitingBytes)
         lock (_lock)
         {
             return LastRoundOf(group) is not null;
+        }
+    }
+
+    /// <inheritdoc cref="IChannels.IsPublishing(GroupId, Data.Version)"/>
+    public bool IsPublishing(GroupId group, Data.Version resultVersion)
+    {
+        lock (_lock)
+        {
+            return _next.Results.Contains((group, resultVersion)) || _current?.Results.Contains((group, resultVersion)) == true;
         }
     }
 
@@ -150,6 +160,9 @@ internal sealed class LoggedMessageSender(long maxWaitingBytes)
 
         /// <summary>The shards that have messages in this round.</summary>
         public HashSet<GroupId> Groups { get; } = [];
+
+        /// <summary>The requests that have messages in this round (<see cref="LoggedMessage.ResultVersion"/>).</summary>
+        public HashSet<(GroupId Group, Data.Version Version)> Results { get; } = [];
 
         /// <summary>For each shard, the last of the messages that did not fit.</summary>
         public Dictionary<GroupId, LoggedMessage> LastDropped { get; } = [];

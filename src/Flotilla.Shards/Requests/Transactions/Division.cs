@@ -65,6 +65,9 @@ public abstract class Division
     /// <inheritdoc cref="TransactionStep.Results"/>
     public virtual IReadOnlyList<CommandResult?> Results => [];
 
+    /// <summary>Whether the anchor's share has pub/sub messages.</summary>
+    public virtual bool Publishes => false;
+
     /// <summary>Builds the client's result from the anchor's result.</summary>
     public virtual CommandResult Join(in CommandResult decided) => decided;
 

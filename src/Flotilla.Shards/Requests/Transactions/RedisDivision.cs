@@ -59,6 +59,8 @@ internal sealed class RedisDivision : Division
         }
     }
 
+    public override bool Publishes => _batch.Commands.Any(static call => ReferenceEquals(call.Command, DataCommand.Publish));
+
     /// <summary>
     /// Whether a batch may have keys of several slots. It must name all its keys in advance, and each command must either stay within one
     /// slot or be one that can be split by key. A single <c>RENAME</c> or <c>COPY</c> is allowed too (<see cref="CopyDivision"/>).

@@ -35,8 +35,9 @@ public enum StepKind : byte
 /// </summary>
 /// <remarks>
 /// <code>
-/// step = kind:u8  attempt  group:varint  shareKind:u8  share:bytes  isOneOfSeveral:u8  digest:u128  parts  list of (0 | 1 result)
+/// step = kind:u8  attempt  group:varint  shareKind:u8  share:bytes  flags:u8  digest:u128  parts  list of (0 | 1 result)
 ///        [list of overwritten:bytes]      since FormatLevel.MergedWrites, and only if it is not empty
+/// flags: 1 = IsOneOfSeveral; 2 = PublishesAtAnchor, since FormatLevel.LoggedMessages
 /// </code>
 /// </remarks>
 /// <param name="Kind">What to do.</param>
@@ -45,11 +46,20 @@ public enum StepKind : byte
 /// <param name="Share">An atomic batch or a Redis transaction, for any keys of that shard.</param>
 public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, GroupId Group, Command Share)
 {
+    private const int OneOfSeveralFlag = 1;
+    private const int PublishesFlag = 2;
+
     /// <summary>
     /// Whether the attempt may already hold locks at higher-numbered shards. If so, this step must not wait for an older attempt, because
     /// that could deadlock.
     /// </summary>
     public bool IsOneOfSeveral { get; init; }
+
+    /// <summary>
+    /// Of a Prepare: whether the anchor's share has pub/sub messages. The response then waits until this shard's earlier messages are
+    /// published. Replicas ignore this when they apply the step.
+    /// </summary>
+    public bool PublishesAtAnchor { get; init; }
 
     /// <summary>The <see cref="Command.Digest"/> of the client's whole request, if that has an idempotency key.</summary>
     public UInt128 Digest { get; init; }
@@ -85,7 +95,7 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
         writer.Varint(Group.Value);
         writer.Byte((byte)Share.Kind);
         writer.Bytes(Share.Value.Span);
-        writer.Byte(Convert.ToByte(IsOneOfSeveral));
+        writer.Byte((byte)((IsOneOfSeveral ? OneOfSeveralFlag : 0) | (PublishesAtAnchor ? PublishesFlag : 0)));
         writer.UInt128(Digest);
         writer.Parts(Parts);
         writer.List(Results, static (to, result) =>
@@ -113,9 +123,11 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
         var attempt = reader.Attempt();
         var group = reader.Group();
         var share = command with { Kind = (CommandKind)reader.Byte(), Value = reader.Bytes() };
+        var flags = reader.Int32(0, OneOfSeveralFlag | PublishesFlag);
         var step = new TransactionStep(kind, attempt, group, share)
         {
-            IsOneOfSeveral = reader.Int32(0, 1) == 1,
+            IsOneOfSeveral = (flags & OneOfSeveralFlag) != 0,
+            PublishesAtAnchor = (flags & PublishesFlag) != 0,
             Digest = reader.Id(),
             Parts = reader.Parts(),
             Results = reader.List(static (ref from) => from.Int32(0, 1) == 1 ? from.Result() : (CommandResult?)null),

@@ -244,7 +244,6 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
     /// </summary>
     public async Task SettleAsync()
     {
-        _broadcast.End();
         await _replicas.Handover.SettleAsync(() => _core.Gateway.InFlight, SettleTimeout);
         await _core.Gateway.CloseSessionsAsync(CloseTimeout);
     }
@@ -253,8 +252,10 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
     /// The last step of a graceful shutdown, after <see cref="HandOverAsync"/> and <see cref="SettleAsync"/>. Stops the loops, syncs the
     /// log and closes the streams. Requests without an answer get indeterminate or not_leader. The log may be closed afterwards.
     /// </summary>
-    public async Task StopAsync()
+    /// <param name="awaitPublished">Waits until the pub/sub messages that the replicas have handed over so far are published.</param>
+    public async Task StopAsync(Func<Task> awaitPublished)
     {
+        ArgumentNullException.ThrowIfNull(awaitPublished);
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
             await _operations.DisposeAsync();
@@ -262,6 +263,10 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
             _core.Gateway.Dispose();
             _operations.KeepAtEnd();
             await _replicas.StopLogAsync();
+
+            // A replica that still leads publishes until its loop stops. Only now can other nodes be told that nothing more will come.
+            await awaitPublished();
+            await _broadcast.EndAsync().Within(CloseTimeout).Quietly();
             await EndStreamsAsync();
             if (!Failed.IsCompleted)
             {

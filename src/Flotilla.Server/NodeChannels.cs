@@ -77,7 +77,7 @@ internal sealed class NodeChannels : IChannels
     /// <inheritdoc/>
     public void WhenPublished(GroupId group, Action action) => _messages.WhenPublished(group, action);
 
-    /// <summary>Completes when the events and messages so far are published.</summary>
+    /// <summary>Completes when no event or message waits. Call it once the replicas have stopped, or it may never complete.</summary>
     public Task SentAsync()
     {
         lock (_lock)

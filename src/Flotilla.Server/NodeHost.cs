@@ -127,14 +127,14 @@ public sealed class NodeHost : IAsyncDisposable
             using var redisGrace = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
             var redisStopped = Listeners.Redis?.StopAsync(redisGrace.Token) ?? Task.CompletedTask;
             await Listeners.StopHttpAsync(RequestGrace);
-            await Task.WhenAll(redisStopped, _channels.SentAsync());
+            await redisStopped;
 
             // From here on no new clients are accepted. Open streams continue until the shell closes them. Their time limit starts only
             // once the shell has stopped.
             using var rpcGrace = new TimeLimit(Timeout.InfiniteTimeSpan, Machine.Current, CancellationToken.None);
             var rpcStopped = Listeners.StopRpcAsync(rpcGrace.Token);
             await Shell.SettleAsync();
-            await Shell.StopAsync();
+            await Shell.StopAsync(_channels.SentAsync);
             rpcGrace.Restart(RequestGrace);
             await rpcStopped;
             await Listeners.DisposeAsync();

@@ -38,6 +38,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     private Instant _requestedAt;
     private bool _isIdle = true; // The delivery task is idle, and does not check questions.
     private bool _hasEnded;
+    private bool _isDisposed;
 
     /// <summary>Creates the broadcast over a node's open streams. A stream must leave that list before <see cref="Part"/>.</summary>
     public PubSubBroadcast(Func<IEnumerable<IPublicationStream?>> streams)
@@ -122,7 +123,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         Question? requested = null;
         lock (_sending)
         {
-            foreach (var stream in Receivers.Where(stream => !_hasEnded && CanAnswer(stream) && !_questions.IsBehind(stream)))
+            foreach (var stream in Receivers.Where(stream => !_isDisposed && CanAnswer(stream) && !_questions.IsBehind(stream)))
             {
                 requested ??= Begin(holdsMessages: false);
                 _questions.Request(stream, requested, question);
@@ -140,7 +141,8 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     }
 
     /// <summary>Tells the other nodes that this one publishes nothing more, so that they do not report its messages as missing.</summary>
-    public void End()
+    /// <returns>Completes when the nodes that answer have the news, so that the streams can be closed.</returns>
+    public async Task EndAsync()
     {
         lock (_sending)
         {
@@ -149,6 +151,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         }
 
         Flush();
+        _ = await RequestAsync(question: default); // A node answers an empty question after all that came before it.
     }
 
     /// <summary>A stream has begun, and nothing was received on it yet.</summary>
@@ -189,6 +192,7 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
         lock (_sending)
         {
             _hasEnded = true;
+            _isDisposed = true;
             _questions.End(done);
         }
 

@@ -14,7 +14,7 @@ public sealed class BroadcastTests
     {
         var node = new BroadcastWorld(1)[1];
         Assert.Equal(1, Assert.Single(await node.PublishAsync("a")));
-        node.Broadcast.End();
+        await node.Broadcast.EndAsync();
         Assert.Equal(0, Assert.Single(await node.PublishAsync("b")));
         Assert.Equal("a", node.Seen);
     }

@@ -48,7 +48,7 @@ public sealed class LastPromisesTests : IDisposable
         await using var shell = new NodeShell(options, state, loops, NullLoggerFactory.Instance);
         shell.Start(options.Http, options.Rpc, new Cluster.RedisAddresses(null, null));
         await Eventually.IsTrueAsync(() => disk.Begun == 1, "the task writes");
-        var stopping = Task.Run(shell.StopAsync, stop);
+        var stopping = Task.Run(() => shell.StopAsync(static () => Task.CompletedTask), stop);
         await Task.Delay(TimeToWriteBeside, stop);
         var begun = disk.Begun;
         goOn.Set();

@@ -212,6 +212,33 @@ public sealed class MessageOrderTests
         await publishers;
     }
 
+    [SimulatedFact]
+    public async Task A_leader_that_stops_without_a_successor_publishes_the_messages_of_all_its_writes()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, replicas: 1);
+        var leader = cluster.LeaderOf(OnlyShard);
+        var other = (leader + 1) % 3;
+        using var listener = await ListenAsync(cluster, other);
+        var confirmed = 0;
+        var writers = Task.WhenAll(Enumerable.Range(0, 2).Select(async _ =>
+        {
+            using var client = await cluster.RedisToAsync(other);
+            while (await CallAsync(client, Count) is not ['-', ..])
+            {
+                confirmed++;
+            }
+        }));
+        await Claim.PassAsync(0.05);
+        await cluster[leader].StopAsync();
+        await writers;
+
+        // The subscriber stays connected beyond the time after which a missing node counts as crashed.
+        await Claim.PassAsync(6);
+        var heard = (await HeardAsync(listener)).Split(' ');
+        Assert.InRange(heard.Length, confirmed, confirmed + 2);
+        Assert.Equal(Numbers(heard.Length), string.Join(' ', heard));
+    }
+
     private static RedisDatabase? App => RedisDatabase.Named("app");
 
     private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));

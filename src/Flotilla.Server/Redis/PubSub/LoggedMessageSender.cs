@@ -84,7 +84,7 @@ internal sealed class LoggedMessageSender(long maxWaitingBytes)
         action();
     }
 
-    /// <summary>Completes when the messages so far are published.</summary>
+    /// <summary>Completes when no message waits, including those that are added meanwhile.</summary>
     public Task SentAsync() => _sending ?? Task.CompletedTask;
 
     private Round? LastRoundOf(GroupId group)

@@ -133,7 +133,7 @@ internal sealed class LogApplier(
             Options.Channels!.Notify(events);
         }
 
-        _outbox.NoteApplied(in entry, Run.Messages);
+        _outbox.NoteApplied(in entry, Run.Messages, clock);
         registers.NoteEpoch(epochBefore, clock);
         saves.NoteApplied(in entry, Run.WorkDone, Machine.Records.Bytes - _bytesBeforeEntry, clock);
     }

@@ -8,7 +8,8 @@ namespace Flotilla.Shards.Drivers;
 /// <list type="number">
 /// <item>The replica that has proposed an entry publishes its messages, also if it has lost its leadership since.</item>
 /// <item>That replica may be slow, or may fail. So the other replicas keep the latest messages, and a new leader repeats them before its
-/// own. The subscribers' nodes drop what they already have.</item>
+/// own. The subscribers' nodes drop what they already have. Recent messages that a replica applies when it already leads are repeated
+/// at once, so their size does not matter.</item>
 /// <item>Each message names the one before it, so the subscribers' nodes notice a gap. A new leader that has nothing to repeat sends the
 /// position of the last message, for the same purpose.</item>
 /// </list>
@@ -23,11 +24,12 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
     private readonly Queue<LoggedMessage> _kept = new();
     private long _keptBytes;
     private MessagePosition _last;
-    private Term _repeatedIn; // The last term in which this replica has repeated the messages of earlier leaders.
+    private bool _hasPublishedLastEntry; // This replica was responsible for the messages of the last entry, if that had any.
 
     /// <summary>Takes the messages of the entry that was just applied, and leaves the list empty.</summary>
     public void NoteApplied(
-        in Entry entry, List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload, Data.Version ResultVersion)> messages)
+        in Entry entry, List<(ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload, Data.Version ResultVersion)> messages,
+        ClockReading clock)
     {
         if (Options.Channels is not { } channels)
         {
@@ -36,23 +38,28 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
 
         ForgetOldMessages();
         var isOwnEntry = entry.Term == Context.LastProposed.Term || (Leads && entry.Term == Raft.Term);
-        if (isOwnEntry && _repeatedIn != entry.Term)
+
+        // A leader that replays a long log after a restart must not send all its messages again.
+        var writtenAtMs = Ownership.Time.ToWall(Machine.LogTimeMs);
+        var publishes = isOwnEntry || (Leads && clock.WallMs - writtenAtMs <= KeepMs);
+        if (publishes && !_hasPublishedLastEntry)
         {
-            _repeatedIn = entry.Term;
             Repeat(channels);
         }
 
+        _hasPublishedLastEntry = publishes;
         for (var number = 0; number < messages.Count; number++)
         {
             // The bytes are copied, because slices would keep the whole entry in memory.
             var (channel, payload, resultVersion) = messages[number];
-            var position = new MessagePosition(entry.Term, entry.Index, number, Ownership.Time.ToWall(Machine.LogTimeMs), Now);
+            var position = new MessagePosition(entry.Term, entry.Index, number, writtenAtMs, Now);
             var message = new LoggedMessage(Context.Group, position, _last, channel.ToArray(), payload.ToArray())
             {
                 ResultVersion = resultVersion,
+                IsRepeated = !isOwnEntry,
             };
             _last = position;
-            if (isOwnEntry)
+            if (publishes)
             {
                 channels.Publish(message);
             }
@@ -76,7 +83,7 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
 
         while (_kept.TryDequeue(out var message))
         {
-            channels.Publish(message with { IsRepeated = true });
+            channels.Publish(message);
         }
 
         _keptBytes = 0;

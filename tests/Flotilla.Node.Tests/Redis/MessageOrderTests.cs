@@ -239,6 +239,32 @@ public sealed class MessageOrderTests
         Assert.Equal(Numbers(heard.Length), string.Join(' ', heard));
     }
 
+    [SimulatedFact]
+    public async Task A_new_leader_publishes_a_large_message_that_its_predecessor_has_not_committed()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster.LeaderOf(OnlyShard);
+        int[] followers = [(leader + 1) % 3, (leader + 2) % 3];
+        using var listener = await ListenAsync(cluster, followers[0]);
+        using var client = await cluster.RedisToAsync(leader);
+        _ = await CallAsync(client, Count);
+        Assert.Equal("1", await HeardAsync(listener));
+
+        // The followers store the entry, but the leader never learns that.
+        var network = cluster.World.Network;
+        network.Tamper = _ =>
+        {
+            foreach (var follower in followers.Where(one => network.SentBytes[(cluster[leader].Host, cluster[one].Host)] > 300_000))
+            {
+                network.Hold(cluster[follower].Host, cluster[leader].Host);
+            }
+        };
+        await client.WriteAsync(RedisConnection.Encode("EVAL", "redis.call('publish','news',string.rep('x',300000))", "1", "n"));
+        await Claim.PassAsync(0.05);
+        cluster.Isolate(leader);
+        Assert.Equal($"*[$message $news ${new string('x', 300_000)}]", await listener.ReadAsync());
+    }
+
     private static RedisDatabase? App => RedisDatabase.Named("app");
 
     private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));

@@ -265,6 +265,34 @@ public sealed class MessageOrderTests
         Assert.Equal($"*[$message $news ${new string('x', 300_000)}]", await listener.ReadAsync());
     }
 
+    // Message 2 waits for 1.5 s at the leader of key a, which is longer than the timeout of a transaction's attempt.
+    [SimulatedTheory(Seeds = "1"), InlineData(false), InlineData(true)]
+    public async Task A_write_at_another_shard_does_not_overtake_a_waiting_message_with_a_common_key(bool isTransactionFirst)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        int[] silent = [cluster.Add(contact: 0), cluster.Add(contact: 0)];
+        await Task.WhenAll(silent.Select(node => cluster[node].StartAsync()));
+        await Claim.PassAsync(1);
+        var slot = Slot.Of("a"u8).Value;
+        var shard = cluster[0].Gateway.Status.Shards.Single(one => one.Ranges.Any(range => range.First <= slot && slot <= range.Last));
+        var leader = cluster.LeaderOf(shard.Shard);
+        using var listener = await ListenAsync(cluster, 0);
+
+        // The first silent node delays message 1. The second delays the large messages, which are sent apart from message 2.
+        var large = $"PUBLISH other {new string('x', 600_000)}";
+        string[] second = ["MULTI", "INCR a", isTransactionFirst ? "INCR b" : "INCR a", large, large, "PUBLISH news 2", "EXEC"];
+        string[] third = isTransactionFirst ? [$"EVAL {Publish} 1 b 3"] : ["MULTI", "INCR b", "INCR a", "PUBLISH news 3", "EXEC"];
+        cluster.World.Network.Hold(cluster[silent[0]].Host, cluster[leader].Host);
+        List<Task> writers = [RepeatAsync(cluster, 0, 1, static _ => [$"EVAL {Publish} 1 a 1"])];
+        await Claim.PassAsync(0.05);
+        writers.Add(RepeatAsync(cluster, 0, 1, _ => second));
+        await Claim.PassAsync(0.1);
+        cluster.World.Network.Hold(cluster[silent[1]].Host, cluster[leader].Host);
+        writers.Add(RepeatAsync(cluster, 0, 1, _ => third));
+        await Task.WhenAll(writers);
+        Assert.Equal(Numbers(3), await HeardAsync(listener));
+    }
+
     private static RedisDatabase? App => RedisDatabase.Named("app");
 
     private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));

@@ -52,13 +52,28 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     // Followers are asked too, so that a new leader knows how old the parts are.
     private void CollectOverdue(HostedReplica hosted) => hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
     {
+        var own = new Party(hosted.Genesis.Shard, hosted.Genesis.Group);
         var (parts, decisions) = replica.Overdue(clock.Now);
-        if (parts.Length + decisions.Length > 0)
+        if (decisions.Length > 0 && replica.Options.Channels is { } channels)
         {
-            _overdue.Enqueue((new Party(hosted.Genesis.Shard, hosted.Genesis.Group), parts, decisions));
-            Wake();
+            // Holders unlock their keys when they learn a decision. The next write must not overtake the transaction's pub/sub messages.
+            Add(own, parts, []);
+            channels.WhenPublished(own.Group, () => Add(own, [], decisions));
+        }
+        else
+        {
+            Add(own, parts, decisions);
         }
     }));
+
+    private void Add(Party own, Part[] parts, Decision[] decisions)
+    {
+        if (parts.Length + decisions.Length > 0)
+        {
+            _overdue.Enqueue((own, parts, decisions));
+            Wake();
+        }
+    }
 
     private void Sweep(Party own, Part[] parts, Decision[] decisions)
     {

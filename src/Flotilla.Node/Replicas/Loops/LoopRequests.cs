@@ -108,6 +108,12 @@ internal sealed class LoopRequests(LoopServices services)
             return true;
         }
 
+        // The answer tells another shard the outcome of transactions. That unlocks their keys, and the next write to them may publish.
+        if (command.Kind == CommandKind.Settle)
+        {
+            return Settlement.Decode(command.Value) is Settlement.Abort;
+        }
+
         // The request has published. The client's next PUBLISH, or the next write to a key of its transaction, must not overtake that.
         return RedisBatch.IsScriptOrTransaction(in command)
             && hosted.Replica.Options.Channels!.IsPublishing(hosted.Genesis.Group, result.Version);

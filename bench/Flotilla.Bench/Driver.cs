@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using Flotilla.Bench.Results;
 using Flotilla.Bench.Scenarios;
 using Flotilla.Bench.Servers;
@@ -7,6 +8,8 @@ namespace Flotilla.Bench;
 /// <summary>Runs a plan. The targets take turns in each round, so that a change of the machine's speed affects them alike.</summary>
 internal sealed class Driver(Plan plan, Workspace workspace)
 {
+    private const double WarmUpRoundSeconds = 2;
+
     private readonly Dictionary<string, Build> _builds = new(StringComparer.Ordinal);
     private readonly Dictionary<Target, Cluster> _running = [];
     private readonly HashSet<(Scenario, Target)> _failed = [];
@@ -95,14 +98,19 @@ internal sealed class Driver(Plan plan, Workspace workspace)
         }
     }
 
+    // Warms up in short rounds, for the scenario's warm-up time and then until the rate is steady.
     private static async Task PrepareAsync(Scenario scenario, Cluster cluster)
     {
-        var seconds = scenario.Sizes.GetValueOrDefault(Size.WarmUp);
-        var unreported = new Trial(scenario.With(Size.Seconds, seconds), cluster, hasDetails: false, static (_, _) => { });
-        await scenario.Prepare(unreported);
-        if (seconds > 0)
+        var leastSeconds = scenario.Sizes.GetValueOrDefault(Size.WarmUp);
+        var progress = new WarmUpProgress();
+        var shortRounds = scenario.With(Size.Seconds, Math.Min(leastSeconds, WarmUpRoundSeconds));
+        await scenario.Prepare(new Trial(shortRounds, cluster, hasDetails: false, static (_, _) => { }));
+
+        var clock = Stopwatch.StartNew();
+        while (clock.Elapsed.TotalSeconds < leastSeconds || !progress.IsSteady)
         {
-            await scenario.Round(unreported);
+            await scenario.Round(new Trial(shortRounds, cluster, hasDetails: false, progress.Add));
+            progress.EndRound();
         }
     }
 

@@ -28,13 +28,13 @@ internal sealed class Plan
         Options replace the defaults of the scenarios that have them:
           --rounds N          measurements of each target
           --seconds S         length of a measurement
-          --warm-up S         length of a first measurement that does not count
+          --warm-up S         least length of the warm-up, which then lasts until the rate is steady; 0 for none
           --clients N...      concurrent clients; each number gets a table
           --pipeline N        commands that a client sends together
           --records N         keys, elements, accounts or jobs
           --value-bytes N     size of a value
           --nodes N           nodes of each build
-          --details           adds the leader's allocations, disk reads and threads to the figures of each load
+          --details           adds the leader's disk reads and threads to the figures of each load
 
         Examples:
           bench/run goals --on redis 97d4b0d4 .

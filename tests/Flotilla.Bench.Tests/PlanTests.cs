@@ -28,10 +28,10 @@ public sealed class PlanTests
     }
 
     [Fact]
-    public void The_seven_goals_share_their_clusters()
+    public void The_eight_goals_share_their_clusters()
     {
         var goals = Parse("goals --on redis .").Scenarios;
-        Assert.Equal(7, goals.Length);
+        Assert.Equal(8, goals.Length);
         Assert.Single(goals.DistinctBy(static goal => (goal.Setup, goal.Sizes[Size.Nodes])));
     }
 

@@ -18,6 +18,34 @@ public sealed class ReportTests
     }
 
     [Fact]
+    public void A_warm_up_outlasts_a_short_plateau_and_ends_when_the_rate_has_stopped_rising()
+    {
+        var progress = new WarmUpProgress();
+        var steadyAfterRound = new List<bool>();
+        foreach (var rate in new[] { 100, 101, 150, 140, 152 })
+        {
+            progress.Add("", [new Figure(Figure.Rate, rate)]);
+            progress.EndRound();
+            steadyAfterRound.Add(progress.IsSteady);
+        }
+
+        Assert.Equal([false, false, false, false, true], steadyAfterRound);
+    }
+
+    [Fact]
+    public void A_compared_figure_shows_its_ratio_to_the_first_build()
+    {
+        Target[] targets = [Target.Parse("old"), Target.Parse("new")];
+        var report = new Report(targets);
+        report.Add(new Sample("zadd", "", targets[0], [new(Figure.Rate, 1), new("bytes", 800) { IsCompared = true }]));
+        report.Add(new Sample("zadd", "", targets[1], [new(Figure.Rate, 1), new("bytes", 200) { IsCompared = true }]));
+
+        using var output = new StringWriter();
+        report.Write(output);
+        Assert.Contains("| 200 (× 0.25) |", output.ToString(), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public void A_table_has_spreads_the_errors_of_any_round_and_ratios_to_the_first_target_and_the_first_build()
     {
         Target[] targets = [Target.Parse("redis"), Target.Parse("old"), Target.Parse("new")];

@@ -5,7 +5,7 @@ namespace Flotilla.Bench.Parts;
 /// <summary>Measures single parts of this checkout's node, without servers. A small round comes first, which compiles the code.</summary>
 internal static class Part
 {
-    public const string Usage = "tree | apply | registers | messages | log DIRECTORY | snapshot DIRECTORY";
+    public const string Usage = "tree | apply | collections | registers | messages | log DIRECTORY | snapshot DIRECTORY";
 
     public static async Task RunAsync(string[] args)
     {
@@ -24,6 +24,13 @@ internal static class Part
             case ["apply"]:
                 _ = ApplyBench.Run(20_000);
                 Console.WriteLine(ApplyBench.Run(500_000));
+                break;
+            case ["collections"]:
+                foreach (var line in CollectionBench.Run(30_000))
+                {
+                    Console.WriteLine(line);
+                }
+
                 break;
             case ["registers"]:
                 foreach (var kind in new[] { RegisterKind.Quorum, RegisterKind.Async })

@@ -14,6 +14,12 @@ internal sealed record Figure(string Name, double Value, Summary Summary = Summa
     /// <summary>The name of the figure for the CPU time that all servers together used per operation.</summary>
     public const string ServerTime = "servers' µs";
 
+    /// <summary>The name of the figure for the operations per second.</summary>
+    public const string Rate = "a second";
+
+    /// <summary>Whether a table also shows the figure's ratio to that of the first build.</summary>
+    public bool IsCompared { get; init; }
+
     /// <summary>Combines the figures of one name from several rounds.</summary>
     public static double Summarize(IReadOnlyList<Figure> rounds)
     {

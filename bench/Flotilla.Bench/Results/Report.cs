@@ -41,6 +41,11 @@ internal sealed class Report(Target[] targets)
             {
                 var value = Figure.Summarize([.. rounds]);
                 row[rounds.Key] = Figure.Format(value);
+                if (rounds.First().IsCompared && firstBuild is not null && target != firstBuild)
+                {
+                    row[rounds.Key] += RatioTo([.. figures[firstBuild][rounds.Key]], value);
+                }
+
                 if (rounds.Key != step[0].Figures[0].Name && rounds.Key != Figure.ServerTime)
                 {
                     continue;
@@ -57,6 +62,12 @@ internal sealed class Report(Target[] targets)
 
             yield return row;
         }
+    }
+
+    private static string RatioTo(Figure[] baseline, double value)
+    {
+        var ratio = baseline.Length == 0 ? double.NaN : value / Figure.Summarize(baseline);
+        return double.IsFinite(ratio) ? $" (× {ratio:F2})" : "";
     }
 
     private static string Spread(double[] values) =>

@@ -12,7 +12,7 @@ internal static class Catalog
 
     public static readonly OrderedDictionary<string, string> Groups = new(StringComparer.Ordinal)
     {
-        ["goals"] = "set set-pipeline get get-pipeline zadd database-put mset",
+        ["goals"] = "set set-pipeline get get-pipeline zadd sadd database-put mset",
         ["resp"] = "set set-pipeline get get-pipeline",
         ["resp-any"] = "set-any set-pipeline-any get-any get-pipeline-any",
         ["grpc"] = "grpc-put grpc-get grpc-any-put grpc-any-get",

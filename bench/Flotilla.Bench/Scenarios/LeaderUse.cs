@@ -4,16 +4,15 @@ using Flotilla.Bench.Servers;
 namespace Flotilla.Bench.Scenarios;
 
 /// <summary>The figures of <c>--details</c>: what the leading node uses for one operation.</summary>
-internal sealed class LeaderUse(NodeCluster nodes, Server leader, double allocatedBefore, double readsBefore)
+internal sealed class LeaderUse(NodeCluster nodes, Server leader, double readsBefore)
 {
-    private const string Allocated = "flotilla_process_gc_allocated_bytes_total";
     private const string Reads = "flotilla_record_reads_total";
     private readonly List<ThreadUse> _threadsBefore = leader.Process.Threads();
 
     public static async Task<LeaderUse> BeginAsync(NodeCluster nodes)
     {
         var leader = await nodes.LeaderAsync();
-        return new LeaderUse(nodes, leader, await nodes.MetricAsync(leader, Allocated), await nodes.MetricAsync(leader, Reads));
+        return new LeaderUse(nodes, leader, await nodes.MetricAsync(leader, Reads));
     }
 
     public async Task<Figure[]> EndAsync(long operations)
@@ -21,7 +20,6 @@ internal sealed class LeaderUse(NodeCluster nodes, Server leader, double allocat
         var threads = leader.Process.ThreadsSince(_threadsBefore);
         return
         [
-            new("bytes allocated", (await nodes.MetricAsync(leader, Allocated) - allocatedBefore) / operations),
             new("disk reads", (await nodes.MetricAsync(leader, Reads) - readsBefore) / operations),
             new("loops' µs", TimeOf("loop-")),
             new("log's µs", TimeOf("wal-")),

@@ -6,6 +6,11 @@ namespace Flotilla.Bench.Scenarios;
 /// <summary>One Redis command, repeated at full speed.</summary>
 internal static class RedisScenarios
 {
+    private const string Usual = "--clients 50 --warm-up 8 --seconds 2";
+
+    // The members are new, because SADD writes nothing for an existing one.
+    private const string AddMember = "SADD members <2000000000>";
+
     // Contention fades while the last clients finish, which would flatter a short round.
     private const string Contended = "--value-bytes 100 --seconds 10";
 
@@ -32,6 +37,12 @@ internal static class RedisScenarios
             Options = "--records 100000",
             Prepare = static trial => trial.SendAllAsync(Commands.ForEach("ZADD scores <i> <i>", trial.Records)),
         },
+        new("sadd", "SADD of a new member to one set, which shrinks to its first size after each round", AddMembersAsync)
+        {
+            Options = $"{Usual} --records 100000",
+            Prepare = static trial => trial.SendAllAsync(Commands.ForEach(AddMember, trial.Records)),
+            Peers = [Peers.Redis, Peers.Garnet],
+        },
         Repeat("eval", "a script that increments a random key", Eval) with { Options = "--records 100000", Peers = [Peers.Redis] },
         Repeat("mset", "MSET of the same ten keys at the leader", SetTen) with { Options = Contended },
         Repeat("mset-any", "MSET of the same ten keys at all nodes", SetTen, Route.AnyNode) with { Options = Contended },
@@ -45,6 +56,19 @@ internal static class RedisScenarios
 
     private static string SetTen(Trial trial) => "MSET" + string.Concat(Enumerable.Range(0, 10).Select(i => $" same:{i} {trial.Value}"));
 
+    private static async Task AddMembersAsync(Trial trial)
+    {
+        const int poppedTogether = 500;
+        trial.Report("", await trial.MeasureAsync(new Commands(AddMember, trial.Clients, trial.Pipeline)));
+
+        using var connection = trial.Cluster.Connect(await trial.Cluster.LeaderAsync());
+        var addedMembers = int.Parse(connection.Call("SCARD members").TrimStart(':')) - trial.Records;
+        if (addedMembers >= poppedTogether)
+        {
+            await trial.SendAllAsync(new Commands($"SPOP members {poppedTogether}", Clients: 1) { Count = addedMembers / poppedTogether });
+        }
+    }
+
     private static Scenario OnRecords(string name, string summary, Func<Trial, string> command, Route route = Route.Leader) =>
         Repeat(name, summary, command, route) with
         {
@@ -56,7 +80,7 @@ internal static class RedisScenarios
     {
         return new Scenario(name, summary, RoundAsync)
         {
-            Options = "--clients 50 --warm-up 8 --seconds 2",
+            Options = Usual,
             Peers = route == Route.Leader ? [Peers.Redis, Peers.Garnet] : [],
         };
 

@@ -83,7 +83,9 @@ internal sealed class Trial(Scenario scenario, Cluster cluster, bool hasDetails,
     public async Task<Measurement> MeasureAsync(ILoad load)
     {
         await WhileAsync(load.RunAsync, () => Task.Delay(TimeSpan.FromSeconds(Math.Min(1, Duration.TotalSeconds / 6))));
-        return await MeasureAsync(load, () => Task.Delay(Duration));
+        var roles = await RoleUse.BeginAsync(cluster);
+        var measured = await MeasureAsync(load, () => Task.Delay(Duration));
+        return measured with { Figures = [.. measured.Figures, .. await roles.EndAsync(measured.Tally.Operations)] };
     }
 
     /// <summary>Measures a load for as long as other work takes.</summary>
@@ -104,7 +106,7 @@ internal sealed class Trial(Scenario scenario, Cluster cluster, bool hasDetails,
 
         List<Figure> figures =
         [
-            new("a second", tally.PerSecond),
+            new(Figure.Rate, tally.PerSecond),
             new(Figure.ServerTime, servers / tally.Operations),
             new("load's µs", own.TotalMicroseconds / tally.Operations),
             new("p50 ms", tally.Latencies.Percentile(50) / 1e3),

@@ -29,6 +29,9 @@ internal sealed class Child : IDisposable
     /// </summary>
     public double Microseconds => TimesOf(Read("stat")).Sum();
 
+    /// <summary>The part of <see cref="Microseconds"/> that was spent outside the kernel.</summary>
+    public double UserMicroseconds => TimesOf(Read("stat")).Where(static (_, i) => i % 2 == 0).Sum();
+
     public double ResidentMiB => FieldOf(Read("status"), "VmRSS:") / 1024;
 
     public double PeakMiB => FieldOf(Read("status"), "VmHWM:") / 1024;
@@ -90,6 +93,7 @@ internal sealed class Child : IDisposable
 
     public void Dispose() => _process.Dispose();
 
+    // The user and system time of the process, and then those of its children.
     private static IEnumerable<double> TimesOf(string stat) =>
         stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11..15].Select(static ticks => long.Parse(ticks) * MicrosecondsPerTick);
 

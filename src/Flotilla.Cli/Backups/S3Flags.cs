@@ -107,7 +107,8 @@ internal static class S3Flags
                 : null;
         }
 
-        var (id, file) = (invocation.Get(AccessKey), invocation.Get(SecretKeyFile));
+        var id = invocation.Get(AccessKey);
+        var file = invocation.Get(SecretKeyFile);
         try
         {
             using var reader = File.OpenText(file);
@@ -131,13 +132,15 @@ internal static class S3Flags
 
     private static bool ReadUrl(string text, out string value, out string expected)
     {
-        (value, expected) = (text, "expected https://HOST or http://HOST:PORT");
+        value = text;
+        expected = "expected https://HOST or http://HOST:PORT";
         return Uri.TryCreate(text, UriKind.Absolute, out var url) && url is { Scheme: "http" or "https", UserInfo: "", Query: "" };
     }
 
     private static bool ReadWord(string text, out string value, out string expected)
     {
-        (value, expected) = (text, "expected ASCII without spaces");
+        value = text;
+        expected = "expected ASCII without spaces";
         return text.Length > 0 && !text.AsSpan().ContainsAnyExceptInRange('!', '~');
     }
 }

@@ -82,7 +82,8 @@ internal static class BitFieldCommand
                     isValid = overflow is "WRAP" or "SAT" or "FAIL" || call.Fail("ERR Invalid OVERFLOW type specified");
                     break;
                 case ("GET", >= 2) or ("SET" or "INCRBY", >= 3):
-                    var (offset, number) = (0L, 0L);
+                    var offset = 0L;
+                    var number = 0L;
                     isValid = TryType(call, call[++at].Span, out var isSigned, out var width)
                         && TryOffset(call, call[++at], (int)width, out offset)
                         && (verb == "GET" || call.TryInteger(call[++at], out number));

@@ -72,7 +72,8 @@ internal static class RangeCommands
     private static Query? ReadQuery(DataRun call, int keyAt, RangeKind? kind, bool? backwards)
     {
         var withScores = false;
-        var (offset, count) = (0L, -1L);
+        var offset = 0L;
+        var count = -1L; // As in LIMIT, a negative count means all members.
         var isValid = true;
         for (var at = keyAt + 3; isValid && at < call.Count; at++)
         {

@@ -76,7 +76,9 @@ internal static class PendingCommands
     {
         var hasIdle = call.Option(3) == "IDLE";
         var startAt = hasIdle ? 5 : 3;
-        var (endAt, countAt, consumerAt) = (startAt + 1, startAt + 2, startAt + 3);
+        var endAt = startAt + 1;
+        var countAt = startAt + 2;
+        var consumerAt = startAt + 3;
         var leastIdleMs = 0L;
         var hasRange = (call.Count is >= 6 and <= 9 || call.Fail(DataErrors.Syntax))
             && (!hasIdle || call.TryInteger(call[4], out leastIdleMs))

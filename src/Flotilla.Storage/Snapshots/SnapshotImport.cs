@@ -67,8 +67,9 @@ public sealed class SnapshotImport : IDisposable
             Continue();
         }
 
+        var state = _import.Finish(); // If this throws, Dispose must still give up the store.
         _isFinished = true;
-        return _import.Finish();
+        return state;
     }
 
     /// <summary>Closes the snapshot, and gives up the store unless <see cref="Finish"/> has handed it out.</summary>

@@ -11,7 +11,7 @@ namespace Flotilla.Node.Tests;
 [Trait("Hazard", "102")]
 public sealed class OkToStopTests
 {
-    private const int StopCostsMajority = 3010;
+    private const int StopCostsMajority = 3012;
 
     [SimulatedFact]
     public async Task One_node_of_three_may_stop_and_then_no_other()

@@ -64,7 +64,7 @@ internal static partial class LocalStopCheck
     }
 
     [LoggerMessage(
-        EventId = 3010, Level = LogLevel.Warning,
+        EventId = 3012, Level = LogLevel.Warning,
         Message = "Node {Node} is stopping, which leaves {Count} of its shards without a majority of up-to-date voters. "
             + "Their writes fail until a majority is back. {Examples} Next time, check first: flotilla ok-to-stop {Node}")]
     private static partial void StopCostsMajority(this ILogger log, NodeId node, int count, string examples);

@@ -20,7 +20,7 @@ internal sealed class RestartRun(WholeRun run, RollingRestart restart)
     private const double DownSeconds = 2;
     private const int Records = 250;
     private const int StreamInstalled = 2304;
-    private const int StopCostsMajority = 3010;
+    private const int StopCostsMajority = 3012;
 
     private static readonly TimeSpan LongestStop = TimeSpan.FromSeconds(15);
 

@@ -54,6 +54,7 @@ public sealed record ScanOptions(long Cursor, ReadOnlyMemory<byte> Pattern, long
         if (!IntegerText.TryParse(value.Span, out var count))
         {
             error = DataErrors.NotInteger;
+            return null;
         }
 
         return count < 1 ? null : this with { Count = count };

@@ -119,6 +119,13 @@ public sealed class ConnectionTests : IAsyncDisposable
         Assert.Equal($"${text}", await client.CallAsync("GETSET", "key", "new"));
     }
 
+    [Fact]
+    public async Task A_scan_whose_count_only_begins_with_a_number_is_refused()
+    {
+        using var client = await RedisConnection.OpenAsync(await StartAsync());
+        Assert.Equal("-ERR value is not an integer or out of range", await client.CallAsync("SCAN", "0", "COUNT", "12x"));
+    }
+
     [Theory]
     [InlineData("KEYS")]
     [InlineData("SCAN 0 COUNT 5 MATCH")]

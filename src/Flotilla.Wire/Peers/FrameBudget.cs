@@ -12,6 +12,12 @@ internal static class FrameBudget
     /// <summary>The highest number of messages, entries, records and names in one frame, all together.</summary>
     public const int MaxParts = 1 << 17;
 
+    /// <summary>
+    /// How many keys of reads count as one part. A correct peer splits its frames at 2 MiB and allows 5 bytes for the shortest key, so one
+    /// frame can have more than three times <see cref="MaxParts"/> keys.
+    /// </summary>
+    private const int KeysPerPart = 4;
+
     /// <summary>Frames up to this size are not counted: they can't have too many parts.</summary>
     public const int FreeBytes = 64 << 10;
 
@@ -24,18 +30,23 @@ internal static class FrameBudget
     private const ulong Fixed32 = 5;
 
     // The protobuf message that is being walked. None is a field that is not counted, and Leaf is counted but not entered.
+    // A Key is a Leaf that counts less.
     private enum MessageType
     {
         None,
         Leaf,
+        Key,
         Frame,
         Envelope,
         Votes,
         Append,
+        Request,
+        Scan,
         Reply,
         Page,
         Watch,
         Report,
+        Replica,
     }
 
     /// <summary>Throws if the frame has more parts than any correct peer sends. Malformed frames are left to the parser.</summary>
@@ -51,23 +62,27 @@ internal static class FrameBudget
     public static void CheckAll(in ReadOnlySequence<byte> frame)
     {
         var reader = new SequenceReader<byte>(frame);
-        var parts = 0;
-        Walk(ref reader, frame.Length, MessageType.Frame, ref parts);
+        var weight = 0; // A key weighs 1, and any other part KeysPerPart.
+        Walk(ref reader, frame.Length, MessageType.Frame, ref weight);
     }
 
     // The type of message in a field. The numbers are the field numbers of peer.proto.
     private static MessageType TypeOfField(MessageType type, ulong field) => (type, field) switch
     {
         (MessageType.Frame, 3) => MessageType.Envelope,
-        (MessageType.Frame, 4) => MessageType.Leaf, // Requests.
+        (MessageType.Frame, 4) => MessageType.Request,
         (MessageType.Frame, 5) => MessageType.Reply,
         (MessageType.Frame, 7 or 8 or 9 or 10 or 21) => MessageType.Leaf, // Gossip, handoffs, heartbeats, registers, publications.
         (MessageType.Frame, 18) => MessageType.Report,
-        (MessageType.Report, 2 or 3 or 4) => MessageType.Leaf, // Past samples, replicas, incidents.
+        (MessageType.Report, 2 or 4 or 5 or 6) => MessageType.Leaf, // Past samples, incidents, problems, silent nodes.
+        (MessageType.Report, 3) => MessageType.Replica,
+        (MessageType.Replica, 15) => MessageType.Leaf, // Databases.
         (MessageType.Envelope, 4) => MessageType.Votes,
         (MessageType.Envelope, 5) => MessageType.Append,
         (MessageType.Votes, 3) => MessageType.Leaf, // Known peers.
-        (MessageType.Append, 3) => MessageType.Leaf, // Log entries.
+        (MessageType.Append, 3 or 8) => MessageType.Leaf, // Log entries, the nodes of a route.
+        (MessageType.Request, 8) => MessageType.Scan,
+        (MessageType.Scan, 5) => MessageType.Key,
         (MessageType.Reply, 3) => MessageType.Page,
         (MessageType.Reply, 17) => MessageType.Watch,
         (MessageType.Watch, 4) => MessageType.Leaf, // Events.
@@ -76,12 +91,12 @@ internal static class FrameBudget
     };
 
     /// <summary>Counts the parts within one message. Returns false if it is malformed, so that the rest can't be counted.</summary>
-    private static bool Walk(ref SequenceReader<byte> reader, long length, MessageType type, ref int parts)
+    private static bool Walk(ref SequenceReader<byte> reader, long length, MessageType type, ref int weight)
     {
         var end = reader.Consumed + length;
         while (reader.Consumed < end)
         {
-            if (!WalkField(ref reader, end, type, ref parts))
+            if (!WalkField(ref reader, end, type, ref weight))
             {
                 return false;
             }
@@ -91,7 +106,7 @@ internal static class FrameBudget
     }
 
     /// <summary>Consumes one field of a message that ends at <paramref name="end"/>, and counts its parts. False if malformed.</summary>
-    private static bool WalkField(ref SequenceReader<byte> reader, long end, MessageType type, ref int parts)
+    private static bool WalkField(ref SequenceReader<byte> reader, long end, MessageType type, ref int weight)
     {
         if (!TryReadVarint(ref reader, out var tag))
         {
@@ -103,12 +118,12 @@ internal static class FrameBudget
             Varint => TryReadVarint(ref reader, out _),
             Fixed64 => TrySkip(ref reader, sizeof(ulong), end),
             Fixed32 => TrySkip(ref reader, sizeof(uint), end),
-            LengthDelimited => WalkLengthDelimited(ref reader, end, TypeOfField(type, tag >> WireTypeBits), ref parts),
+            LengthDelimited => WalkLengthDelimited(ref reader, end, TypeOfField(type, tag >> WireTypeBits), ref weight),
             _ => false,
         };
     }
 
-    private static bool WalkLengthDelimited(ref SequenceReader<byte> reader, long end, MessageType fieldType, ref int parts)
+    private static bool WalkLengthDelimited(ref SequenceReader<byte> reader, long end, MessageType fieldType, ref int weight)
     {
         if (!TryReadVarint(ref reader, out var length) || length > (ulong)(end - reader.Consumed))
         {
@@ -117,16 +132,16 @@ internal static class FrameBudget
 
         if (fieldType != MessageType.None)
         {
-            parts++;
-            if (parts > MaxParts)
+            weight += fieldType == MessageType.Key ? 1 : KeysPerPart;
+            if (weight > MaxParts * KeysPerPart)
             {
                 throw new PeerFormatException($"a frame has more than {MaxParts} parts");
             }
         }
 
-        return fieldType is MessageType.None or MessageType.Leaf
+        return fieldType is MessageType.None or MessageType.Leaf or MessageType.Key
             ? TrySkip(ref reader, (long)length, end)
-            : Walk(ref reader, (long)length, fieldType, ref parts);
+            : Walk(ref reader, (long)length, fieldType, ref weight);
     }
 
     private static bool TrySkip(ref SequenceReader<byte> reader, long bytes, long end)

@@ -79,6 +79,35 @@ public sealed class PeerCodecFuzzTests
         Assert.Contains("parts", refusal.Message, StringComparison.Ordinal); // Counted, not found malformed by a parser that had begun.
     }
 
+    [Theory]
+    [Trait("Hazard", "55")]
+    [InlineData(4, 8, 5)] // the keys of a read
+    [InlineData(3, 5, 8)] // the route of an append
+    [InlineData(18, 5)] // the problems in a report
+    [InlineData(18, 6)] // the silent nodes in a report
+    [InlineData(18, 3, 15)] // the databases of a replica
+    public void A_long_list_inside_one_part_is_counted_too(params int[] fieldNumbers)
+    {
+        var item = Field(fieldNumbers[^1], []);
+        byte[] frame = [.. Enumerable.Repeat(item, 1 << 20).SelectMany(static bytes => bytes)];
+        for (var i = fieldNumbers.Length - 2; i >= 0; i--)
+        {
+            frame = Field(fieldNumbers[i], frame);
+        }
+
+        var refusal = Assert.Throws<PeerFormatException>(() => FrameBudget.Check(new ReadOnlySequence<byte>(frame)));
+        Assert.Contains("parts", refusal.Message, StringComparison.Ordinal);
+    }
+
+    // Senders split their frames at 2 MiB, which are 409 reads of 1,000 one-byte keys.
+    [Fact]
+    public void A_full_frame_of_reads_with_short_keys_is_within_the_budget()
+    {
+        byte[] keys = [.. Enumerable.Repeat(Field(5, [1]), 1000).SelectMany(static bytes => bytes)];
+        byte[] frame = [.. Enumerable.Repeat(Field(4, Field(8, keys)), 410).SelectMany(static bytes => bytes)];
+        FrameBudget.Check(new ReadOnlySequence<byte>(frame));
+    }
+
     [Fact, Slow]
     public void A_large_frame_of_a_correct_peer_is_within_the_budget()
     {
@@ -91,6 +120,16 @@ public sealed class PeerCodecFuzzTests
         }
 
         Assert.True(Try(PeerCodec.ToProto(frame).ToByteArray(), "a large frame"));
+    }
+
+    private static byte[] Field(int number, byte[] content)
+    {
+        using var bytes = new MemoryStream();
+        using var output = new CodedOutputStream(bytes);
+        output.WriteTag(number, WireFormat.WireType.LengthDelimited);
+        output.WriteBytes(ByteString.CopyFrom(content));
+        output.Flush();
+        return bytes.ToArray();
     }
 
     private static void Mutate(List<byte> bytes, Random random)

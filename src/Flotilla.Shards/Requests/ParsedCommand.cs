@@ -55,14 +55,20 @@ public readonly record struct ParsedCommand
     {
         CommandKind.RedisBatch or CommandKind.RedisRead => Redis?.Level ?? RedisBatch.LevelOf(RedisBatchCodec.FormOf(Command.Value.Span)),
         CommandKind.RedisWait => FormatLevel.Collections,
-        CommandKind.Transact when Step is { PublishesAtAnchor: true } => Math.Max(FormatLevel.LoggedMessages, Redis?.Level ?? 0),
-        CommandKind.Transact when Redis?.Level > FormatLevel.MergedWrites => Redis.Level,
-        CommandKind.Transact when Step?.Overwritten.Count > 0 => FormatLevel.MergedWrites,
-        CommandKind.Transact or CommandKind.Settle => FormatLevel.Transactions,
+        CommandKind.Transact => Math.Max(LevelOfStep, Redis?.Level ?? FormatLevel.First),
+        CommandKind.Settle => FormatLevel.Transactions,
         CommandKind.Expire => FormatLevel.Expiries,
         CommandKind.Atomic => Atomic?.Exists(static item => item.KeepsExpiry) == true ? FormatLevel.Expiries : FormatLevel.Batches,
         CommandKind.LearnKeys when RestoredKeys.Refusal(Command) is null => RestoredKeys.Read(Command).Max(KeyRecordCodec.LevelOf),
         _ => Command.KeepsExpiry ? FormatLevel.Expiries : FormatLevel.First,
+    };
+
+    // The format level that a step of a transaction needs, apart from the commands that it carries.
+    private int LevelOfStep => Step switch
+    {
+        { PublishesAtAnchor: true } => FormatLevel.LoggedMessages,
+        { Overwritten.Count: > 0 } => FormatLevel.MergedWrites,
+        _ => FormatLevel.Transactions,
     };
 
     /// <summary>Parses a command. The parts are slices of its value.</summary>

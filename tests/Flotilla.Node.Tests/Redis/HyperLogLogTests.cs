@@ -1,10 +1,14 @@
 using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Node.Tests.Redis;
 
 /// <summary>What the random comparison with Redis does not reach.</summary>
 public sealed class HyperLogLogTests
 {
+    private static readonly byte[] Add = "PFADD"u8.ToArray();
+
     [SimulatedFact(Seeds = "1")]
     public async Task Before_the_upgrade_is_finished_no_log_gets_the_commands()
     {
@@ -17,6 +21,17 @@ public sealed class HyperLogLogTests
         }
 
         Assert.Equal(":0", await client.CallAsync("EXISTS", "k"));
+    }
+
+    // The Redis port refuses the command early, but only if it knows the shard's level. So the shard must refuse it too.
+    [SimulatedFact(Seeds = "1")]
+    public async Task Before_the_upgrade_is_finished_a_shard_refuses_them_in_a_transaction_over_several_shards()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3, change: static o => o with { Level = FormatLevel.HyperLogLogs - 1 });
+        ReadOnlyMemory<byte>[][] commands = [.. "abc".Select(static key => new ReadOnlyMemory<byte>[] { Add, new[] { (byte)key } })];
+        var transaction = RedisBatch.Of(commands, [], new BatchHead(BatchForm.Transaction, default));
+        var answer = await cluster[0].Gateway.ExecuteAsync(transaction, default);
+        Assert.Equal(ResultCode.NeedsUpgrade, answer.Result.Code);
     }
 
     [SimulatedTheory(Seeds = "1")]

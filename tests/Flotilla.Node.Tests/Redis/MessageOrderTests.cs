@@ -1,3 +1,4 @@
+using System.Text;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Primitives;
 using Flotilla.Redis;
@@ -174,16 +175,68 @@ public sealed class MessageOrderTests
         Assert.Equal("4", await HeardAsync(listener));
     }
 
-    [SimulatedTheory(Seeds = "1"), InlineData("SET b 1"), InlineData("EVAL " + WriteMegabytes + " 1 a 12")]
-    public async Task Messages_do_not_make_a_transaction_too_large(string write)
+    // The client's node never learns of the commit, so only the shard's leader can have published the message.
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("RENAME a b", 0), InlineData("RENAMENX a b", 0), InlineData("COPY a b", 0), InlineData("MSET b 1 a 1", 5)]
+    public async Task The_leader_publishes_for_a_transaction_over_two_shards(string write, int megabytesOfMessages)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        await Claim.PassAsync(1); // Until the nodes know each other's memory, they apply the limits of the smallest possible node.
+        var anchor = LeaderOfKey(cluster, "b");
+        var ofClient = Enumerable.Range(0, 3).First(node => node != anchor);
+        using var listener = await ListenAsync(cluster, anchor);
+        using var client = await cluster.RedisToAsync(ofClient);
+        var large = Enumerable.Repeat($"PUBLISH other {new string('x', 1_000_000)}", megabytesOfMessages);
+        _ = await CallAsync(client, ["SET a 1", "MULTI", "PUBLISH news a-message", write, .. large]);
+
+        var sendings = 0;
+        cluster.World.Network.Tamper = bytes =>
+        {
+            // The first two times, the message is on its way to the anchor's leader, and from there to a follower.
+            if (bytes.AsSpan().IndexOf("a-message"u8) >= 0 && ++sendings == 2)
+            {
+                cluster.World.Network.Hold(cluster[anchor].Host, cluster[ofClient].Host);
+            }
+        };
+        await client.WriteAsync(RedisConnection.Encode("EXEC"));
+        Assert.Equal("*[$message $news $a-message]", await listener.ReadAsync());
+    }
+
+    // The sources are in the target's slot, in other slots of its shard, and in other shards.
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("SET # 1 EX 100", "RENAME # b", "+OK")]
+    [InlineData("SET # 1", "COPY # b", ":1")]
+    [InlineData("MSET # 1 b 2", "RENAMENX # b", ":0")]
+    [InlineData("MSET # 1 b 2", "COPY # b", ":0")]
+    [InlineData("PING", "COPY # b", ":0")]
+    [InlineData("PING", "RENAME # b", "-ERR no such key")]
+    [InlineData("SET # 1", "COPY # b WRONG", "-ERR syntax error")]
+    public async Task A_transaction_with_a_rename_or_copy_publishes_once_whatever_that_command_replies(
+        string setup, string write, string reply)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 3, replicas: 1);
+        using var listener = await ListenAsync(cluster, 0);
+        using var client = await cluster.RedisToAsync(0);
+        foreach (var source in new[] { "{b}2", "a", "c", "d", "e", "f", "g" })
+        {
+            string WithSource(string text) => text.Replace("#", source, StringComparison.Ordinal);
+            _ = await CallAsync(client, "DEL b", WithSource(setup), "MULTI", "PUBLISH news 1", WithSource(write), "PUBLISH news 2");
+            Assert.Equal($"*[:1 {reply} :1]", await client.CallAsync("EXEC"));
+            Assert.Equal("1 2", await HeardAsync(listener));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_transaction_whose_messages_do_not_fit_beside_the_writes_of_its_script_is_refused()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 3, replicas: 1);
         using var listener = await ListenAsync(cluster, 0);
         using var client = await cluster.RedisToAsync(0);
         var large = Enumerable.Repeat($"PUBLISH other {new string('x', 1_000_000)}", 5);
-        var replies = await CallAsync(client, ["MULTI", "INCR a", write, .. large, "PUBLISH news 1", "EXEC"]);
-        Assert.Matches(@"\*\[:1 \S+ :0 :0 :0 :0 :0 :1\]$", replies);
-        Assert.Equal("1", await HeardAsync(listener));
+        _ = await CallAsync(client, ["MULTI", "INCR a", $"EVAL {WriteMegabytes} 1 a 12", .. large, "PUBLISH news 1"]);
+        Assert.Matches("^-EXECABORT .*messages.* 15 MiB", await client.CallAsync("EXEC"));
+        Assert.Equal(":0", await client.CallAsync("EXISTS", "a"));
+        Assert.Equal("", await HeardAsync(listener));
     }
 
     // The values and the messages together are 0.1 MB below the limit of 15 MiB.
@@ -273,9 +326,7 @@ public sealed class MessageOrderTests
         int[] silent = [cluster.Add(contact: 0), cluster.Add(contact: 0)];
         await Task.WhenAll(silent.Select(node => cluster[node].StartAsync()));
         await Claim.PassAsync(1);
-        var slot = Slot.Of("a"u8).Value;
-        var shard = cluster[0].Gateway.Status.Shards.Single(one => one.Ranges.Any(range => range.First <= slot && slot <= range.Last));
-        var leader = cluster.LeaderOf(shard.Shard);
+        var leader = LeaderOfKey(cluster, "a");
         using var listener = await ListenAsync(cluster, 0);
 
         // The first silent node delays message 1. The second delays the large messages, which are sent apart from message 2.
@@ -296,6 +347,13 @@ public sealed class MessageOrderTests
     private static RedisDatabase? App => RedisDatabase.Named("app");
 
     private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));
+
+    private static int LeaderOfKey(SimulatedCluster cluster, string key)
+    {
+        var slot = Slot.Of(Encoding.ASCII.GetBytes(key)).Value;
+        var shard = cluster[0].Gateway.Status.Shards.Single(one => one.Ranges.Any(range => range.First <= slot && slot <= range.Last));
+        return cluster.LeaderOf(shard.Shard);
+    }
 
     // Three shards on three nodes, and a fourth node without replicas that has just stopped responding.
     private static async Task<SimulatedCluster> StartWithSilentNodeAsync()

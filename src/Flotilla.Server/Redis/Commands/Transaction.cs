@@ -390,24 +390,19 @@ internal sealed class Transaction
         transaction.IsRunning = false;
     }
 
-    // Sends the data commands to their shards. The transaction's messages go along, unless it then exceeds a limit: they must not make it
-    // fail. Returns the answer, and the transaction's commands in the form that the answer belongs to.
+    // Sends the data commands to their shards, together with the messages of a transaction that writes. Returns the answer, and the
+    // transaction's commands in the form that the answer belongs to.
     private static async ValueTask<(Answer Answer, TransactionCommand[] Commands)> SendAsync(
         RedisClient client, TransactionCommand[] commands, Slot?[] slots, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var slot = slots is [var only] ? only : null;
-        if (await TransactionMessages.AttachAsync(client, commands, slots) is { } withMessages
-            && (slot is not null || !IsTooLargeForSeveralSlots(DataOf(withMessages))))
-        {
-            // Only the leader knows its limits, and how much a script adds to the log.
-            var answer = await new ExecBatch(client, slot, DataOf(withMessages), watched).ExecuteAsync();
-            if (!PipelineRetryPolicy.RefusalOf(answer.Result).IsDueToLimit())
-            {
-                return (answer, withMessages);
-            }
-        }
+        var sent = await TransactionMessages.AttachAsync(client, commands, slot) ?? commands;
+        var data = DataOf(sent);
+        var answer = await new ExecBatch(client, slot, data, watched).ExecuteAsync();
 
-        return (await new ExecBatch(client, slot, DataOf(commands), watched).ExecuteAsync(), commands);
+        // A RENAME or COPY between two shards that has written nothing has left out its messages, so this node must publish them.
+        var lacksMessages = RedisBatch.RepliesOf(answer.Result).Count < data.Length;
+        return (answer, lacksMessages ? commands : sent);
     }
 
     private static TransactionCommand[] DataOf(TransactionCommand[] commands) =>

@@ -15,11 +15,11 @@ internal static class TransactionMessages
     /// <summary>Changes the commands that publish, and counts their subscribers.</summary>
     /// <param name="client">The client that sent <c>EXEC</c>.</param>
     /// <param name="commands">All commands of the transaction.</param>
-    /// <param name="slots">The slots of the transaction. A null stands for a command whose keys are in several slots.</param>
+    /// <param name="slot">The slot of all keys; null if the keys are in several slots.</param>
     /// <returns>A changed copy of the commands; null if there is no message that the log can carry.</returns>
-    public static async ValueTask<TransactionCommand[]?> AttachAsync(RedisClient client, TransactionCommand[] commands, Slot?[] slots)
+    public static async ValueTask<TransactionCommand[]?> AttachAsync(RedisClient client, TransactionCommand[] commands, Slot? slot)
     {
-        if (!Array.Exists(commands, static queued => queued.Entry.Publishes) || !CanBeLogged(client, commands, slots))
+        if (!Array.Exists(commands, static queued => queued.Entry.Publishes) || !CanBeLogged(client, commands, slot))
         {
             return null;
         }
@@ -54,7 +54,7 @@ internal static class TransactionMessages
         return messages.Count > 0 ? changed : null;
     }
 
-    private static bool CanBeLogged(RedisClient client, TransactionCommand[] commands, Slot?[] slots)
+    private static bool CanBeLogged(RedisClient client, TransactionCommand[] commands, Slot? slot)
     {
         var data = Array.FindAll(commands, static queued => queued.Data is not null);
         if (!Array.Exists(data, static queued => queued.Data!.IsLogged))
@@ -62,15 +62,9 @@ internal static class TransactionMessages
             return false;
         }
 
-        // A RENAME or COPY over two slots works only as the sole command of its batch.
-        if (slots is [null] && data is [{ Data.Joining: Joining.None }])
-        {
-            return false;
-        }
-
-        // The messages go to the shard of the first key.
+        // While an upgrade is being finished, the shards reach the format level one by one.
         var keys = data.SelectMany(static queued => queued.Data!.KeysOf(RespArguments.Of(queued.Command)));
-        var firstSlot = slots[0] ?? Slot.Of(keys.First().Span);
-        return client.Server.Context.CapabilitiesOf(firstSlot).LogSupports(FormatLevel.LoggedMessages);
+        var slots = slot is { } onlySlot ? [onlySlot] : keys.Select(static key => Slot.Of(key.Span));
+        return slots.All(one => client.Server.Context.CapabilitiesOf(one).LogSupports(FormatLevel.LoggedMessages));
     }
 }

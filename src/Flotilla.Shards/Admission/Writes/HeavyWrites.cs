@@ -92,10 +92,11 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         var command = write.Parsed;
 
         // A batch with a guard comes from a ScriptRound, which has checked its size.
-        if (command.Redis is { IsLarge: true, Head.Guard: null })
+        if (command.Redis is { Head.Guard: null } and ({ IsLarge: true } or { Publishes: true }))
         {
+            var batchBytes = (command.Step?.Share ?? command.Command).Value.Length;
             var maxBytes = LargeBatch.MaxBytesFor(_maxBatchBytes);
-            if (command.Command.Value.Length > maxBytes)
+            if (batchBytes > maxBytes)
             {
                 return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(maxBytes)));
             }

@@ -25,8 +25,11 @@ public sealed record DecodedBatch(
     /// <summary>How many commands at the start of a batch get their records beforehand, so that these reads overlap.</summary>
     private const int CommandsLoadedEarly = 64;
 
-    /// <summary>Whether the batch needs the limits of a <see cref="LargeBatch"/>.</summary>
+    /// <summary>Whether the batch needs the limits of a <see cref="LargeBatch"/> even without its pub/sub messages.</summary>
     public bool IsLarge { get; init; }
+
+    /// <summary>Whether a command is <see cref="DataCommand.Publish"/>. The calls of scripts do not count.</summary>
+    public bool Publishes { get; init; }
 
     /// <summary>
     /// Whether the batch may pause to load records from the disk while it runs, and while its changes are written. Other batches load all

@@ -88,19 +88,32 @@ internal static class RedisBatchCodec
         var maxCommands = head.Form is BatchForm.Earlier or BatchForm.SubBatch ? RedisBatch.MaxCommands : LargeBatch.MaxCommands;
         var maxArguments = head.Form == BatchForm.Earlier ? RedisBatch.MaxArguments : LargeBatch.MaxArguments;
         var allArguments = 0;
+        var messageCount = 0;
+        var messageBytes = 0;
         do
         {
             reader.Require(commands.Count < maxCommands, "there are too many commands");
+            var start = reader.At;
             var argumentCount = reader.Int32(1, Math.Min(maxArguments - allArguments, reader.Remaining));
             var arguments = new ReadOnlyMemory<byte>[argumentCount];
             allArguments += arguments.Length;
-            commands.Add((ReadCommand(ref reader, in head, arguments), arguments));
+            var command = ReadCommand(ref reader, in head, arguments);
+            commands.Add((command, arguments));
+            if (ReferenceEquals(command, DataCommand.Publish))
+            {
+                messageCount++;
+                messageBytes += reader.At - start;
+            }
         }
         while (reader.Remaining > 0);
+
+        // Messages need no records, so they do not make a batch large. Transactions over several slots can therefore carry more of them.
         return new DecodedBatch(head, watched, commands)
         {
-            IsLarge = commands.Count > RedisBatch.MaxTransactionCommands || allArguments > RedisBatch.MaxArguments
-                || batch.Length > RedisBatch.MaxBytes,
+            IsLarge = commands.Count - messageCount > RedisBatch.MaxTransactionCommands
+                || allArguments - (messageCount * DataCommand.Publish.Arity) > RedisBatch.MaxArguments
+                || batch.Length - messageBytes > RedisBatch.MaxBytes,
+            Publishes = messageCount > 0,
         };
     }
 

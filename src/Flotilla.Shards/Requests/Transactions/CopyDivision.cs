@@ -15,9 +15,12 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// both keys are in one shard, that shard simply runs the client's command.</para>
 /// <para>The shares consist of other commands than the client's, such as <c>SET</c> and <c>DEL</c>. So each share ends with a command that
 /// replaces their keyspace notifications. The anchor announces the events of both keys, which keeps them in Redis's order.</para>
+/// <para>The batch may also have pub/sub messages, which go into the anchor's share. If the command writes nothing, the two-phase commit is
+/// aborted, and the messages with it. The result then has only the command's own reply.</para>
 /// </summary>
 internal sealed class CopyDivision : Division
 {
+    private readonly DecodedBatch _batch;
     private readonly BatchHead _head;
     private readonly string _name;
     private readonly ReadOnlyMemory<byte> _source;
@@ -29,8 +32,9 @@ internal sealed class CopyDivision : Division
 
     public CopyDivision(DecodedBatch batch, Func<ReadOnlyMemory<byte>, int> shareOf, Func<int> lowestLevel)
     {
+        _batch = batch;
         _lowestLevel = lowestLevel;
-        var (command, arguments) = batch.Commands[0];
+        var (command, arguments) = batch.Commands.Single(static call => !IsMessage(call.Command));
         _onExistingTarget = command.Name switch
         {
             "copy" => ParseCopyOptions(arguments.AsSpan(3)), // COPY source target [options]
@@ -45,7 +49,8 @@ internal sealed class CopyDivision : Division
         _head = batch.Head;
         _name = command.Name;
         _spansTwoShards = shareOf(_target) != shareOf(_source);
-        _anchorShare = RedisBatch.Of([[arguments[0], _source, .. arguments[2..]]], [], _head);
+        ReadOnlyMemory<byte>[] inOneShard = [arguments[0], _source, .. arguments[2..]];
+        _anchorShare = RedisBatch.Of([.. batch.Commands.Select(call => IsMessage(call.Command) ? call.Arguments : inOneShard)], [], _head);
     }
 
     private enum OnExistingTarget
@@ -55,8 +60,14 @@ internal sealed class CopyDivision : Division
         InvalidOption,
     }
 
-    public static bool Fits(DecodedBatch batch) =>
-        batch is { Watched: [], Commands: [{ Command.Name: "rename" or "renamenx" or "copy" }] };
+    public override bool Publishes => _batch.Publishes;
+
+    /// <summary>Whether a batch watches nothing, and has only one of the three commands, apart from pub/sub messages.</summary>
+    public static bool Fits(DecodedBatch batch)
+    {
+        var others = batch.Commands.Where(static call => !IsMessage(call.Command)).Take(2).ToArray();
+        return batch.Watched is [] && others is [{ Command.Name: "rename" or "renamenx" or "copy" }];
+    }
 
     public override Command Share(int number)
     {
@@ -96,6 +107,7 @@ internal sealed class CopyDivision : Division
         writes.AddRange(_name == "copy"
             ? Announce(Word("new"), _target, Word("copy_to"), _target)
             : Announce(Word("new"), _target, Word("rename_from"), _source, Word("rename_to"), _target));
+        writes.AddRange(_batch.Commands.Where(static call => IsMessage(call.Command)).Select(static call => call.Arguments));
 
         // If the target must not be overwritten, the share watches it with the version of a missing key. Join turns a mismatch into the
         // reply 0.
@@ -105,8 +117,7 @@ internal sealed class CopyDivision : Division
 
     public override CommandResult Join(in CommandResult decided) => (_spansTwoShards, decided.Code) switch
     {
-        (true, ResultCode.Ok) when _name != "rename" => Reply(":1"),
-        (true, ResultCode.Ok) => FirstReplyOf(in decided),
+        (true, ResultCode.Ok) when decided.ReasonOfBatch is not Reason.NotRun => RepliesOfCommit(in decided),
         (true, ResultCode.VersionMismatch) => Reply(":0"),
         _ => decided,
     };
@@ -142,12 +153,20 @@ internal sealed class CopyDivision : Division
 
     private ReadOnlyMemory<byte>[] OnSource(string command) => [Word(command), _source];
 
-    private static CommandResult FirstReplyOf(in CommandResult result)
+    // One reply for each command of the client's batch. A RENAME replies as the anchor's SET does, and replicas reply 0 to a message.
+    private CommandResult RepliesOfCommit(in CommandResult decided)
     {
+        var ownReply = _name == "rename" ? RedisBatch.RepliesOf(in decided)[0].Span : ":1\r\n"u8;
         var replies = new EncodedWriter();
-        replies.Bytes(RedisBatch.RepliesOf(in result)[0].Span);
-        return result with { Value = replies.Written };
+        foreach (var (command, _) in _batch.Commands)
+        {
+            replies.Bytes(IsMessage(command) ? ":0\r\n"u8 : ownReply);
+        }
+
+        return decided with { Value = replies.Written };
     }
+
+    private static bool IsMessage(DataCommand command) => ReferenceEquals(command, DataCommand.Publish);
 
     private static byte[] Number(long number) => Word(number.ToString(CultureInfo.InvariantCulture));
 

@@ -59,7 +59,7 @@ internal sealed class RedisDivision : Division
         }
     }
 
-    public override bool Publishes => _batch.Commands.Any(static call => ReferenceEquals(call.Command, DataCommand.Publish));
+    public override bool Publishes => _batch.Publishes;
 
     /// <summary>
     /// Whether a batch may have keys of several slots. It must name all its keys in advance, and each command must either stay within one

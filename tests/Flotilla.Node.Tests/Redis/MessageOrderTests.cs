@@ -344,15 +344,43 @@ public sealed class MessageOrderTests
         Assert.Equal(Numbers(3), await HeardAsync(listener));
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_write_after_a_move_does_not_overtake_a_message_that_waits_at_the_former_shard()
+    {
+        const string Key = "k596"; // Its slot is 0, so it is among the first to move.
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
+        var silent = cluster.Add(contact: 0);
+        await cluster[silent].StartAsync();
+        await Claim.PassAsync(1);
+        var source = LeaderOfKey(cluster, Key);
+        var target = (source + 1) % 3;
+        var sourceShard = ShardOfKey(cluster, Key);
+        _ = await cluster[target].Changes.TransferAsync(new ShardId(3 - sourceShard.Value), SimulatedCluster.Id(target), Timeout);
+        using var listener = await ListenAsync(cluster, target);
+
+        // The silent node delays message 1, and message 2 waits behind it.
+        cluster.World.Network.Hold(cluster[silent].Host, cluster[source].Host);
+        List<Task> writers = [RepeatAsync(cluster, target, 1, static _ => [$"EVAL {Publish} 1 {Key} 1"])];
+        await Claim.PassAsync(0.05);
+        writers.Add(RepeatAsync(cluster, target, 1, static _ => [$"EVAL {Publish} 1 {Key} 2"]));
+        await Claim.PassAsync(0.05);
+        var removal = cluster[target].Changes.RemoveShardAsync(sourceShard, Timeout);
+        await Claim.WithinAsync(5, () => ShardOfKey(cluster, Key) != sourceShard, "the key has moved");
+        writers.Add(RepeatAsync(cluster, target, 1, static _ => [$"EVAL {Publish} 1 {Key} 3"]));
+        await Task.WhenAll([.. writers, removal]);
+        Assert.Equal(Numbers(3), await HeardAsync(listener));
+    }
+
     private static RedisDatabase? App => RedisDatabase.Named("app");
 
     private static string Numbers(int count) => string.Join(' ', Enumerable.Range(1, count));
 
-    private static int LeaderOfKey(SimulatedCluster cluster, string key)
+    private static int LeaderOfKey(SimulatedCluster cluster, string key) => cluster.LeaderOf(ShardOfKey(cluster, key));
+
+    private static ShardId ShardOfKey(SimulatedCluster cluster, string key)
     {
         var slot = Slot.Of(Encoding.ASCII.GetBytes(key)).Value;
-        var shard = cluster[0].Gateway.Status.Shards.Single(one => one.Ranges.Any(range => range.First <= slot && slot <= range.Last));
-        return cluster.LeaderOf(shard.Shard);
+        return cluster[0].Gateway.Status.Shards.Single(one => one.Ranges.Any(range => range.First <= slot && slot <= range.Last)).Shard;
     }
 
     // Three shards on three nodes, and a fourth node without replicas that has just stopped responding.

@@ -7,6 +7,7 @@ using Flotilla.Shards;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Image;
+using Flotilla.Topology;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -103,11 +104,31 @@ internal sealed class EffectBatch(LoopServices services)
         if (output.Moves.Count > 0)
         {
             NodeMetrics.MovedBytes.Add(output.Moves.Sum(static move => move.Message is MoveMessage.Data data ? data.Items.Length : 0L));
+            DelayDecisions(hosted, output.Moves);
             services.Host.Send(output.Moves);
         }
 
         CarryOutRecordEffects(hosted, output, now);
         return hasNewRole;
+    }
+
+    /// <summary>
+    /// Takes out the requests that let another shard accept frozen slots, and sends them once this shard's pub/sub messages are published.
+    /// Otherwise the message of a write at the new owner could overtake that of an earlier write to the same key.
+    /// </summary>
+    private void DelayDecisions(HostedReplica hosted, List<(ShardId Shard, GroupId Group, MoveMessage Message)> moves)
+    {
+        if (hosted.Replica.Options.Channels is not { } channels || !channels.IsPublishing(hosted.Genesis.Group))
+        {
+            return;
+        }
+
+        var decisions = moves.FindAll(static move => move.Message is MoveMessage.Decide);
+        if (decisions.Count > 0)
+        {
+            _ = moves.RemoveAll(static move => move.Message is MoveMessage.Decide);
+            channels.WhenPublished(hosted.Genesis.Group, () => hosted.Tell((_, _) => services.Host.Send(decisions)));
+        }
     }
 
     /// <summary>Carries out one effect, or adds it to the batch.</summary>

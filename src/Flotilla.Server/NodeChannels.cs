@@ -6,6 +6,7 @@ using Flotilla.Server.Redis;
 using Flotilla.Server.Redis.PubSub;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Hosting;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server;
 
@@ -24,6 +25,7 @@ internal sealed class NodeChannels : IChannels
     private readonly long _maxWaitingBytes = MemoryBudget.OfProcess.RequestBytes / 2;
 
     private readonly LoggedMessageSender _messages = new(MemoryBudget.OfProcess.RequestBytes / 2);
+    private readonly KeptMessages _kept = new();
     private readonly Lock _lock = new();
     private List<KeyEvent> _waiting = [];
     private long _waitingBytes;
@@ -39,7 +41,15 @@ internal sealed class NodeChannels : IChannels
     /// <param name="redis">The node's own Redis listener; null if it has none.</param>
     public Served Serve(Served served, RedisServer? redis)
     {
-        _subscribers = redis?.Subscribers;
+        var subscribers = redis?.Subscribers ?? new Subscribers(maxWaitingBytes: 0, NullLogger.Instance);
+        subscribers.Logged.Kept = _kept;
+        if (redis is null)
+        {
+            // The node has no subscribers, but must still learn which messages its followers can forget.
+            served.Broadcast?.Serve(subscribers, hear: static _ => { });
+        }
+
+        _subscribers = subscribers;
         _served = served;
         _messages.Broadcast = served.Broadcast;
         return served;
@@ -67,6 +77,12 @@ internal sealed class NodeChannels : IChannels
 
     /// <inheritdoc/>
     public void Publish(LoggedMessage message) => _messages.Add(message);
+
+    /// <inheritdoc/>
+    public void Keep(LoggedMessage message) => _kept.Add(message);
+
+    /// <inheritdoc/>
+    public IReadOnlyList<LoggedMessage> TakeKept(GroupId group) => _kept.Take(group);
 
     /// <inheritdoc/>
     public bool IsPublishing(GroupId group) => _messages.IsPublishing(group);

@@ -7,22 +7,14 @@ namespace Flotilla.Shards.Drivers;
 /// Hands the pub/sub messages of applied scripts and transactions to the node, in the order of the log.
 /// <list type="number">
 /// <item>The replica that has proposed an entry publishes its messages, also if it has lost its leadership since.</item>
-/// <item>That replica may be slow, or may fail. So the other replicas keep the latest messages, and a new leader repeats them before its
-/// own. The subscribers' nodes drop what they already have. Recent messages that a replica applies when it already leads are repeated
-/// at once, so their size does not matter.</item>
+/// <item>That replica may be slow, or may fail. So the other replicas keep the messages until they are published, and a new leader repeats
+/// them before its own. The subscribers' nodes drop what they already have.</item>
 /// <item>Each message names the one before it, so the subscribers' nodes notice a gap. A new leader that has nothing to repeat sends the
 /// position of the last message, for the same purpose.</item>
 /// </list>
 /// </summary>
 internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(context)
 {
-    /// <summary>How long a follower keeps a message. It covers an election after the leader has fallen silent.</summary>
-    private const double KeepMs = 5000;
-
-    private const int MaxKeptBytes = 256 << 10;
-
-    private readonly Queue<LoggedMessage> _kept = new();
-    private long _keptBytes;
     private MessagePosition _last;
     private bool _hasPublishedLastEntry; // This replica was responsible for the messages of the last entry, if that had any.
 
@@ -36,12 +28,12 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
             return;
         }
 
-        ForgetOldMessages();
         var isOwnEntry = entry.Term == Context.LastProposed.Term || (Leads && entry.Term == Raft.Term);
 
-        // A leader that replays a long log after a restart must not send all its messages again.
+        // A replica that replays a long log after a restart must neither send nor keep all its messages again.
         var writtenAtMs = Ownership.Time.ToWall(Machine.LogTimeMs);
-        var publishes = isOwnEntry || (Leads && clock.WallMs - writtenAtMs <= KeepMs);
+        var isRecent = clock.WallMs - writtenAtMs <= LoggedMessage.RepeatMs;
+        var publishes = isOwnEntry || (Leads && isRecent);
         if (publishes && !_hasPublishedLastEntry)
         {
             Repeat(channels);
@@ -63,11 +55,9 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
             {
                 channels.Publish(message);
             }
-            else
+            else if (isRecent)
             {
-                _kept.Enqueue(message);
-                _keptBytes += message.Bytes;
-                ForgetOldMessages();
+                channels.Keep(message);
             }
         }
 
@@ -76,24 +66,15 @@ internal sealed class MessageOutbox(ReplicaContext context) : ReplicaPart(contex
 
     private void Repeat(IChannels channels)
     {
-        if (_kept.Count == 0 && _last != default)
+        var kept = channels.TakeKept(Context.Group);
+        if (kept.Count == 0 && _last != default)
         {
             channels.Publish(new LoggedMessage(Context.Group, _last, default, default, default) { IsRepeated = true, IsDropped = true });
         }
 
-        while (_kept.TryDequeue(out var message))
+        foreach (var message in kept)
         {
             channels.Publish(message);
-        }
-
-        _keptBytes = 0;
-    }
-
-    private void ForgetOldMessages()
-    {
-        while (_kept.TryPeek(out var oldest) && (_keptBytes > MaxKeptBytes || Now.MsSince(oldest.Position.AppliedAt) > KeepMs))
-        {
-            _keptBytes -= _kept.Dequeue().Bytes;
         }
     }
 }

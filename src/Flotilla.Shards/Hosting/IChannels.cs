@@ -20,6 +20,12 @@ public interface IChannels
     /// <summary>Publishes a message of a script or transaction, behind the earlier ones of its shard.</summary>
     void Publish(LoggedMessage message);
 
+    /// <summary>Keeps a message that another replica should publish, in case this one becomes the leader before it has.</summary>
+    void Keep(LoggedMessage message);
+
+    /// <summary>Removes and returns the recent messages of a shard that were given to <see cref="Keep"/>, and may be unpublished.</summary>
+    IReadOnlyList<LoggedMessage> TakeKept(GroupId group);
+
     /// <summary>Whether messages of a shard that were given to <see cref="Publish"/> have not reached all nodes yet.</summary>
     bool IsPublishing(GroupId group);
 

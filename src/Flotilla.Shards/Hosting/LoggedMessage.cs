@@ -14,6 +14,9 @@ namespace Flotilla.Shards.Hosting;
 public sealed record LoggedMessage(
     GroupId Group, MessagePosition Position, MessagePosition Previous, ReadOnlyMemory<byte> Channel, ReadOnlyMemory<byte> Payload)
 {
+    /// <summary>How long after its write a new leader repeats a message. It covers the election after a silent leader.</summary>
+    public const double RepeatMs = 5000;
+
     private const int OverheadBytes = 192;
 
     /// <summary>

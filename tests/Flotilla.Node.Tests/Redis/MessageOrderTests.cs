@@ -318,6 +318,29 @@ public sealed class MessageOrderTests
         Assert.Equal($"*[$message $news ${new string('x', 300_000)}]", await listener.ReadAsync());
     }
 
+    [SimulatedFact]
+    public async Task A_new_leader_publishes_a_large_message_that_still_waits_at_its_predecessor()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var silent = cluster.Add(contact: 0);
+        await cluster[silent].StartAsync();
+        await Claim.PassAsync(1);
+        var leader = cluster.LeaderOf(OnlyShard);
+        var next = (leader + 1) % 3;
+        using var listener = await ListenAsync(cluster, next);
+
+        // The silent node delays the first message. The large one waits behind it, while the followers apply its entry.
+        cluster.World.Network.Hold(cluster[silent].Host, cluster[leader].Host);
+        var large = new string('x', 300_000);
+        var first = RepeatAsync(cluster, next, 1, static _ => [$"EVAL {Publish} 1 a 1"]);
+        await Claim.PassAsync(0.05);
+        var second = RepeatAsync(cluster, next, 1, _ => [$"EVAL {Publish} 1 a {large}"]);
+        await Claim.PassAsync(0.3);
+        _ = await cluster[next].Changes.TransferAsync(OnlyShard, SimulatedCluster.Id(next), Timeout);
+        await Task.WhenAll(first, second, RepeatAsync(cluster, next, 1, static _ => [$"EVAL {Publish} 1 a 3"]));
+        Assert.Equal($"1 {large} 3", await HeardAsync(listener));
+    }
+
     // Message 2 waits for 1.5 s at the leader of key a, which is longer than the timeout of a transaction's attempt.
     [SimulatedTheory(Seeds = "1"), InlineData(false), InlineData(true)]
     public async Task A_write_at_another_shard_does_not_overtake_a_waiting_message_with_a_common_key(bool isTransactionFirst)

@@ -20,6 +20,9 @@ internal sealed class LoggedMessageReceiver
     private readonly Lock _lock = new();
     private readonly Dictionary<GroupId, MessagePosition> _lastByGroup = [];
 
+    /// <summary>The messages that this node's followers keep until they have been released here. Null until the node serves.</summary>
+    public KeptMessages? Kept { get; set; }
+
     /// <summary>Does what <see cref="ISubscribers.Take"/> does, for a message of <see cref="LoggedMessageCodec"/>.</summary>
     public int Take(ChannelMessage encoded, Task<string?> release, ISubscribers subscribers)
     {
@@ -44,7 +47,16 @@ internal sealed class LoggedMessageReceiver
             }
 
             _lastByGroup[message.Group] = message.Position;
+            _ = NoteReleaseAsync(message.Group, message.Position, release);
             return message.IsDropped ? 0 : subscribers.Take(new ChannelMessage(message.Channel, message.Payload), release);
+        }
+    }
+
+    private async Task NoteReleaseAsync(GroupId group, MessagePosition position, Task<string?> release)
+    {
+        if (await release is null)
+        {
+            Kept?.NoteReleased(group, position);
         }
     }
 

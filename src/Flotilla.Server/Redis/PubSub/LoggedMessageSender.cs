@@ -11,12 +11,13 @@ namespace Flotilla.Server.Redis.PubSub;
 /// <param name="maxWaitingBytes">If a round is this large, further messages are dropped, and subscribers are disconnected.</param>
 internal sealed class LoggedMessageSender(long maxWaitingBytes)
 {
+    /// <summary>Enough space for the messages of the largest script or transaction.</summary>
+    public const int LargestWriteBytes = 20 << 20;
+
     /// <summary>The approximate number of bytes that are published together.</summary>
     private const int BytesAtOnce = 1 << 20;
 
-    /// <summary>A round has space for the messages of the largest script or transaction, however small the node is.</summary>
-    private readonly long _maxRoundBytes = Math.Max(maxWaitingBytes, 20 << 20);
-
+    private readonly long _maxRoundBytes = Math.Max(maxWaitingBytes, LargestWriteBytes);
     private readonly Lock _lock = new();
     private Round _next = new();
     private Round? _current;

@@ -23,7 +23,6 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     private readonly Dictionary<string, SubscriberSet> _channels = new(StringComparer.Ordinal);
     private readonly Dictionary<string, SubscriberSet> _patterns = new(StringComparer.Ordinal);
     private readonly HashSet<Subscriptions> _clients = []; // Includes clients that have unsubscribed, until their messages are sent.
-    private readonly LoggedMessageReceiver _logged = new();
     private SubscriberSet[]? _allPatterns; // A copy; null after a change.
     private long _waitingBytes;
     private long _lastNumber;
@@ -31,6 +30,9 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
     /// <summary>The setting for keyspace notifications, as this node knows it.</summary>
     public Func<KeyEventKinds> Notified { get; set; } = static () => KeyEventKinds.None;
+
+    /// <summary>Receives the messages of scripts and transactions.</summary>
+    public LoggedMessageReceiver Logged { get; } = new();
 
     /// <summary>The bytes of messages that wait for clients.</summary>
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
@@ -155,7 +157,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     {
         if (LoggedMessageCodec.IsEncoded(message.Channel))
         {
-            return _logged.Take(message, release, this);
+            return Logged.Take(message, release, this);
         }
 
         if (!message.Channel.Span.SequenceEqual(ChannelNames.Notifications.Span))

@@ -99,6 +99,7 @@ public sealed class NotificationTests
     [InlineData("PING", "SET # v PXAT 1", "new #, set #, expire #, expired #")]
     [InlineData("SET # old", "SET # v EXAT 1 GET", "set #, expire #, expired #")]
     [InlineData("SET # old", "SET # v PXAT 1 NX", "")]
+    [InlineData("RPUSH # v", "EVAL redis.call('ltrim',KEYS[1],0,9) 1 #", "ltrim #")]
     [InlineData("SET # v", "PEXPIREAT # 1", "del #")]
     [InlineData("SET # v", "GETEX # PXAT 1", "del #")]
     public async Task A_command_sends_the_events_of_Redis_in_whichever_shards_its_keys_are(string setup, string command, string events)

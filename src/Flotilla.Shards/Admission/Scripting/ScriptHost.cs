@@ -2,6 +2,7 @@ using System.Text;
 using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis;
+using Flotilla.Redis.Notifications;
 using Flotilla.Scripts;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting;
@@ -222,7 +223,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
             records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds % MicrosecondsPerSecond}"));
         }
-        else if (LogsReads || records.HasChanged || ReferenceEquals(call.Command, DataCommand.Publish))
+        else if (LogsReads || records.HasChanged || ReachesSubscribers(call.Command))
         {
             ScriptTrace.AddCall(_tracedCalls, call with { Picks = randomsDrawnBefore });
             _digest.Add(records.Reply.Last.Span);
@@ -230,6 +231,11 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         return true;
     }
+
+    // Whether a command can cause a pub/sub message without changing a record. Redis announces an LTRIM even if it removes nothing.
+    private bool ReachesSubscribers(DataCommand command) =>
+        ReferenceEquals(command, DataCommand.Publish)
+        || (command.Name == "ltrim" && options.Channels?.Notified.HasFlag(KeyEventKinds.Lists) == true);
 
     // Some commands may take long, or wait for other nodes. This returns such a command as an iterator that yields its pauses, and writes
     // its reply at the end. Null for all other commands.

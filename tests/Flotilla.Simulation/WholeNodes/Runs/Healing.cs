@@ -88,6 +88,10 @@ internal static class Healing
             {
                 return $"{node.Host} answers GET with {reply}";
             }
+
+            // Until the connection to a node that the operator has removed and switched off ends, counting subscribers waits for that node.
+            // Scripts count them too, and the short request timeouts of a run do not allow for that wait.
+            _ = await redis.CallAsync("PUBSUB", "NUMSUB", "nobody");
         }
 
         return null;

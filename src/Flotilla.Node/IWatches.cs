@@ -161,7 +161,8 @@ public interface IWatchStream : IAsyncDisposable
     /// <summary>The next event if it is already here, else null.</summary>
     WatchEvent? TryTake();
 
-    /// <summary>Waits at most <paramref name="timeout"/> until it is worth calling <see cref="TryTake"/>. False if it is not.</summary>
-    /// <exception cref="OperationCanceledException">Cancelled.</exception>
-    ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation);
+    /// <summary>Waits until it may be worth calling <see cref="TryTake"/>.</summary>
+    /// <param name="timeout">The longest wait.</param>
+    /// <param name="cancellation">Ends the wait, without an exception.</param>
+    ValueTask WaitAsync(TimeSpan timeout, CancellationToken cancellation);
 }

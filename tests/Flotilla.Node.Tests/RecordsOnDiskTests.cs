@@ -291,8 +291,9 @@ public sealed class RecordsOnDiskTests
         await node.Gateway.WriteAsync("c", "v");
         await using var after = await WatchAsync(cursor);
         var lengths = new List<int>();
-        while (await after.WaitAsync(TimeSpan.FromSeconds(0.1), default))
+        for (var i = 0; i < 10; i++)
         {
+            await Claim.PassAsync(0.01);
             while (after.TryTake() is { } change)
             {
                 lengths.Add(change.Value.Length);

@@ -60,8 +60,8 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
             return _isRefused ? null : stream.TryTake();
         }
 
-        public ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
-            _isRefused ? new(true) : stream.WaitAsync(timeout, cancellation);
+        public ValueTask WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
+            _isRefused ? ValueTask.CompletedTask : stream.WaitAsync(timeout, cancellation);
 
         public ValueTask DisposeAsync() => stream.DisposeAsync();
     }

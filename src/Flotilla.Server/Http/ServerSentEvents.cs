@@ -11,8 +11,8 @@ namespace Flotilla.Server.Http;
 /// <summary>Writes the events of a watch as server-sent events. The ID of each event is the cursor after it.</summary>
 internal static class ServerSentEvents
 {
-    /// <summary>About how many bytes the name, the field names and the line ends add to an event.</summary>
-    private const int EventOverheadBytes = 32;
+    /// <summary>The most bytes that the name, the field names and the line ends add to an event.</summary>
+    private const int MaxFrameBytes = 32;
 
     /// <summary>Writes a change. Returns about how many bytes that took, or null if there was no memory for it.</summary>
     public static async ValueTask<long?> TryWriteChange(HttpExchange exchange, PipeWriter output, WatchEvent read, bool hasValues)
@@ -37,7 +37,7 @@ internal static class ServerSentEvents
     // Writes an event with a long value in chunks, at the speed of the client. The event is a put, because only puts have values.
     private static async ValueTask<long> WriteLong(HttpExchange exchange, PipeWriter output, WatchEvent read, ShownValue value)
     {
-        BeginEvent(output, read.Cursor, "put"u8);
+        output.Advance(WriteHead(output.GetSpan(read.Cursor.Length + MaxFrameBytes), read.Cursor, "put"u8));
         using (exchange.AwaitClient())
         {
             await LongRecord.OfJson(read.Key.Span, value, read.Version.ToString()).WriteAsync(output);
@@ -110,26 +110,37 @@ internal static class ServerSentEvents
         Write(output, cursor, "heartbeat"u8, json.Written);
     }
 
-    /// <summary>Writes an event whose data is JSON, which has no line breaks. Returns about how many bytes that took.</summary>
+    /// <summary>Writes an event whose data is JSON, which has no line breaks. Returns how many bytes that took.</summary>
     public static int Write(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name, ReadOnlySpan<byte> data)
     {
-        BeginEvent(output, cursor, name);
-        output.Write(data);
-        output.Write("\n\n"u8);
-        return cursor.Length + data.Length + EventOverheadBytes;
+        // Each call of the output takes a lock, so the event is written in one piece.
+        var space = output.GetSpan(cursor.Length + data.Length + MaxFrameBytes);
+        var length = WriteHead(space, cursor, name);
+        length = Append(space, length, data);
+        length = Append(space, length, "\n\n"u8);
+        output.Advance(length);
+        return length;
     }
 
-    private static void BeginEvent(IBufferWriter<byte> output, string cursor, ReadOnlySpan<byte> name)
+    // Writes all that comes before an event's data, and returns its length.
+    private static int WriteHead(Span<byte> space, string cursor, ReadOnlySpan<byte> name)
     {
+        var length = 0;
         if (cursor.Length > 0)
         {
-            output.Write("id: "u8);
-            Encoding.ASCII.GetBytes(cursor, output);
-            output.Write("\n"u8);
+            length = Append(space, length, "id: "u8);
+            length += Encoding.ASCII.GetBytes(cursor, space[length..]);
+            length = Append(space, length, "\n"u8);
         }
 
-        output.Write("event: "u8);
-        output.Write(name);
-        output.Write("\ndata: "u8);
+        length = Append(space, length, "event: "u8);
+        length = Append(space, length, name);
+        return Append(space, length, "\ndata: "u8);
+    }
+
+    private static int Append(Span<byte> space, int length, ReadOnlySpan<byte> bytes)
+    {
+        bytes.CopyTo(space[length..]);
+        return length + bytes.Length;
     }
 }

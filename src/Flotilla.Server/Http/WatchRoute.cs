@@ -59,7 +59,8 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     {
         const Parameters known = Parameters.Key | Parameters.KeyBase64 | Parameters.Prefix | Parameters.From | Parameters.Forward
             | Parameters.Values | Parameters.HeartbeatSeconds;
-        (request, form) = (new WatchRequest(default, null), default);
+        request = new WatchRequest(default, null);
+        form = default;
         if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem)
             || (problem = CallParameters.TryParse(exchange, query, options, out var call)) is not null
             || (problem = TryForm(query, out form)) is not null)
@@ -195,7 +196,8 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
     /// </returns>
     private static async Task<bool> Send(HttpExchange exchange, IWatchStream stream, Form form, PipeWriter output, CancellationToken ended)
     {
-        var beatAt = Machine.Current.GetTimestamp();
+        var heartbeats = new HeartbeatSchedule(form.Heartbeat);
+        heartbeats.Advance();
         ServerSentEvents.WriteHeartbeat(output, stream);
         while (!ended.IsCancellationRequested)
         {
@@ -220,9 +222,9 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 break;
             }
 
-            if (Machine.Current.GetElapsedTime(beatAt) >= form.Heartbeat)
+            if (heartbeats.IsDue)
             {
-                beatAt = Machine.Current.GetTimestamp();
+                heartbeats.Advance();
                 ServerSentEvents.WriteHeartbeat(output, stream);
             }
 
@@ -231,11 +233,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
                 return false;
             }
 
-            var timeout = form.Heartbeat - Machine.Current.GetElapsedTime(beatAt);
-            if (timeout > TimeSpan.Zero)
-            {
-                await WaitAsync(stream, timeout, ended);
-            }
+            await stream.WaitAsync(heartbeats.TimeLeft, ended);
         }
 
         return true;
@@ -263,18 +261,6 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         var flushed = await flushing;
         exchange.Permit.Release();
         return !flushed.IsCompleted;
-    }
-
-    private static async ValueTask WaitAsync(IWatchStream stream, TimeSpan timeout, CancellationToken ended)
-    {
-        try
-        {
-            await stream.WaitAsync(timeout, ended);
-        }
-        catch (OperationCanceledException) when (ended.IsCancellationRequested)
-        {
-            // The watch has ended, which the loop in Send notices.
-        }
     }
 
     private static Task Refuse(HttpExchange exchange, WatchOpening opening)
@@ -332,7 +318,7 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
         {
             WatchEnd.Slow => (
                 "slow",
-                "The client read too slowly, and events after its cursor have been deleted. "
+                "The events after the cursor are no longer available, because the client read too slowly or the data was restored. "
                 + "Read the records again, then watch without a cursor."),
             WatchEnd.Forbidden => ("forbidden", "The permission to read these records has expired or was revoked."),
             WatchEnd.Failed => ("failed", "This node has an internal error; its log has the details. "

@@ -38,7 +38,7 @@ internal sealed class FakeEventLogs : IWatchSources
 
     public long ValueBytesSent { get; private set; }
 
-    public EventPosition EndOf(ShardId shard) => _logs[shard] is [.., var last] ? last.After : EventPosition.Zero;
+    public EventPosition EndOf(ShardId shard) => EventPosition.After(new LogIndex((ulong)_logs[shard].Count));
 
     public void Retire(ShardId shard)
     {
@@ -129,6 +129,7 @@ internal sealed class FakeEventLogs : IWatchSources
             }
         }
 
-        return new WatchReply(PullCode.Ok, reached, events);
+        var hasReadAll = log is [.., var last] && reached >= last.After;
+        return new WatchReply(PullCode.Ok, hasReadAll ? EventPosition.After(new LogIndex((ulong)log.Count)) : reached, events);
     }
 }

@@ -97,14 +97,7 @@ internal sealed class WatchLog : IAsyncDisposable
             }
 
             Assert.Equal(WatchEnd.None, _stream.End);
-            try
-            {
-                await _stream.WaitAsync(TimeSpan.FromSeconds(1), _stop.Token);
-            }
-            catch (OperationCanceledException)
-            {
-                return;
-            }
+            await _stream.WaitAsync(TimeSpan.FromSeconds(1), _stop.Token);
         }
     }
 }

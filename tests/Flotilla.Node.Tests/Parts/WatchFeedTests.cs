@@ -11,6 +11,7 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Node.Tests.Parts;
 
 /// <summary>The watches of a process share one feed, and read by themselves only while they are behind it.</summary>
+[Trait("Hazard", "125")]
 public sealed class WatchFeedTests
 {
     private static readonly ShardId One = new(1);
@@ -41,6 +42,66 @@ public sealed class WatchFeedTests
             await Claim.PassAsync(10);
             return _shards.Requests - before;
         }
+    }
+
+    [SimulatedFact]
+    public async Task Writes_to_unwatched_keys_are_read_in_batches_and_delay_only_the_first_watched_event()
+    {
+        await using var watch = await OpenSyncedAsync(WatchesWith(queueBytes: 1 << 20), "a/");
+        var before = _shards.Requests;
+        for (var i = 0; i < 500; i++)
+        {
+            Put(One, "other");
+            await Claim.PassAsync(0.002);
+        }
+
+        Assert.InRange(_shards.Requests - before, 1, 110);
+
+        Put(One, "a/first");
+        await Claim.PassAsync(0.011);
+        Assert.NotNull(watch.TryTake());
+
+        await Claim.PassAsync(0.01);
+        for (var i = 0; i < 20; i++)
+        {
+            Put(One, "other");
+            await Claim.PassAsync(0.001);
+            Put(One, "a/next");
+            await Claim.PassAsync(0.002); // The fake replicas look for events each millisecond.
+            Assert.NotNull(watch.TryTake());
+        }
+    }
+
+    [SimulatedFact]
+    public async Task A_wait_ends_with_its_timeout_an_event_or_its_cancellation()
+    {
+        var watches = WatchesWith(queueBytes: 1 << 20);
+        await using var slow = await OpenSyncedAsync(watches, "a/");
+        await using var quick = await OpenSyncedAsync(watches, "b/");
+        using var stop = new CancellationTokenSource();
+
+        // Joining the feed may have left a wake-up, which ends the first wait. Its alarm then ends the second wait.
+        foreach (var watch in (IWatchStream[])[slow, slow, quick, quick])
+        {
+            await watch.WaitAsync(TimeSpan.FromMilliseconds(10), stop.Token);
+        }
+
+        var longWait = WaitAsync(slow, seconds: 60);
+        var shortWait = WaitAsync(quick, seconds: 1);
+        await Claim.ThroughoutAsync(0.99, () => !shortWait.IsCompleted, "the timeout has not ended");
+        await Claim.WithinAsync(0.02, () => shortWait.IsCompleted, "the timeout ends");
+        Assert.False(longWait.IsCompleted);
+
+        Put(One, "a/1");
+        await Claim.WithinAsync(0.02, () => longWait.IsCompleted, "the event ends the wait");
+        Assert.NotNull(slow.TryTake());
+
+        var cancelled = WaitAsync(slow, seconds: 60);
+        Assert.False(cancelled.IsCompleted);
+        await Machines.Machine.Current.CancelAsync(stop);
+        await Claim.WithinAsync(0.01, () => cancelled.IsCompletedSuccessfully, "the cancellation ends the wait");
+
+        async Task WaitAsync(IWatchStream watch, int seconds) => await watch.WaitAsync(TimeSpan.FromSeconds(seconds), stop.Token);
     }
 
     [SimulatedFact]

@@ -2,6 +2,8 @@ using System.Net.Sockets;
 using System.Text;
 using System.Text.RegularExpressions;
 using Flotilla.Node;
+using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Http;
 
@@ -84,6 +86,25 @@ public sealed partial class ClientFaultTests : IDisposable
         await AssertNoErrorAsync(door);
     }
 
+    [Theory]
+    [InlineData(10)]
+    [InlineData(100_000)]
+    public async Task Watches_that_their_clients_leave_in_the_middle_of_events(int valueBytes)
+    {
+        await using var door = await HttpFixture.StartAsync(loggers: _loggers, watches: new EndlessWatches(valueBytes));
+        for (var i = 0; i < 100; i++)
+        {
+            using var client = await door.ConnectAsync();
+            var head = Head("GET /watch", "Accept: */*");
+            await client.Client.SendAsync(Encoding.ASCII.GetBytes(head), TestContext.Current.CancellationToken);
+            _ = await HttpFixture.ReadAsync(client, until: "event: put");
+            client.LingerState = new LingerOption(enable: i % 2 == 0, 0);
+            client.Client.Close();
+        }
+
+        await AssertNoErrorAsync(door);
+    }
+
     private static string Head(string request, string headers) => $"{request} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n\r\n";
 
     private async Task AssertNoErrorAsync(HttpFixture door)
@@ -106,5 +127,28 @@ public sealed partial class ClientFaultTests : IDisposable
             await Task.Delay(Timeout.Infinite, cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             return new WatchOpening(WatchOutcome.NoQuorum, null, null);
         }
+    }
+
+    /// <summary>Every watch always has another event.</summary>
+    private sealed class EndlessWatches(int valueBytes) : IWatches, IWatchStream
+    {
+        private readonly WatchEvent _put = new(ShardEventKind.Put, "key"u8.ToArray(), new byte[valueBytes], default, "cursor");
+
+        public string Cursor => _put.Cursor;
+
+        public WatchEnd End => WatchEnd.None;
+
+        public ShardId EndShard => default;
+
+        public IReadOnlyList<ShardId> Leaderless => [];
+
+        public ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation) =>
+            new(new WatchOpening(WatchOutcome.Open, this, null));
+
+        public WatchEvent TryTake() => _put;
+
+        public ValueTask WaitAsync(TimeSpan timeout, CancellationToken cancellation) => ValueTask.CompletedTask;
+
+        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }
 }

@@ -388,8 +388,13 @@ public sealed class WatchTests
             return read;
         }
 
-        public async ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
-            !Events.IsEmpty || End != WatchEnd.None || await News.WaitAsync(timeout, cancellation);
+        public async ValueTask WaitAsync(TimeSpan timeout, CancellationToken cancellation)
+        {
+            if (Events.IsEmpty && End == WatchEnd.None)
+            {
+                await ((Task)News.WaitAsync(timeout, cancellation)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
 
         public ValueTask DisposeAsync()
         {

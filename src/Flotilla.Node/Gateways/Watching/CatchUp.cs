@@ -1,29 +1,7 @@
 using System.Threading.Channels;
 using Flotilla.Contracts;
-using Flotilla.Node.Cluster;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways.Watching;
-
-/// <summary>What all watches of a process share.</summary>
-/// <param name="Cluster">The shards.</param>
-/// <param name="Sources">Asks their replicas.</param>
-/// <param name="Feed">The feed of the process.</param>
-/// <param name="Log">Gets internal errors.</param>
-internal sealed record WatchServices(ClusterState Cluster, IWatchSources Sources, CurrentFeed Feed, ILogger Log)
-{
-    /// <summary>Limits the watches that read by themselves.</summary>
-    public Turns ReaderTurns { get; } = new(256);
-
-    /// <summary>Whether a watch at a position can continue with a subscription.</summary>
-    public bool CanJoin(WatchPosition position, FeedSubscription subscription)
-    {
-        // The feed would never report the end of a shard that was retired before it started. The watch must read that end by itself.
-        var awaitsRetiredShard = position.Shards.Any(
-            shard => !shard.IsOver && !subscription.Start.Has(shard.Shard) && Cluster.Table.Of(shard.Shard) is null);
-        return position.HasReached(subscription.Start) && !awaitsRetiredShard;
-    }
-}
 
 /// <summary>The events that a <see cref="CatchUp"/> hands to its watch at a time.</summary>
 /// <param name="Events">The events, each with the position after it. There may be none.</param>

@@ -26,6 +26,15 @@ internal sealed class EventFeed : IAsyncDisposable
     /// </summary>
     private const int MaxValueBytes = 1 << 10;
 
+    /// <summary>The feed is idle once no watched key has changed for this long.</summary>
+    private const int IdleAfterMs = 100;
+
+    /// <summary>
+    /// An idle feed reads each shard only this often. Otherwise every write to an unwatched key would wake a thread, or cost a request to
+    /// another node. The first event that ends the idle time is late by at most this much.
+    /// </summary>
+    private const int IdleIntervalMs = 10;
+
     // A replica may be partitioned, so the reader chooses a replica again each second.
     private static readonly ReadPlan AllKeys = new(new EventFilter { MaxValueBytes = MaxValueBytes }, WaitMs: 1000, BytesAtOnce: 4 << 20);
 
@@ -39,6 +48,7 @@ internal sealed class EventFeed : IAsyncDisposable
     private readonly ILogger _log;
     private readonly Task _running;
     private long _queuedBytes;
+    private long _idleFromMs;
     private volatile bool _hasEnded;
 
     /// <summary>Starts to distribute the events after a position.</summary>
@@ -46,7 +56,8 @@ internal sealed class EventFeed : IAsyncDisposable
     {
         _maxQueuedBytes = maxQueuedBytes;
         _log = log;
-        _reader = new EventReader(cluster, new WatchedValues(sources, IsValueWanted), AllKeys, start, log);
+        var plan = AllKeys with { PauseMs = PauseMs };
+        _reader = new EventReader(cluster, new WatchedValues(sources, IsValueWanted), plan, start, log);
         _running = Machine.Current.Pool.Run(RunAsync);
     }
 
@@ -178,6 +189,15 @@ internal sealed class EventFeed : IAsyncDisposable
 
         _distributed.Enqueue(next);
         _queuedBytes += next.Bytes;
+        Volatile.Write(ref _idleFromMs, next.DistributedAtMs + IdleAfterMs);
+    }
+
+    /// <summary>The pauses of all shards end at the same time, so that they wake a thread only once.</summary>
+    private int PauseMs()
+    {
+        var nowMs = Machine.Current.NowMs;
+        var isIdle = nowMs >= Volatile.Read(ref _idleFromMs);
+        return isIdle ? IdleIntervalMs - (int)(nowMs % IdleIntervalMs) : 0;
     }
 
     /// <summary>Forgets the oldest events, as long as all watches have taken them or they exceed the limit.</summary>

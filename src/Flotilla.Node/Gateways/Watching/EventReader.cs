@@ -17,6 +17,9 @@ internal sealed record ReadPlan(EventFilter Filter, int WaitMs, int BytesAtOnce)
     /// <summary>Whether the reader may ask other nodes.</summary>
     public bool Forward { get; init; } = true;
 
+    /// <summary>How long to pause after the newest events of a shard, so that the next ones come in a batch. Null for no pause.</summary>
+    public Func<int>? PauseMs { get; init; }
+
     /// <summary>How many bytes of events the reader requests from each shard.</summary>
     public int BytesPerShard(int shards) => Math.Clamp(BytesAtOnce / Math.Max(1, shards), 4 << 10, 1 << 20);
 }
@@ -243,6 +246,7 @@ internal sealed class EventReader : IAsyncDisposable
                 if (reply.Code == PullCode.Ok)
                 {
                     await EnqueueReplyAsync(task, reply);
+                    await PauseAfterAsync(reply);
                 }
                 else if (reply.Code == PullCode.InRegisters)
                 {
@@ -293,6 +297,14 @@ internal sealed class EventReader : IAsyncDisposable
         }
 
         await EnqueueAsync(task, new Batch(task.Route, reply.Events, from, reply.Events.Count, reply.Reached));
+    }
+
+    private Task PauseAfterAsync(WatchReply reply)
+    {
+        // A reply that was cut short ends within an entry. The replica has more events then, and a reader that paused could fall behind.
+        var hasReadAll = reply.Events.Count > 0 && reply.Reached.Next == 0;
+        var pauseMs = hasReadAll ? _plan.PauseMs?.Invoke() ?? 0 : 0;
+        return pauseMs > 0 ? Machine.Current.Delay(pauseMs, _stop.Token) : Task.CompletedTask;
     }
 
     private async ValueTask EnqueueAsync(ShardTask task, Batch batch)

@@ -1,4 +1,3 @@
-using System.Threading.Channels;
 using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Watching;
@@ -15,11 +14,7 @@ internal sealed class Watch : IWatchStream
     private readonly WatchServices _services;
     private readonly WatchRequest _request;
     private readonly Func<ValueTask> _closed;
-
-    // Wakes WaitAsync. It holds at most one signal.
-    private readonly Channel<bool> _signal =
-        Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
-    private readonly ITimer _timeout;
+    private readonly WatchWaiter _waiter;
 
     // Exactly one of these two is the source of the events.
     private FeedSubscription? _subscription;
@@ -44,14 +39,14 @@ internal sealed class Watch : IWatchStream
         _request = request;
         _closed = closed;
         _position = start;
-        _timeout = Machine.Current.CreateTimer(_ => Wake(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        _waiter = new WatchWaiter(services.Alarms);
         if (subscription is not null && services.CanJoin(start, subscription))
         {
             JoinFeed(subscription);
         }
         else
         {
-            _catchUp = new CatchUp(services, request, start, subscription, Wake);
+            _catchUp = new CatchUp(services, request, start, subscription, _waiter.Wake);
         }
     }
 
@@ -65,13 +60,7 @@ internal sealed class Watch : IWatchStream
     public ShardId EndShard => _ending?.Shard ?? default;
 
     /// <inheritdoc/>
-    public IReadOnlyList<ShardId> Leaderless =>
-    [
-        .. _services.Cluster.Table.Shards
-            .Where(route => route.Leader.Leader is var leader && (leader.IsNone || !_services.Cluster.IsAlive(leader)))
-            .Select(static route => route.Shard)
-            .Order(),
-    ];
+    public IReadOnlyList<ShardId> Leaderless => _services.LeaderlessShards();
 
     private bool HasNews => _ending is not null || _step is not null || _catchUp is { HasStep: true } || _subscription is { IsIdle: false };
 
@@ -95,18 +84,8 @@ internal sealed class Watch : IWatchStream
     }
 
     /// <inheritdoc/>
-    public async ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation)
-    {
-        _ = _signal.Reader.TryRead(out _); // An earlier signal is about news that the next line sees anyway.
-        if (!HasNews)
-        {
-            // A timer truncates to milliseconds, so it would fire too early, and the caller would spin for the rest.
-            _timeout.Change(TimeSpan.FromMilliseconds(Math.Ceiling(timeout.TotalMilliseconds)), Timeout.InfiniteTimeSpan);
-            _ = await _signal.Reader.ReadAsync(cancellation);
-        }
-
-        return HasNews;
-    }
+    public ValueTask WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
+        HasNews ? ValueTask.CompletedTask : _waiter.WaitAsync(timeout, cancellation);
 
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
@@ -116,7 +95,7 @@ internal sealed class Watch : IWatchStream
             return;
         }
 
-        await _timeout.DisposeAsync();
+        _waiter.Dispose();
         await _earlierCatchUpsStopped;
         if (_catchUp is { } catchUp)
         {
@@ -128,8 +107,6 @@ internal sealed class Watch : IWatchStream
         _subscription = null; // Its events are dropped, so the cursor must not follow the feed any more.
         await _closed();
     }
-
-    private void Wake() => _signal.Writer.TryWrite(true);
 
     /// <summary>
     /// The position after all events that were taken. An idle watch moves up to the feed here, so that its cursor does not get too old.
@@ -152,7 +129,7 @@ internal sealed class Watch : IWatchStream
             FollowFeedTo(subscription.EndedAt!);
             subscription.Dispose();
             _subscription = null;
-            _catchUp = new CatchUp(_services, _request, _position, subscription: null, Wake);
+            _catchUp = new CatchUp(_services, _request, _position, subscription: null, _waiter.Wake);
             return null;
         }
 
@@ -215,7 +192,7 @@ internal sealed class Watch : IWatchStream
     {
         _subscription = subscription;
         _mayBeAheadOfFeed = true;
-        subscription.OnArrival(Wake);
+        subscription.OnArrival(_waiter.Wake);
     }
 
     /// <summary>Moves to a position of the feed, but stays ahead in each shard in which the watch has already come further.</summary>

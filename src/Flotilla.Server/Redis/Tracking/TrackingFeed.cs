@@ -124,7 +124,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
                 request = _watches.FindEndAsync(_stop.Token).AsTask();
             }
 
-            _ = await stream.WaitAsync(CheckInterval, _stop.Token);
+            await stream.WaitAsync(CheckInterval, _stop.Token);
             for (var i = 0; i < MaxEventsBetweenChecks && stream.TryTake() is { } change; i++)
             {
                 _tracker.Invalidate(change);

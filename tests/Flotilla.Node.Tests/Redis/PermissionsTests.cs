@@ -42,7 +42,7 @@ public sealed class PermissionsTests
         Assert.Equal("*[$1 $2] $a", await CallAsync(all, "SMEMBERS {t}shared, GET {t}shared-text"));
     });
 
-    [Fact]
+    [Fact, Trait("Hazard", "120")]
     public Task A_tracking_client_learns_only_of_keys_that_it_may_read() => WithUserAsync(["read {t}own"], async (ann, all) =>
     {
         _ = await ann.CallAsync("HELLO", "3");

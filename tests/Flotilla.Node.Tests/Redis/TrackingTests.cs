@@ -188,7 +188,7 @@ public sealed class TrackingTests
         await Claim.PassAsync(2);
         cluster.Isolate(0);
         var message = client.ReadAsync();
-        await message.TakesAtMost(3.15);
+        await message.TakesAtMost(3);
         Assert.Equal(">[$invalidate _]", await message);
     }
 
@@ -223,11 +223,61 @@ public sealed class TrackingTests
         using var client = await cluster.TrackAsync(0);
         _ = await client.ExchangeAsync("GET k");
         cluster.Isolate(0);
-        await Claim.PassAsync(2);
+        await Claim.PassAsync(1.5);
         await client.SendAsync("BLPOP", "q", "0");
         var message = client.ReadAsync();
-        await message.TakesAtMost(1.3);
+        await message.TakesAtMost(1.5);
         Assert.Equal(">[$invalidate _]", await message);
+    }
+
+    [SimulatedTheory(Seeds = "1"), Trait("Hazard", "120")]
+    [InlineData("WATCH k"), InlineData("SCAN 0"), InlineData("PUBLISH c m"), InlineData("SCRIPT LOAD return"), InlineData("WAIT 2 0")]
+    public async Task No_command_delays_the_flush_or_the_disconnect_beyond_three_seconds(string command)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.TrackAsync(0);
+        using var subscriber = await cluster.RedisToAsync(1);
+        _ = await subscriber.CallAsync("SUBSCRIBE", "c");
+        await Claim.PassAsync(2);
+        cluster.Isolate(0);
+        await CallUntilFlushedOrClosedAsync().TakesAtMost(3);
+
+        async Task CallUntilFlushedOrClosedAsync()
+        {
+            while (await client.CallAsync(command.Split(' ')) is not (null or ">[$invalidate _]"))
+            {
+                await Claim.PassAsync(0.01);
+            }
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_client_in_WAIT_gets_invalidations()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.TrackAsync(0);
+        _ = await client.ExchangeAsync("GET k");
+        await client.SendAsync("WAIT", "5", "0");
+        await cluster[1].Gateway.WriteAsync("k", "1");
+        Assert.Equal(">[$invalidate *[$k]]", await client.ReadAsync());
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "120")]
+    public async Task BCAST_repeats_the_flush_while_the_node_gets_no_events()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.TrackAsync(0, "BCAST");
+        cluster.Isolate(0);
+        for (var i = 0; i < 10; i++)
+        {
+            var message = client.ReadAsync();
+            await message.TakesAtMost(i == 0 ? 3 : 1.1);
+            Assert.Equal(">[$invalidate _]", await message);
+        }
+
+        cluster.World.Network.HealAll();
+        _ = await client.InvalidatedAsync(seconds: 15);
+        Assert.Equal("", await client.InvalidatedAsync(seconds: 3));
     }
 
     [SimulatedFact]
@@ -280,7 +330,7 @@ public sealed class TrackingTests
         await Claim.PassAsync(0.5);
         await client.SendAsync(lines[^1].Split(' '));
         var message = client.ReadAsync();
-        await message.TakesAtMost(2.65);
+        await message.TakesAtMost(2.5);
         Assert.Equal(">[$invalidate _]", await message);
         Assert.StartsWith("-", await client.ReadAsync(), StringComparison.Ordinal);
         if (commands.Contains("SET", StringComparison.Ordinal))
@@ -318,7 +368,7 @@ public sealed class TrackingTests
         Assert.Equal(string.Join(' ', keys.Select(static key => $"!{key}")), await client.InvalidatedAsync(seconds: 4));
     }
 
-    [SimulatedFact(Seeds = "1")]
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "120")]
     public async Task Mode_quorum_refuses_tracking_and_makes_the_reads_of_earlier_clients_uncacheable()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
@@ -354,7 +404,7 @@ public sealed class TrackingTests
         await using var onlyWatch = await WatchLog.OpenAsync(cluster[0].Watches);
     }
 
-    [SimulatedFact(Seeds = "1")]
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "120")]
     public async Task A_full_table_invalidates_its_oldest_keys()
     {
         var cluster = SimulatedCluster.Make(1);

@@ -95,11 +95,17 @@ internal static class ServerCommands
             var roundMs = Math.Min(LeftMs(), WaitRoundMs);
 
             // The probes count all copies, whereas WAIT leaves out the leader's copy.
-            var copies = await probes.CountCopiesAsync(Math.Min(wanted, int.MaxValue) + 1, roundMs);
+            var counting = new ValueTask<int>(probes.CountCopiesAsync(Math.Min(wanted, int.MaxValue) + 1, roundMs));
+            var copies = await (mayWait ? client.Tracking.SendFlushesDuringAsync(counting) : counting);
             replicas = Math.Max(replicas, copies - 1);
             if (replicas >= wanted || LeftMs() == 0 || client.HasEnded)
             {
                 break;
+            }
+
+            if (client.GetsMessages)
+            {
+                await client.SendMessagesAsync(); // The wait may never end.
             }
 
             await PauseAsync(client, Math.Min(LeftMs(), WaitPauseMs));

@@ -11,10 +11,14 @@ internal sealed class InvalidationSender(RedisClient client)
 {
     private const int FlushBytes = 8 << 10;
 
+    /// <summary>How long an urgent flush may wait. Together with the limit of the <see cref="TrackingFeed"/>, that is 3 s.</summary>
+    private static readonly TimeSpan MaxFlushDelay = TimeSpan.FromMilliseconds(400);
+
     private readonly Lock _gate = new();
     private readonly InvalidationQueue _queue = new(client.Server.Tracker.QueueMemory);
     private AccessUser? _checkedUser; // The user whose permissions the client's cache is known to be within.
     private long? _brokenRedirect; // The id of a closed connection, of which this client has still to be told.
+    private ITimer? _flushDeadline; // Closes the connection unless the urgent flush in the queue is sent in time; null without one.
     private bool _isClosed;
 
     // Complete from FlushAll until that flush is written.
@@ -41,10 +45,19 @@ internal sealed class InvalidationSender(RedisClient client)
     }
 
     /// <summary>Queues a message that flushes the whole cache. Any thread may call this.</summary>
-    public void FlushAll()
+    /// <param name="isUrgent">
+    /// Closes the connection if it does not send the message soon, for example because it waits for another node. A client empties its
+    /// cache when it loses the connection.
+    /// </param>
+    public void FlushAll(bool isUrgent)
     {
         lock (_gate)
         {
+            if (isUrgent && !_isClosed)
+            {
+                _flushDeadline ??= Machine.Current.After(MaxFlushDelay, CloseInsteadOfFlush);
+            }
+
             _queue.FlushAll();
             _flushQueued.TrySetResult();
         }
@@ -77,11 +90,14 @@ internal sealed class InvalidationSender(RedisClient client)
 
         Invalidations queued;
         long? brokenRedirect;
+        ITimer? flushDeadline;
         lock (_gate)
         {
             queued = _queue.Take();
             brokenRedirect = _brokenRedirect;
             _brokenRedirect = null;
+            flushDeadline = _flushDeadline;
+            _flushDeadline = null;
             if (_flushQueued.Task.IsCompleted)
             {
                 _flushQueued = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -98,6 +114,14 @@ internal sealed class InvalidationSender(RedisClient client)
         if (queued.FlushesAll)
         {
             WriteFlush();
+        }
+
+        if (flushDeadline is not null)
+        {
+            await using (flushDeadline)
+            {
+                await client.FlushAsync();
+            }
         }
 
         foreach (var invalidation in queued.Keys)
@@ -139,6 +163,15 @@ internal sealed class InvalidationSender(RedisClient client)
         {
             _isClosed = true;
             _ = _queue.Take();
+            _flushDeadline?.Dispose();
+        }
+    }
+
+    private void CloseInsteadOfFlush()
+    {
+        if (CanReceive)
+        {
+            client.AbortAfterPop();
         }
     }
 

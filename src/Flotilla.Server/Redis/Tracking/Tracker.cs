@@ -19,8 +19,12 @@ namespace Flotilla.Server.Redis.Tracking;
 /// after the registration.</item>
 /// <item>A registration ends only together with an invalidation or a flush.</item>
 /// <item>An invalidation follows the replies to all reads that were in flight when it arose (<see cref="TrackingSession"/>).</item>
-/// <item>When the watch fails, all caches are flushed. Until a new watch is open, each read is invalidated right after its reply.</item>
+/// <item>When the watch has a gap or is unconfirmed, all caches are flushed. A connection that can't send the flush is closed.</item>
+/// <item>Until a new watch is open, each read is invalidated right after its reply, and the caches of <c>BCAST</c> are flushed
+/// repeatedly.</item>
 /// </list>
+/// Besides, a client's own write is invalidated before its next reply (<see cref="ClientTracking"/>), and a client learns only the names of
+/// keys that it may read (<see cref="InvalidationSender"/>).
 /// </remarks>
 /// <param name="maxBytes">The memory for keys and prefixes. Waiting invalidations may take as much again.</param>
 /// <param name="log">Gets internal errors.</param>
@@ -69,7 +73,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
     public Task UnusedWatchesClosed => Volatile.Read(ref _earlierFeedsStopped);
 
     /// <summary>
-    /// Adds a session, even if the watch can't be opened now (invariant 4). False if the replication mode of a shard has no events.
+    /// Adds a session, even if the watch can't be opened now (invariant 5). False if the replication mode of a shard has no events.
     /// </summary>
     public async ValueTask<bool> TryBeginAsync(TrackingSession session, IWatches watches)
     {
@@ -280,6 +284,26 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             foreach (var session in _sessions)
             {
                 _keys.RemoveAll(session);
+                session.FlushAllAtOnce();
+            }
+        }
+    }
+
+    /// <summary>
+    /// Tells the clients of <c>BCAST</c> to drop their caches. They may cache what they read on other connections, and the tracker does not
+    /// see those reads.
+    /// </summary>
+    public void FlushBroadcastCaches(TrackingFeed feed)
+    {
+        lock (_gate)
+        {
+            if (feed != _feed)
+            {
+                return;
+            }
+
+            foreach (var session in _sessions.Where(static session => session.Options.IsBroadcast))
+            {
                 session.FlushAllAtOnce();
             }
         }

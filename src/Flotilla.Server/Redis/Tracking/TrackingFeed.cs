@@ -11,9 +11,10 @@ namespace Flotilla.Server.Redis.Tracking;
 /// </summary>
 internal sealed partial class TrackingFeed : IAsyncDisposable
 {
-    /// <summary>The watch counts as failed if it may lack events that are this old.</summary>
-    private const int MaxUnconfirmedMs = 3000;
+    /// <summary>The watch counts as failed if it may lack events that are this old. The flush must then be sent by 3 s.</summary>
+    private const int MaxUnconfirmedMs = 2500;
 
+    private const int RepeatFlushMs = 1000;
     private const int ConfirmIntervalMs = 500;
     private const int ReopenPauseMs = 250;
     private const int MaxEventsBetweenChecks = 1000;
@@ -35,7 +36,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
         _watches = watches;
         _tracker = tracker;
         _log = log;
-        _running = Machine.Current.Pool.Run(RunAsync);
+        _running = Waits.All(Machine.Current.Pool.Run(RunAsync), Machine.Current.Pool.Run(RepeatFlushesAsync));
     }
 
     /// <summary>Whether each write from now on is certain to cause an event, or else a flush of all caches.</summary>
@@ -88,6 +89,19 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
         finally
         {
             _opening.TrySetResult(WatchOutcome.NoQuorum);
+        }
+    }
+
+    // This runs beside RunAsync, because an attempt to open the watch can take many seconds.
+    private async Task RepeatFlushesAsync()
+    {
+        while (!_stop.IsCancellationRequested)
+        {
+            await Machine.Current.Delay(RepeatFlushMs, _stop.Token).Quietly();
+            if (!_isComplete)
+            {
+                _tracker.FlushBroadcastCaches(this);
+            }
         }
     }
 

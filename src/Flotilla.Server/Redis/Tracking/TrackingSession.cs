@@ -63,13 +63,15 @@ internal sealed class TrackingSession(RedisClient client, InvalidationQueue held
     /// <summary>Tells the client to drop its whole cache, after any replies that are still to come.</summary>
     public void FlushAll()
     {
-        if (IsHolding && Options.Redirect is null)
+        if (IsHolding)
         {
             held.FlushAll();
         }
-        else
+
+        // A client can't tell which of two connections was first, so the target of a REDIRECT need not wait for the replies.
+        if (!IsHolding || Options.Redirect is not null)
         {
-            FlushAllAtOnce();
+            FindSender()?.FlushAll(isUrgent: false);
         }
     }
 
@@ -81,7 +83,7 @@ internal sealed class TrackingSession(RedisClient client, InvalidationQueue held
             held.FlushAll();
         }
 
-        FindSender()?.FlushAll();
+        FindSender()?.FlushAll(isUrgent: true);
     }
 
     /// <summary>Stops holding invalidations back, and returns those that were held.</summary>

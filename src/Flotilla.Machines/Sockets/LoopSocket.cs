@@ -83,6 +83,13 @@ public sealed class LoopSocket : ConnectionStream
         return received is { } count ? new ValueTask<int>(count) : ReceiveAsync(buffer, peeks: false);
     }
 
+    /// <summary>Reads without waiting. Returns the count of bytes, 0 at the end, or null if the reader must wait for a turn.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public int? TryRead(Span<byte> buffer) => TryReceive(buffer, peeks: false);
+
+    /// <summary>Ends the present or the next read into an empty buffer, even if no bytes have arrived. Any thread.</summary>
+    public void WakeReader() => _readable.Set();
+
     /// <summary>
     /// If <see cref="MayHaveMore"/> is true, lets the reader read the given number of bytes in this pass. No read may be in progress.
     /// </summary>

@@ -126,6 +126,9 @@ internal sealed class RedisClient : IDisposable
     /// <summary>True if pub/sub messages or invalidations may arrive. They complete <c>Subscriptions.Arrival</c>.</summary>
     public bool GetsMessages => Subscriptions.Count > 0 || Tracking.IsActive;
 
+    /// <summary>True if messages may arrive while the client waits. In RESP3, another connection can redirect to it at any time.</summary>
+    public bool MayGetMessages => GetsMessages || State.Protocol == 3;
+
     /// <summary>Sends the pub/sub messages and the invalidations that are queued. No command may be in flight.</summary>
     /// <exception cref="IOException">The connection is broken, or the client has missed a message.</exception>
     public async ValueTask SendMessagesAsync()
@@ -146,10 +149,6 @@ internal sealed class RedisClient : IDisposable
     {
         State.Protocol = version;
         Replies.UseProtocol(version);
-        if (version == 3)
-        {
-            Tracking.NoteResp3();
-        }
     }
 
     /// <summary>Resets the client's identity and all its settings, as <c>RESET</c> does.</summary>

@@ -341,16 +341,25 @@ public sealed class TrackingTests
         Assert.Equal(">[$invalidate _]", await client.ReadAsync());
     }
 
-    [SimulatedTheory(Seeds = "1")]
-    [InlineData("GET k"), InlineData("MULTI, SET k 1, EXEC"), InlineData("PUBLISH c m"), InlineData("BLPOP q 0.01")]
-    public async Task A_connection_that_is_used_for_other_commands_stops_listening_for_invalidations(string commands)
+    [SimulatedTheory(Seeds = "1"), InlineData(false), InlineData(true)]
+    public async Task A_RESP3_connection_that_is_used_for_other_commands_can_be_the_target_of_REDIRECT(bool isBlocked)
     {
         var cluster = await SimulatedCluster.StartAsync(1);
         using var target = await cluster.RedisToAsync(0, protocol: 3);
-        using var client = await cluster.RedisToAsync(0, protocol: 3);
         var id = (await target.CallAsync("CLIENT", "ID"))![1..];
-        _ = await target.ExchangeAsync(commands);
-        Assert.Matches("^-ERR .* in use for other commands", await client.ExchangeAsync($"CLIENT TRACKING ON REDIRECT {id}"));
+        _ = await target.ExchangeAsync("SET other 1, GET other, PUBLISH c m");
+        if (isBlocked)
+        {
+            await target.SendAsync("BLPOP", "q", "0");
+        }
+
+        await Claim.PassAsync(0.1);
+        using var client = await cluster.TrackAsync(0, $"REDIRECT {id}");
+        _ = await client.ExchangeAsync("GET k");
+        await cluster[0].Gateway.WriteAsync("k", "1");
+        var message = target.ReadAsync();
+        await message.TakesAtMost(0.2);
+        Assert.Equal(">[$invalidate *[$k]]", await message);
     }
 
     [SimulatedFact]

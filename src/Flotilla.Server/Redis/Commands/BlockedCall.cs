@@ -151,7 +151,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private async Task ListenAsync(Task request)
     {
         var subscriptions = client.Subscriptions;
-        var getsMessages = client.GetsMessages;
+        var getsMessages = client.MayGetMessages;
         await client.Stream.ReceiveAheadAsync(getsMessages ? [request, _end.Task, subscriptions.Arrival] : [request, _end.Task]);
         if (getsMessages)
         {

@@ -83,15 +83,28 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : EnsureBackgroundRead();
 
     /// <summary>
-    /// An optimization to await before <see cref="ReceiveAsync"/>: waits until the socket has data, so that the receive completes
-    /// synchronously and allocates no task. Returns at once with TLS, and whenever the receive has more to do than a plain read. The result
-    /// is always 0.
+    /// Whether the connection can wait with <see cref="WaitAsync"/> and <see cref="TryReceive"/>, which allocate no task. False with TLS,
+    /// and whenever a receive has more to do than a plain read.
     /// </summary>
-    public ValueTask<int> WaitAsync()
+    public bool CanWaitOnSocket => stream == socket && !_hasUnread && !_hasEnded && _heldBytes == 0 && _backgroundRead is null;
+
+    /// <summary>Waits until the socket may have data, or until <see cref="Wake"/> is called. The result is always 0.</summary>
+    public ValueTask<int> WaitAsync() => socket.ReadAsync(default);
+
+    /// <summary>Ends the present or the next <see cref="WaitAsync"/>. Any thread may call this.</summary>
+    public void Wake() => socket.WakeReader();
+
+    /// <summary>Reads after <see cref="WaitAsync"/>. True if <see cref="ReceiveAsync"/> now has something to report.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public bool TryReceive()
     {
-        var usesTls = stream != socket;
-        var isIdle = !_hasUnread && !_hasEnded && _heldBytes == 0 && _backgroundRead is null;
-        return isIdle && !usesTls ? socket.ReadAsync(default) : default;
+        if (socket.TryRead(Commands.FreeSpace(ReadBytes).Span) is not { } count)
+        {
+            return false;
+        }
+
+        RecordReceived(count);
+        return true;
     }
 
     /// <summary>Starts the timeout for a partly received command that holds memory. Dispose of it when more bytes arrive.</summary>

@@ -56,12 +56,20 @@ internal sealed class CommandLoop(RedisClient client)
         var staysBusy = !IsUntrusted && connection.TryBegin();
         while (!client.IsLeaving)
         {
-            if (client.GetsMessages)
+            // The wait on the socket is cheaper than a wait for messages. It ends too when another connection redirects to this one.
+            if (!client.GetsMessages && _stream.CanWaitOnSocket)
+            {
+                _ = await _stream.WaitAsync();
+                if (!_stream.TryReceive())
+                {
+                    continue;
+                }
+            }
+            else if (client.MayGetMessages)
             {
                 await SendMessagesUntilCommandAsync();
             }
 
-            _ = await _stream.WaitAsync();
             if (!await _stream.ReceiveAsync())
             {
                 return;
@@ -218,10 +226,6 @@ internal sealed class CommandLoop(RedisClient client)
         if (refusal is null)
         {
             client.Trace.Count(entry!, command);
-            if (_tracking.IsActive)
-            {
-                _tracking.NoteCommand(entry!);
-            }
         }
 
         // A refused command, and any command after MULTI, is answered outside the pipeline.

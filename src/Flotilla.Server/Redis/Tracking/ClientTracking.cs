@@ -12,17 +12,12 @@ namespace Flotilla.Server.Redis.Tracking;
 /// </summary>
 internal sealed class ClientTracking(RedisClient client)
 {
-    private readonly Lock _gate = new(); // Protects the changes of the next three fields.
-    private volatile bool _isActive;
-    private bool _isRecipient; // The connection has tracked, or has been the target of a REDIRECT. It then stays active.
+    private readonly Lock _gate = new(); // Protects the creation of the sender.
     private InvalidationSender? _sender;
-
+    private volatile bool _isActive;
     private bool _hasReadsInFlight;
 
-    /// <summary>
-    /// Whether the connection watches for invalidations while it is idle. A connection that has switched to RESP3 does so until its first
-    /// data command or <c>PUBLISH</c>, because another connection may redirect to it.
-    /// </summary>
+    /// <summary>Whether the connection has ever tracked, or been the target of a <c>REDIRECT</c>. Any thread may read it.</summary>
     public bool IsActive => _isActive;
 
     /// <summary>The client's session; null while tracking is off. Any thread may read it.</summary>
@@ -45,29 +40,9 @@ internal sealed class ClientTracking(RedisClient client)
 
     private Tracker Tracker => client.Server.Tracker;
 
-    /// <summary>Records that the connection has switched to RESP3, in which it can get invalidations without subscribing.</summary>
-    public void NoteResp3() => _isActive = true;
-
-    /// <summary>Deactivates a connection that turns out to be used for data or for publishing, unless it gets invalidations.</summary>
-    public void NoteCommand(CommandEntry entry)
-    {
-        if (Session is null && (entry.Data is not null || entry.Publishes))
-        {
-            lock (_gate)
-            {
-                _isActive = _isRecipient;
-            }
-        }
-    }
-
     /// <summary>Turns tracking on, or changes its options. Returns the error if that is not possible.</summary>
     public async ValueTask<string?> TurnOnAsync(TrackingOptions options, IWatches watches)
     {
-        if (options.Redirect is { } target && target != client && !target.Tracking.TryBecomeTarget())
-        {
-            return "ERR The client you want redirect to is in use for other commands. Subscribe it to __redis__:invalidate first";
-        }
-
         var isNew = Session is null;
         var session = Session ?? new TrackingSession(client, new InvalidationQueue(Tracker.QueueMemory));
         if (isNew)
@@ -80,6 +55,7 @@ internal sealed class ClientTracking(RedisClient client)
             }
         }
 
+        options.Redirect?.Tracking.BecomeTarget();
         if (!Tracker.TrySetOptions(session, options))
         {
             if (isNew)
@@ -95,12 +71,7 @@ internal sealed class ClientTracking(RedisClient client)
             Sender.NoteEmptyCache();
         }
 
-        lock (_gate)
-        {
-            _isRecipient = true;
-            _isActive = true;
-        }
-
+        _isActive = true;
         Session = session;
         client.State.OwnWrites = session.OwnWrites;
         return null;
@@ -305,20 +276,13 @@ internal sealed class ClientTracking(RedisClient client)
 
     private ReadOnlyMemory<byte> DefaultDatabase() => client.State.DatabaseOf(0)?.Prefix ?? default;
 
-    // Called by the task of the connection that redirects. False if this connection would not notice invalidations while it is idle. In
-    // RESP2 that does not matter, because the connection gets invalidations only after it has subscribed.
-    private bool TryBecomeTarget()
+    // Called by the task of the connection that redirects. An idle connection that was not active waits only for its socket.
+    private void BecomeTarget()
     {
-        lock (_gate)
+        if (!_isActive)
         {
-            if (!_isActive && client.State.Protocol == 3 && client.Subscriptions.Count == 0)
-            {
-                return false;
-            }
-
-            _isRecipient = true;
             _isActive = true;
-            return true;
+            client.Stream.Wake();
         }
     }
 }

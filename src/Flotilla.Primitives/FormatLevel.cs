@@ -152,6 +152,9 @@ public static class FormatLevel
     /// <summary>From this level on, the log has the pub/sub messages of scripts and transactions, and leaders publish them.</summary>
     public const int LoggedMessages = 10;
 
+    /// <summary>From this level on, a leader can report which keys a script has used, for a client that caches results.</summary>
+    public const int ScriptKeys = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

@@ -39,6 +39,9 @@ public sealed class TrackingTests
     [InlineData("XADD k * f 1", "XLEN k", "XADD k * f 2")]
     [InlineData("SET k 1", "MULTI, GET k, EXEC", "MULTI, SET k 2, SET other 2, EXEC")]
     [InlineData("SET k 1", "GET k", "EVAL redis.call('incr',KEYS[1]) 1 k")]
+    [InlineData("SET k 1", "EVAL_RO return(redis.call('get',KEYS[1])) 1 k", "SET k 2")]
+    [InlineData("SET k 1", "EVAL return(redis.call('get',KEYS[1])) 1 k", "SET k 2")]
+    [InlineData("SET k 1", "MULTI, PTTL k, EVAL_RO return(redis.call('get',KEYS[1])) 1 k, EXEC", "SET k 2")]
     [InlineData("RPUSH k 2 1", "SORT_RO k BY nosort GET #", "RPUSH k 3")]
     public async Task Every_kind_of_change_invalidates_in_every_database(string setUp, string read, string change)
     {
@@ -193,10 +196,12 @@ public sealed class TrackingTests
     }
 
     [SimulatedTheory(Seeds = "1")]
-    [InlineData("EVAL_RO return(redis.call('get','b')) 1 a", "$7 !a")]
-    [InlineData("EVAL_RO return(redis.call('get','b')) 0", $"$7 {Flush}")]
-    [InlineData("EVAL return(redis.call('get','b')) 1 a", "$7 !a")]
-    [InlineData("MULTI, EVAL_RO return(redis.call('get','b')) 1 a, EXEC", "+OK +QUEUED *[$7] !a")]
+    [InlineData("EVAL_RO return(redis.call('get','b')) 1 a", "$7 !a !b")]
+    [InlineData("EVAL_RO return(redis.call('get','b')) 0", "$7 !b")]
+    [InlineData("EVAL return(redis.call('get','b')) 1 a", "$7 !a !b")]
+    [InlineData("MULTI, EVAL_RO return(redis.call('get','b')) 1 a, EXEC", "+OK +QUEUED *[$7] !a !b")]
+    [InlineData("EVAL_RO return(redis.call('dbsize')) 1 a", ":2 !a")]
+    [InlineData("EVAL_RO return(redis.call('dbsize')) 0", $":2 {Flush}")]
     [InlineData("SORT_RO a BY nosort GET *", "*[$7] !a")]
     [InlineData("SORT_RO a BY *", "*[$b] !a")]
     public async Task A_result_that_may_depend_on_unnamed_keys_is_invalidated_after_its_reply(string read, string expected)
@@ -205,6 +210,16 @@ public sealed class TrackingTests
         using var client = await cluster.TrackAsync(0, "NOLOOP");
         _ = await client.ExchangeAsync("SELECT 2, RPUSH a b, SET b 7");
         Assert.Equal(expected, await client.ExchangeAsync(read));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_script_invalidates_only_the_keys_that_it_has_written()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var client = await cluster.TrackAsync(0);
+        Assert.Equal("+OK *[_ _] :7", await client.ExchangeAsync("SELECT 2, MGET a b, EVAL return(7) 0"));
+        Assert.Matches("^:1( !b)+$", await client.ExchangeAsync("EVAL return(redis.call('incr','b')) 1 a"));
+        Assert.DoesNotContain("!a", await client.InvalidatedAsync(), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]

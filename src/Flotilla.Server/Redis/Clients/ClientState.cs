@@ -43,6 +43,9 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>Which replies the client has turned off with <c>CLIENT REPLY</c>.</summary>
     public ReplySilence Silence { get; set; }
 
+    /// <summary>Whether the client has turned <c>CLIENT TRACKING</c> on.</summary>
+    public bool IsTracking { get; set; }
+
     /// <summary>Takes note of the client's writes; null unless the client tracks with <c>NOLOOP</c>.</summary>
     public OwnWrites? OwnWrites { get; set; }
 

@@ -118,7 +118,11 @@ internal readonly struct ExecBatch(
     {
         if (Array.Exists(data, static queued => queued.Script is not null))
         {
-            return client.State.HeadOf(BatchForm.Transaction) with { Permissions = ScriptRequests.PermissionsOf(client.State) };
+            return client.State.HeadOf(BatchForm.Transaction) with
+            {
+                Permissions = ScriptRequests.PermissionsOf(client.State),
+                ReportsKeys = slot is { } scriptSlot && ScriptRequests.AsksForKeys(client.State, CapabilitiesOf(scriptSlot)),
+            };
         }
 
         // During a rolling upgrade, a shard may understand only the batch format of earlier releases.
@@ -157,12 +161,13 @@ internal readonly struct ExecBatch(
     }
 
     // Only a script can list a large database, so each command that lists keys, such as KEYS, is wrapped in a script. The client sees no
-    // difference, because a script that publishes nothing gives the same reply as the command that it wraps.
+    // difference, because a script that publishes nothing and reports no keys gives the same reply as the command that it wraps.
     private Command WithListingsInScripts(ReadOnlyMemory<byte>[][] commands, BatchHead head)
     {
         var wrapped = data.Zip(commands, static (queued, arguments) => queued.Data!.IsOfDatabase
             ? ScriptRequests.Around(queued.Data, arguments)
             : ScriptRequests.WithText(arguments, queued.Data, queued.Script));
-        return RedisBatch.Of([.. wrapped], watched, head with { Permissions = ScriptRequests.PermissionsOf(client.State) });
+        var headOfScripts = head with { Permissions = ScriptRequests.PermissionsOf(client.State), ReportsKeys = false };
+        return RedisBatch.Of([.. wrapped], watched, headOfScripts);
     }
 }

@@ -44,7 +44,7 @@ internal static class ScriptCommands
     }
 
     /// <summary>Publishes the messages of a <see cref="ScriptReply"/>, and then writes the script's result to the client.</summary>
-    public static async ValueTask ReplyAsync(RedisClient client, ReadOnlyMemory<byte> reply)
+    public static async ValueTask ReplyAsync(RedisClient client, DataCommand variant, RespCommand command, ReadOnlyMemory<byte> reply)
     {
         Publishing? messages = null;
         while (ScriptReply.TryTakeMessage(ref reply, out var channel, out var message))
@@ -63,7 +63,9 @@ internal static class ScriptCommands
             _ = await messages.SendAsync();
         }
 
+        var keys = ScriptReply.TakeKeys(ref reply);
         client.Reply.WriteEncoded(reply.Span);
+        client.Tracking.AfterScript(variant, command, keys);
     }
 
     /// <summary>

@@ -373,7 +373,7 @@ internal sealed class Transaction
             }
             else if (script is not null)
             {
-                await ScriptCommands.ReplyAsync(client, replies[nextReply++]);
+                await ScriptCommands.ReplyAsync(client, onReplica!, queued, replies[nextReply++]);
             }
             else if (onReplica is not null)
             {

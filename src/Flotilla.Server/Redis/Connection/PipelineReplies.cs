@@ -119,7 +119,7 @@ internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeli
     {
         if (command.Data.IsScript)
         {
-            return ScriptCommands.ReplyAsync(client, command.Reply);
+            return ScriptCommands.ReplyAsync(client, command.Data, command.Command, command.Reply);
         }
 
         if (!command.IsValue)

@@ -271,6 +271,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
         var head = client.HeadOf(BatchForm.SubBatch, replyBytes) with
         {
             Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default,
+            ReportsKeys = subBatch.HasScripts && ScriptRequests.AsksForKeys(client, shards.CapabilitiesOf(first.Slot)),
         };
         return RedisBatch.Of(subBatch.Commands ?? [first.Arguments()], [], head);
     }

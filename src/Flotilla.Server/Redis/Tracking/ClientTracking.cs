@@ -1,6 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Tracking;
@@ -73,6 +74,7 @@ internal sealed class ClientTracking(RedisClient client)
 
         _isActive = true;
         Session = session;
+        client.State.IsTracking = true;
         client.State.OwnWrites = session.OwnWrites;
         return null;
     }
@@ -85,6 +87,7 @@ internal sealed class ClientTracking(RedisClient client)
             Tracker.End(session);
             Session = null;
             IsCachingGiven = false;
+            client.State.IsTracking = false;
             client.State.OwnWrites = null;
         }
     }
@@ -112,14 +115,9 @@ internal sealed class ClientTracking(RedisClient client)
 
         _hasReadsInFlight = true;
         var arguments = RespArguments.Of(command);
-        if (data.IsScript && !data.KeysOf(arguments).Any())
-        {
-            Tracker.FlushAll(session); // No key identifies the result in the client's cache.
-            return;
-        }
 
         // Keys that the command does not name can't be registered. Its result must then not stay in the cache.
-        var mayReadOtherKeys = data.IsScript || data.FindPrefixes?.Invoke(arguments).Any() == true;
+        var mayReadOtherKeys = data.FindPrefixes?.Invoke(arguments).Any() == true;
         foreach (var name in data.KeysOf(arguments))
         {
             var key = RedisDatabase.KeyOf(client.State.Prefix, name);
@@ -156,6 +154,43 @@ internal sealed class ClientTracking(RedisClient client)
         }
     }
 
+    /// <summary>Invalidates the keys that a script has written, and its result if that depends on keys that were not registered.</summary>
+    /// <param name="variant"><c>EVAL</c> or one of its variants.</param>
+    /// <param name="command">The command, whose reply has just been written.</param>
+    /// <param name="used">The keys that the script has used; null if they are unknown.</param>
+    /// <remarks>Callers need not check <see cref="IsActive"/>.</remarks>
+    public void AfterScript(DataCommand variant, RespCommand command, ScriptKeys? used)
+    {
+        if (Session is not { } session)
+        {
+            return;
+        }
+
+        var declared = variant.KeysOf(RespArguments.Of(command)).ToList();
+        if (variant.IsWrite)
+        {
+            InvalidateOwnWrites(session, used?.Writes ?? declared);
+        }
+
+        var hasReadOnlyDeclaredKeys = used is { UndeclaredReads.Count: 0 };
+        if (!_hasReadsInFlight || hasReadOnlyDeclaredKeys)
+        {
+            return;
+        }
+
+        // Some libraries cache a result under the declared keys. Others expect the keys that were read.
+        var names = declared.Concat(used?.UndeclaredReads ?? []).ToList();
+        foreach (var name in names)
+        {
+            Tracker.Invalidate(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
+        }
+
+        if (names.Count == 0)
+        {
+            Tracker.FlushAll(session); // No key identifies the result in the client's cache.
+        }
+    }
+
     /// <summary>Invalidates the keys that a command may have written. Call it after its reply, and before the next reply.</summary>
     public ValueTask AfterReplyAsync(CommandEntry entry, RespCommand command)
     {
@@ -168,16 +203,10 @@ internal sealed class ClientTracking(RedisClient client)
         {
             Tracker.FlushAll(session); // As in Redis, NOLOOP does not apply here.
         }
-        else if (entry.Data is { IsWrite: true } data && !session.Options.IsNoLoop)
+        else if (entry.Data is { IsWrite: true, IsScript: false } data)
         {
-            foreach (var (name, isWrite) in data.NeededPermissions(RespArguments.Of(command)))
-            {
-                var key = RedisDatabase.KeyOf(client.State.Prefix, name);
-                if (isWrite && Tracker.TakeOwnWrite(session, key, _hasReadsInFlight))
-                {
-                    InvalidateOwnWrite(session, InvalidationOf(key));
-                }
-            }
+            var written = data.NeededPermissions(RespArguments.Of(command)).Where(static needed => needed.IsWrite);
+            InvalidateOwnWrites(session, written.Select(static needed => needed.Prefix));
         }
 
         return Sender.WriteAsync();
@@ -260,6 +289,23 @@ internal sealed class ClientTracking(RedisClient client)
     }
 
     private Invalidation InvalidationOf(ReadOnlyMemory<byte> key) => new(key.ToArray(), client.State.Prefix.Length);
+
+    private void InvalidateOwnWrites(TrackingSession session, IEnumerable<ReadOnlyMemory<byte>> names)
+    {
+        if (session.Options.IsNoLoop)
+        {
+            return;
+        }
+
+        foreach (var name in names)
+        {
+            var key = RedisDatabase.KeyOf(client.State.Prefix, name);
+            if (Tracker.TakeOwnWrite(session, key, _hasReadsInFlight))
+            {
+                InvalidateOwnWrite(session, InvalidationOf(key));
+            }
+        }
+    }
 
     // On the client's own connection, the invalidation goes right after the write's reply, and so after the replies to earlier reads.
     private void InvalidateOwnWrite(TrackingSession session, in Invalidation invalidation)

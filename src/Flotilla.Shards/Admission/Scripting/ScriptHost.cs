@@ -73,6 +73,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>Asks for the subscribers of a channel.</summary>
     public required Func<ReadOnlyMemory<byte>, SubscriberCount> CountSubscribers { get; init; }
 
+    /// <summary>Collects the keys for the reply; null unless the batch asks for them.</summary>
+    public ScriptKeyCollector? KeyCollector { get; init; }
+
     /// <summary>
     /// Why the current command has paused midway. Null if it can't do so; it then waits only for the records that the workspace lacks.
     /// </summary>
@@ -178,6 +181,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         _pausingCommand = null;
         _hasWritten |= call.Command.IsWrite;
+        KeyCollector?.Note(call.Command, command);
         Growth?.AfterCall(in call);
         reply = records.Reply.Last;
         return Exceeded is null;
@@ -195,6 +199,11 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         if (_hasWritten && _unsupportedCommand is not null && reply.StartsWith("-"u8))
         {
             _exceededLimit = $"scripts cannot call {_unsupportedCommand.ToUpperInvariant()}";
+        }
+
+        if (KeyCollector?.Keys is { } keys)
+        {
+            ScriptReply.AddKeys(_reply, keys);
         }
 
         Growth?.End();

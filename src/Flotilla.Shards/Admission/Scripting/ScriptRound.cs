@@ -243,7 +243,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break;
         }
 
-        var head = batch.Head with { Permissions = default, Guard = HasGuards ? NextGuard(records) : null };
+        var head = batch.Head with { Permissions = default, ReportsKeys = false, Guard = HasGuards ? NextGuard(records) : null };
         Result = Result with { Value = RedisBatchCodec.Encode(head, loggedCommands, batch.Watched) };
     }
 
@@ -315,6 +315,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             MaxLoggedBytes = MaxLoggedBytes,
             OtherLoggedBytes = ErrorBytes + otherBytes,
             Listing = HasGuards ? new ScriptListing(machine, _changes, records, Cursors) : null,
+            KeyCollector = head.ReportsKeys ? new ScriptKeyCollector(call.Command.KeysOf(arguments)) : null,
         };
         var run = new ScriptRun(engine, script, host, arguments.AsMemory(FirstKeyAt), call.Command.KeysAmong(arguments).Count)
         {

@@ -34,6 +34,9 @@ public readonly record struct BatchHead(
     /// <summary>The <see cref="ScriptPermissions"/> for the batch's scripts.</summary>
     public ReadOnlyMemory<byte> Permissions { get; init; }
 
+    /// <summary>Whether the leader adds <see cref="ScriptKeys"/> to the reply of each script.</summary>
+    public bool ReportsKeys { get; init; }
+
     /// <summary>
     /// The state of the slot on which the leader has run the batch's scripts. Replicas apply the batch only in that state. Null until the
     /// leader adds it, and below <see cref="FormatLevel.ScriptGuards"/>.

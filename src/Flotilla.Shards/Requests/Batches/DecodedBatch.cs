@@ -44,8 +44,15 @@ public sealed record DecodedBatch(
         Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands;
 
     /// <summary>The lowest format level at which replicas can run it.</summary>
-    public int Level => Math.Max(
-        FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form), Commands.Max(static call => call.Command.Level));
+    public int Level
+    {
+        get
+        {
+            var levelOfForm = FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form);
+            var levelOfHead = Head.ReportsKeys ? Math.Max(FormatLevel.ScriptKeys, levelOfForm) : levelOfForm;
+            return Math.Max(levelOfHead, Commands.Max(static call => call.Command.Level));
+        }
+    }
 
     /// <summary>Whether any command operates on the whole database.</summary>
     public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static call => call.Command.IsOfDatabase);

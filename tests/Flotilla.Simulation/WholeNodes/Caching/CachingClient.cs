@@ -19,7 +19,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
 
     private Connection? _current;
 
-    /// <summary>The cached replies to <c>GET</c>, by key.</summary>
+    /// <summary>The cached replies to reads, by key.</summary>
     public IReadOnlyDictionary<string, string> Cache => _current is { IsOpen: true } open ? open.Cache : [];
 
     public string Options => options;
@@ -70,7 +70,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
                 commands.Add("CLIENT CACHING YES");
             }
 
-            commands.Add($"GET {key}");
+            commands.Add(workload.NextRead(key));
         }
 
         if (!run.FaultsAreOver && run.Random.Next(4) == 0)
@@ -89,6 +89,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
         private readonly SimulatedProcess _process = node.Process;
         private RedisConnection? _commands;
         private RedisConnection? _messages;
+        private string? _overwrittenKey; // A cached key that this connection has written, until it is invalidated.
         private bool _isFlushedInFlight;
         private bool _isClosed;
 
@@ -162,8 +163,12 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
                 return;
             }
 
+            WholeRun.Require(
+                _overwrittenKey is null || !Cache.ContainsKey(_overwrittenKey),
+                $"Tracking: a client gets a reply before the invalidation of its own write to {_overwrittenKey}");
+            _overwrittenKey = null;
             var (command, reply) = _unanswered.Dequeue();
-            if (command is ["GET", var key] && message[0] != '-')
+            if (command is ["GET" or "EVAL_RO", .., var key] && message[0] != '-')
             {
                 // Two connections have no common order, so Redis's manual tells such clients not to cache a reply that may be overtaken.
                 var mayBeOvertaken = _messages is not null && (_isFlushedInFlight || _invalidatedInFlight.Contains(key));
@@ -175,6 +180,10 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
             else if (isNoLoop && command is ["SET" or "DEL" or "APPEND", var written, ..])
             {
                 Cache.Remove(written); // With NOLOOP, that is the client's own job.
+            }
+            else if (_messages is null && command is ["SET" or "APPEND", var changed, ..] && message[0] != '-')
+            {
+                _overwrittenKey = changed;
             }
 
             reply.SetResult(message);

@@ -24,6 +24,14 @@ internal sealed class CachingRun(WholeRun run)
     /// <summary>The keys that are being written now.</summary>
     public List<string> Keys => [.. Enumerable.Range(_writes / WritesPerKey, ActiveKeys).Select(static number => $"k{number}")];
 
+    /// <summary>A command that returns the value of a key. Some are scripts, which may read the key without declaring it.</summary>
+    public string NextRead(string key) => run.Random.Next(8) switch
+    {
+        0 => $"EVAL_RO return(redis.call('get',KEYS[1])) 1 {key}",
+        1 => $"EVAL_RO return(redis.call('get',ARGV[1])) 1 {{{key}}}other {key}",
+        _ => $"GET {key}",
+    };
+
     /// <summary>A command that changes one of the <see cref="Keys"/>. No value is written twice.</summary>
     public string NextWrite()
     {

@@ -123,6 +123,9 @@ internal sealed record RunSettings(
         },
     };
 
+    // In one run of five, the faults strike at streams and moves.
+    public RunSettings ForCaching(ulong seed) => (seed % 5 == 0 ? ForTransfers(kind: 0) : this) with { HasCachingClients = true };
+
     public RunSettings ForQuotas(ulong seed) => this with
     {
         HasQuotas = true,

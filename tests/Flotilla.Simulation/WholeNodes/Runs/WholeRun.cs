@@ -76,7 +76,7 @@ public sealed class WholeRun
         Settings = Settings with { AuditsScripts = seed % 7 > 1 };
         Settings = seed switch
         {
-            >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings with { HasCachingClients = true },
+            >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings.ForCaching(seed),
             >= FirstSyncSeed => Settings.ForFailedSync(SyncFault.Of(seed - FirstSyncSeed)),
             < FirstTransactionSeed => Settings,
             < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },

@@ -11,7 +11,7 @@ cd "$(dirname "$0")/../.."
 needs curl jq redis-cli:redis-server
 node -e 'require("redis6")' 2> /dev/null || skip node-redis "npm install redis6@npm:redis@6, and set NODE_PATH"
 if [ -z "${IN_NAMESPACE:-}" ]; then
-    needs_namespaces -rn
+    needs_namespaces -n
     [ -n "${NO_BUILD:-}" ] || ./flotilla --version > /dev/null
 
     # From a copy, so that the settings of this repository do not apply.

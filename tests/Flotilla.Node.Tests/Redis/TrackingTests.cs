@@ -392,6 +392,21 @@ public sealed class TrackingTests
         Assert.Equal(string.Join(' ', keys.Select(static key => $"!{key}")), await client.InvalidatedAsync(seconds: 4));
     }
 
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_subscriber_of_invalidations_stays_connected_when_another_node_dies()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var target = await cluster.RedisToAsync(0);
+        var id = (await target.CallAsync("CLIENT", "ID"))![1..];
+        _ = await target.CallAsync("SUBSCRIBE", "__redis__:invalidate");
+        using var client = await cluster.TrackAsync(0, $"REDIRECT {id}");
+        _ = await client.ExchangeAsync("GET k");
+        await cluster[1].KillAsync();
+        await Claim.PassAsync(10);
+        await cluster[2].Gateway.WriteAsync("k", "1");
+        Assert.Equal("!k", await target.InvalidatedAsync());
+    }
+
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "120")]
     public async Task Mode_quorum_refuses_tracking_and_makes_the_reads_of_earlier_clients_uncacheable()
     {

@@ -253,7 +253,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         lock (_lock)
         {
             var subscribed = _channels.Values.Concat(_patterns.Values)
-                .Where(static set => !IsForHints(set.Name))
+                .Where(static set => !IsForHints(set.Name) && !IsForInvalidations(set.Name))
                 .SelectMany(static set => set.Clients);
             var withQueuedMessages = _clients.Where(static client => client.Oldest is not null);
 
@@ -263,6 +263,9 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
         Close(all, reason);
     }
+
+    // Invalidations of CLIENT TRACKING are not published, so none is missed. FreeRedis would keep its cache if this connection closed.
+    private static bool IsForInvalidations(ReadOnlyMemory<byte> name) => name.Span.SequenceEqual("__redis__:invalidate"u8);
 
     private void Close(HashSet<Subscriptions> all, string reason)
     {

@@ -167,6 +167,20 @@ public sealed class TrackingTests
         Assert.Contains(" flags=tR ", await client.CallAsync("CLIENT", "INFO"), StringComparison.Ordinal);
     }
 
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "120")]
+    public async Task A_redirected_invalidation_that_closely_follows_a_read_does_not_end_the_tracking_of_its_key()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var target = await cluster.RedisToAsync(0, protocol: 3);
+        using var client = await cluster.TrackAsync(0, $"REDIRECT {(await target.CallAsync("CLIENT", "ID"))![1..]}");
+        _ = await client.ExchangeAsync("GET k");
+        foreach (var expected in new[] { "!k", "!k", "" })
+        {
+            await cluster[1].Gateway.WriteAsync("k", "1");
+            Assert.Equal(expected, await target.InvalidatedAsync(seconds: 2));
+        }
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_blocked_client_gets_invalidations_and_the_reply_to_a_blocking_read_is_invalidated()
     {

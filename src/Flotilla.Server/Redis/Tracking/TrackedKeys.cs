@@ -12,6 +12,9 @@ internal sealed class TrackedKey(byte[] key)
     /// <summary>The clients that have read the key since they were last told of a change.</summary>
     public HashSet<TrackingSession> Readers { get; } = [];
 
+    /// <summary>When a client has last read the key, in the milliseconds of <see cref="Machine.NowMs"/>.</summary>
+    public long LastReadMs { get; set; }
+
     /// <summary>The key's place in the order of eviction.</summary>
     public LinkedListNode<TrackedKey>? Place { get; set; }
 }
@@ -51,6 +54,7 @@ internal sealed class TrackedKeys
             Bytes += BytesPerKey + key.Length;
         }
 
+        entry.LastReadMs = Machine.Current.NowMs;
         if (entry.Readers.Add(reader))
         {
             reader.Keys.Add(entry);

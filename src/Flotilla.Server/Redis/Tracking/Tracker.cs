@@ -20,8 +20,10 @@ namespace Flotilla.Server.Redis.Tracking;
 /// <item>A registration ends only together with an invalidation or a flush.</item>
 /// <item>An invalidation follows the replies to all reads that were in flight when it arose (<see cref="TrackingSession"/>).</item>
 /// <item>When the watch has a gap or is unconfirmed, all caches are flushed. A connection that can't send the flush is closed.</item>
-/// <item>Until a new watch is open, each read is invalidated right after its reply, and the caches of <c>BCAST</c> are flushed
-/// repeatedly.</item>
+/// <item>Until a new watch is open, each read is invalidated right after its reply, and the caches of <c>BCAST</c> and
+/// <c>REDIRECT</c> are flushed repeatedly.</item>
+/// <item>With <c>REDIRECT</c>, a client may handle an invalidation before a reply that was sent earlier. So an invalidation that closely
+/// follows a read does not end the registration. That case is common, because the event of a write can arrive after the next read.</item>
 /// </list>
 /// Besides, a client's own write is invalidated before its next reply (<see cref="ClientTracking"/>), and a client learns only the names of
 /// keys that it may read (<see cref="InvalidationSender"/>).
@@ -31,6 +33,9 @@ namespace Flotilla.Server.Redis.Tracking;
 internal sealed class Tracker(long maxBytes, ILogger log)
 {
     private const int BytesPerPrefix = 300;
+
+    /// <summary>How long after a read the client may still be putting the reply into its cache.</summary>
+    private const int RecentReadMs = 1000;
 
     /// <summary>How long a new session waits for the watch. Libraries turn tracking on while they connect, so this must be short.</summary>
     private static readonly TimeSpan MaxOpeningWait = TimeSpan.FromSeconds(1);
@@ -170,7 +175,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             {
                 if (!session.Ignores(invalidation.Cause))
                 {
-                    InvalidateAndForget(session, invalidation with { Cause = null });
+                    InvalidateChange(session, invalidation with { Cause = null }, wasReadInFlight: true);
                 }
             }
         }
@@ -229,7 +234,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
                 }
                 else if (!session.Ignores(change))
                 {
-                    InvalidateAndForget(session, in invalidation);
+                    InvalidateChange(session, in invalidation, wasReadInFlight: session.IsHolding);
                 }
             }
 
@@ -290,10 +295,10 @@ internal sealed class Tracker(long maxBytes, ILogger log)
     }
 
     /// <summary>
-    /// Tells the clients of <c>BCAST</c> to drop their caches. They may cache what they read on other connections, and the tracker does not
-    /// see those reads.
+    /// Flushes the caches for which it is not enough to invalidate each read. With <c>BCAST</c>, a client may cache what it reads on other
+    /// connections. With <c>REDIRECT</c>, it may handle the invalidation before the reply.
     /// </summary>
-    public void FlushBroadcastCaches(TrackingFeed feed)
+    public void RepeatFlush(TrackingFeed feed)
     {
         lock (_gate)
         {
@@ -302,7 +307,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
                 return;
             }
 
-            foreach (var session in _sessions.Where(static session => session.Options.IsBroadcast))
+            foreach (var session in _sessions.Where(static session => session.Options.IsBroadcast || session.Options.Redirect is not null))
             {
                 session.FlushAllAtOnce();
             }
@@ -311,9 +316,18 @@ internal sealed class Tracker(long maxBytes, ILogger log)
 
     private static long BytesOfPrefixes(TrackingOptions options) => options.Prefixes.Sum(static one => BytesPerPrefix + (2L * one.Length));
 
-    private void InvalidateAndForget(TrackingSession session, in Invalidation invalidation)
+    // Sends the invalidation of a changed key, and ends the key's registration unless invariant 6 applies.
+    private void InvalidateChange(TrackingSession session, in Invalidation invalidation, bool wasReadInFlight)
     {
-        Forget(session, invalidation.Key);
+        if (_keys.Find(invalidation.Key) is { } entry)
+        {
+            var followsRead = wasReadInFlight || Machine.Current.NowMs - entry.LastReadMs < RecentReadMs;
+            if (session.Options.Redirect is null || !followsRead)
+            {
+                _keys.Remove(entry, session);
+            }
+        }
+
         session.Invalidate(in invalidation);
     }
 
@@ -332,7 +346,8 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             _evictions++;
             foreach (var reader in oldest.Readers.ToArray())
             {
-                InvalidateAndForget(reader, Invalidation.Of(oldest.Key));
+                Forget(reader, oldest.Key);
+                reader.Invalidate(Invalidation.Of(oldest.Key));
             }
         }
     }

@@ -100,7 +100,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
             await Machine.Current.Delay(RepeatFlushMs, _stop.Token).Quietly();
             if (!_isComplete)
             {
-                _tracker.FlushBroadcastCaches(this);
+                _tracker.RepeatFlush(this);
             }
         }
     }

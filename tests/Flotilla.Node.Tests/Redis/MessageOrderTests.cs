@@ -227,16 +227,15 @@ public sealed class MessageOrderTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_transaction_whose_messages_do_not_fit_beside_the_writes_of_its_script_is_refused()
+    public async Task Messages_do_not_make_a_transaction_too_large()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 3, replicas: 1);
         using var listener = await ListenAsync(cluster, 0);
         using var client = await cluster.RedisToAsync(0);
         var large = Enumerable.Repeat($"PUBLISH other {new string('x', 1_000_000)}", 5);
         _ = await CallAsync(client, ["MULTI", "INCR a", $"EVAL {WriteMegabytes} 1 a 12", .. large, "PUBLISH news 1"]);
-        Assert.Matches("^-EXECABORT .*messages.* 15 MiB", await client.CallAsync("EXEC"));
-        Assert.Equal(":0", await client.CallAsync("EXISTS", "a"));
-        Assert.Equal("", await HeardAsync(listener));
+        Assert.Matches(@"\*\[:1 \S+ :0 :0 :0 :0 :0 :1\]$", await client.CallAsync("EXEC"));
+        Assert.Equal("1", await HeardAsync(listener));
     }
 
     // The values and the messages together are 0.1 MB below the limit of 15 MiB.

@@ -396,13 +396,21 @@ internal sealed class Transaction
         RedisClient client, TransactionCommand[] commands, Slot?[] slots, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
         var slot = slots is [var only] ? only : null;
-        var sent = await TransactionMessages.AttachAsync(client, commands, slot) ?? commands;
-        var data = DataOf(sent);
-        var answer = await new ExecBatch(client, slot, data, watched).ExecuteAsync();
+        if (await TransactionMessages.AttachAsync(client, commands, slot) is { } withMessages)
+        {
+            var data = DataOf(withMessages);
+            var answer = await new ExecBatch(client, slot, data, watched).ExecuteAsync();
 
-        // A RENAME or COPY between two shards that has written nothing has left out its messages, so this node must publish them.
-        var lacksMessages = RedisBatch.RepliesOf(answer.Result).Count < data.Length;
-        return (answer, lacksMessages ? commands : sent);
+            // Messages must not make a transaction too large for the log. Only the leader knows its limits, and what a script adds.
+            if (!PipelineRetryPolicy.RefusalOf(answer.Result).IsDueToLimit())
+            {
+                // A RENAME or COPY between two shards that has written nothing has left out its messages, so this node must publish them.
+                var lacksMessages = RedisBatch.RepliesOf(answer.Result).Count < data.Length;
+                return (answer, lacksMessages ? commands : withMessages);
+            }
+        }
+
+        return (await new ExecBatch(client, slot, DataOf(commands), watched).ExecuteAsync(), commands);
     }
 
     private static TransactionCommand[] DataOf(TransactionCommand[] commands) =>

@@ -68,6 +68,25 @@ public sealed class ManyWatchesTests
         Assert.Equal(large[..20_000], Text(Assert.Single(watcher.Events).Value));
     }
 
+    [SimulatedFact, Slow]
+    public async Task A_value_larger_than_the_history_does_not_push_out_the_watched_value_just_before_it()
+    {
+        var cluster = await SimulatedCluster.StartAsync(
+            1, shards: 1, replicas: 1, change: o => o with { Replica = o.Replica with { EventBytes = 256 << 10 } });
+        var gateway = cluster[0].Gateway;
+        await using var watcher = await WatchLog.StartAsync(cluster[0].Watches, "watched/");
+        var large = new string('x', 300_000);
+        for (var round = 1; round <= 5; round++)
+        {
+            // The feed is idle by now, so it pauses after the first write.
+            await Claim.PassAsync(0.2);
+            await gateway.WriteAsync("other/small", "1");
+            await Task.WhenAll(gateway.WriteAsync("watched/k", large[..20_000]), gateway.WriteAsync("other/large", large));
+            await Claim.WithinAsync(0.1, () => watcher.Events.Count == round, "the event comes");
+            Assert.Equal(large[..20_000], Text(watcher.Events[^1].Value));
+        }
+    }
+
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task Watches_borrow_unused_file_descriptors_and_leave_room_for_requests()
     {

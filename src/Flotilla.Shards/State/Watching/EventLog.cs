@@ -38,11 +38,11 @@ public sealed class EventLog
     /// <summary>Most readers are within this many segments of the end, so the search for their position begins there.</summary>
     private const int RecentSegments = 32;
 
-    /// <summary>Only among the older events: a put whose value is not kept.</summary>
-    private const ShardEventKind LostPut = (ShardEventKind)0x82;
-
-    /// <summary>The longest value among the older events.</summary>
+    /// <summary>The longest value among the older events, apart from those of <see cref="IsPushedOutEarly"/>.</summary>
     private const int SmallValueBytes = 128;
+
+    /// <summary>A reader that keeps up has read an event within this time.</summary>
+    private const double ReadWithinMs = 100;
 
     /// <summary>A log that shrinks by more than this gives up its older events, because copying so many could stall the replica.</summary>
     private const int MaxBytesCopiedAtOnce = 64 << 20;
@@ -55,6 +55,7 @@ public sealed class EventLog
     private int _segmentsAfterRecent;
     private EventSegment _tail;
     private long _bytes;
+    private long _longValueBytes; // a part of _bytes
     private int _nextSegmentBytes = FirstSegmentBytes;
     private LogIndex _entry;
     private uint _ordinal; // the number of events of the current entry so far
@@ -153,6 +154,7 @@ public sealed class EventLog
         _recent = _tail = segment;
         _afterNewest = saved.Before;
         _bytes += saved.Segment.Length + saved.LongValue.Length;
+        _longValueBytes += saved.LongValue.Length;
         ExtendOlderLog(); // The segment may contain a large value.
     }
 
@@ -171,6 +173,11 @@ public sealed class EventLog
             ExtendOlderLog();
         }
 
+        Append(kind, key, value, version);
+    }
+
+    private void Append(ShardEventKind kind, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version)
+    {
         var size = HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length);
         var segment = SegmentFor(size);
         var at = WriteHead(segment, kind);
@@ -191,6 +198,7 @@ public sealed class EventLog
         segment.LongValue = value;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, key);
         _bytes += value.Length;
+        _longValueBytes += value.Length;
         DropOldest();
     }
 
@@ -219,7 +227,7 @@ public sealed class EventLog
     {
         ArgumentNullException.ThrowIfNull(to);
         var end = End(applied);
-        if (ReadUpTo(from, end, in filter, maxBytes, maxScanned, to, out reached))
+        if (EventScan.Read(SegmentAfter(from), from, end, in filter, maxBytes, maxScanned, to, out reached))
         {
             return true;
         }
@@ -227,7 +235,7 @@ public sealed class EventLog
         // This log has dropped the events. The floor is read before the older log, which is then certain to be complete up to that floor.
         var floor = Floor;
         var olderEnd = floor < end ? floor : end;
-        return _olderLog is { } older && older.ReadUpTo(from, olderEnd, in filter, maxBytes, maxScanned, to, out reached);
+        return EventScan.Read(_olderLog?.SegmentAfter(from), from, olderEnd, in filter, maxBytes, maxScanned, to, out reached);
     }
 
     /// <summary>
@@ -239,120 +247,19 @@ public sealed class EventLog
         var floor = Floor;
         if (from >= floor)
         {
-            return FindsFreeze(from, move);
+            return EventScan.FindsFreeze(SegmentAfter(from), from, move);
         }
 
         // The reader is before the floor. So the older events are searched first, and then this log from its floor on.
-        return _olderLog?.FindsFreeze(from, move) switch
+        return EventScan.FindsFreeze(_olderLog?.SegmentAfter(from), from, move) switch
         {
             null => null,
             true => true,
-            false => FindsFreeze(floor, move),
+            false => EventScan.FindsFreeze(SegmentAfter(floor), floor, move),
         };
     }
 
-    // Null if the events after the position are no longer kept.
-    private bool? FindsFreeze(EventPosition from, LogIndex move)
-    {
-        if (SegmentAfter(from) is not { } segment)
-        {
-            return null;
-        }
-
-        for (; segment is not null; segment = segment.Next)
-        {
-            if (!segment.TryLend())
-            {
-                return null;
-            }
-
-            var reader = new EventSegmentReader(segment);
-            while (reader.TryRead(out var read))
-            {
-                if (read.Kind == ShardEventKind.Frozen && read.Move == move && read.After > from)
-                {
-                    return true;
-                }
-            }
-        }
-
-        return false;
-    }
-
-    private bool ReadUpTo(
-        EventPosition from, EventPosition end, in EventFilter filter, int maxBytes, int maxScanned,
-        List<ShardEvent> to, out EventPosition reached)
-    {
-        reached = from;
-        if (SegmentAfter(from) is not { } segment)
-        {
-            return false;
-        }
-
-        var wantedBytes = 0L;
-        var scannedBytes = 0L;
-        for (; segment is not null; segment = segment.Next)
-        {
-            if (!segment.TryLend())
-            {
-                return reached > from; // The writer has overtaken this reader. The next read reports the gap.
-            }
-
-            var reader = new EventSegmentReader(segment);
-            while (reader.TryRead(out var read))
-            {
-                if (read.After <= from)
-                {
-                    continue;
-                }
-
-                if (read.After > end)
-                {
-                    reached = Later(from, end);
-                    return true;
-                }
-
-                var isWanted = IsWanted(in read, in filter);
-                var storedBytes = read.Cost;
-                if (filter.MaxValueBytes is { } maxValueBytes && (read.Kind == LostPut || read.Value.Length > maxValueBytes))
-                {
-                    read = read with { Kind = ShardEventKind.Put, Value = default, IsValueOmitted = true };
-                }
-                else if (isWanted && read.Kind == LostPut)
-                {
-                    return wantedBytes > 0; // Delivers the events so far. Without any, it reports the gap.
-                }
-
-                var exceedsMaxBytes = isWanted && wantedBytes > 0 && wantedBytes + read.Cost > maxBytes;
-                if (exceedsMaxBytes || scannedBytes > maxScanned)
-                {
-                    return true;
-                }
-
-                scannedBytes += storedBytes;
-                reached = read.After;
-                if (isWanted)
-                {
-                    wantedBytes += read.Cost;
-                    to.Add(read);
-                }
-            }
-        }
-
-        reached = Later(from, end);
-        return true;
-    }
-
-    private static bool IsWanted(in ShardEvent read, in EventFilter filter) => read.Kind switch
-    {
-        ShardEventKind.Came or ShardEventKind.Ended => true,
-        ShardEventKind.Frozen => false,
-        _ => filter.Takes(read.Key.Span),
-    };
-
     private LogIndex WithOffset(LogIndex entry) => new(entry.Value + _indexOffset);
-
-    private static EventPosition Later(EventPosition a, EventPosition b) => a >= b ? a : b;
 
     /// <summary>The segment with the events after a position; null if some were dropped.</summary>
     private EventSegment? SegmentAfter(EventPosition from)
@@ -452,6 +359,7 @@ public sealed class EventLog
             }
 
             _bytes -= dropped.MemoryBytes;
+            _longValueBytes -= dropped.LongValue.Length;
             _head = _head.Next!;
         }
 
@@ -472,14 +380,20 @@ public sealed class EventLog
 
         var older = _olderLog ??= new EventLog(MaxBytes / 2, segment.Before);
         older.MaxBytes = MaxBytes / 2;
+        var maxValueBytes = IsPushedOutEarly(segment) ? MaxSegmentBytes : SmallValueBytes;
         var reader = new EventSegmentReader(segment);
         while (reader.TryRead(out var read))
         {
-            older.AddOlder(in read);
+            older.AddOlder(in read, maxValueBytes);
         }
     }
 
-    private void AddOlder(in ShardEvent read)
+    /// <summary>A few long values can push out events before any reader has had the time to see them. These keep their values.</summary>
+    private bool IsPushedOutEarly(EventSegment segment) =>
+        segment.LongValue.IsEmpty && _longValueBytes > MaxBytes / 2
+        && Now is { } now && segment.Next!.CreatedAt is { } endedAt && now.MsSince(endedAt) < ReadWithinMs;
+
+    private void AddOlder(in ShardEvent read, int maxValueBytes)
     {
         _entry = read.After.Through.Next;
         _ordinal = read.Before.Next;
@@ -487,13 +401,13 @@ public sealed class EventLog
         {
             AddNotice(read.Kind, read.Source, read.Move, read.SourceGroup);
         }
-        else if (read.Value.Length > SmallValueBytes)
+        else if (read.Value.Length > maxValueBytes)
         {
-            Add(LostPut, read.Key.Span, [], read.Version);
+            Append(EventSegmentReader.LostPut, read.Key.Span, [], read.Version);
         }
         else
         {
-            Add(read.Kind, read.Key.Span, read.Value.Span, read.Version);
+            Append(read.Kind, read.Key.Span, read.Value.Span, read.Version);
         }
     }
 }

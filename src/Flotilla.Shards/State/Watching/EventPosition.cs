@@ -19,6 +19,9 @@ public readonly record struct EventPosition(LogIndex Through, uint Next) : IComp
     /// <summary>After all events of the entries up to this one.</summary>
     public static EventPosition After(LogIndex entry) => new(entry, 0);
 
+    /// <summary>The later of two positions.</summary>
+    public static EventPosition Max(EventPosition a, EventPosition b) => a >= b ? a : b;
+
     /// <inheritdoc/>
     public int CompareTo(EventPosition other)
     {

@@ -12,6 +12,9 @@ internal struct EventSegmentReader(EventSegment segment)
     /// <summary>Only in segments: a put whose value is stored outside.</summary>
     public const ShardEventKind LongPut = (ShardEventKind)0x81;
 
+    /// <summary>Only among the older events: a put whose value is not kept.</summary>
+    public const ShardEventKind LostPut = (ShardEventKind)0x82;
+
     private readonly ReadOnlyMemory<byte> _bytes = segment.Bytes.AsMemory(0, segment.Length);
     private int _at;
 

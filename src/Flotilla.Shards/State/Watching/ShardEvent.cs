@@ -79,4 +79,12 @@ public readonly record struct EventFilter(ReadOnlyMemory<byte> Bytes, bool IsKey
 
     /// <summary>Whether a key is wanted.</summary>
     public bool Takes(ReadOnlySpan<byte> key) => IsKey ? key.SequenceEqual(Bytes.Span) : key.StartsWith(Bytes.Span);
+
+    /// <summary>Whether an event is wanted. Every reader gets the notices of arrived slots and of the shard's end.</summary>
+    public bool Takes(in ShardEvent read) => read.Kind switch
+    {
+        ShardEventKind.Came or ShardEventKind.Ended => true,
+        ShardEventKind.Frozen => false,
+        _ => Takes(read.Key.Span),
+    };
 }

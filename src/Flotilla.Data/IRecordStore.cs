@@ -18,6 +18,13 @@ public interface IRecordStore : IRecordView
     /// </summary>
     void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs);
 
+    /// <summary>
+    /// As <see cref="Put"/>, for a record that is written again and again, with a value shorter than <see cref="Record.LongBytes"/>. A
+    /// cache changes such a record in place until its next checkpoint, as long as the value grows by at most <c>spareBytes</c>.
+    /// </summary>
+    void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, int spareBytes) =>
+        Put(key, value, version, expiresAtMs);
+
     /// <summary>Removes a record. Returns true if the key existed.</summary>
     bool Remove(ReadOnlySpan<byte> key);
 

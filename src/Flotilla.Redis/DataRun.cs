@@ -16,7 +16,7 @@ namespace Flotilla.Redis;
 /// A <c>Try</c> method that returns false has written the error reply. The <c>Fail</c> methods write an error and always return false,
 /// so <c>condition || Fail(error)</c> checks a condition.
 /// </remarks>
-internal sealed class DataRun(IDataRecords records)
+internal sealed class DataRun
 {
     /// <summary>The usual <see cref="CommandLimits.Steps"/>. Part of the format.</summary>
     public const int MaxSteps = 1 << 20;
@@ -41,17 +41,23 @@ internal sealed class DataRun(IDataRecords records)
     private const int MaxOptionBytes = 16;
     private const int LongestStringOfRedis = 512 << 20;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _opened = new(SameBytes.Instance);
+    private readonly OpenCollections _opened;
     private long _writtenBytes;
     private DataCommand _command = null!;
     private ArraySegment<ReadOnlyMemory<byte>> _arguments;
 
+    /// <summary>Creates an interpreter that gets its records later, from <see cref="Attach"/>.</summary>
+    public DataRun() => _opened = new OpenCollections(this);
+
+    public DataRun(IDataRecords records)
+        : this() => Attach(records);
+
     public ReplyWriter Reply { get; } = new();
 
-    public IDataRecords Records => records;
+    public IDataRecords Records { get; private set; } = null!;
 
-    /// <summary>The records, for a command that writes or lists them.</summary>
-    public IWritableRecords Writable => (IWritableRecords)records;
+    /// <summary>The records, for a command that writes or lists them. Null if they can only be read.</summary>
+    public IWritableRecords Writable { get; private set; } = null!;
 
     /// <summary>The allocator for the B+tree pages that commands change. If it is null, each page gets a new array.</summary>
     public PageMemory? PageMemory { get; init; }
@@ -98,6 +104,30 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Whether the command pins so much memory while it waits for the disk that such commands must take turns.</summary>
     public bool NeedsMuch => ReadBytes + WantedBytes > MuchBytes;
 
+    /// <summary>Sets the records for the next commands, and returns this interpreter.</summary>
+    public DataRun Attach(IDataRecords records)
+    {
+        Records = records;
+        Writable = (records as IWritableRecords)!;
+        return this;
+    }
+
+    /// <summary>Releases the records, arguments and replies of a batch, so that the next batch can reuse this interpreter.</summary>
+    public void Detach()
+    {
+        Records = null!;
+        Writable = null!;
+        _arguments = default;
+        NewConsumersIn = null;
+        Exceeded = null;
+        ReadBytes = 0;
+        WantedBytes = 0;
+        Reply.Restart();
+    }
+
+    /// <summary>Bytes with any content, for a page, a root or a page's key. They stay valid until the changes are committed.</summary>
+    public Memory<byte> Allocate(int length) => PageMemory?.Take(length) ?? new byte[length];
+
     /// <summary>Runs a command.</summary>
     public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
     {
@@ -107,7 +137,7 @@ internal sealed class DataRun(IDataRecords records)
         ReadBytes = 0;
         WantedBytes = 0;
         _writtenBytes = 0;
-        Limits = records.Limits;
+        Limits = Records.Limits;
         Exceeded = null;
         HasTrimmed = false;
         HasOnlyPadded = false;
@@ -117,14 +147,11 @@ internal sealed class DataRun(IDataRecords records)
         try
         {
             command.Run(this);
-            foreach (var (_, collection) in _opened)
-            {
-                collection.Save();
-            }
+            _opened.Save();
         }
         catch (CommandInterruptedException interrupted)
         {
-            (records as IWritableRecords)?.Undo();
+            Writable?.Undo();
             Reply.Begin(maxReplyBytes);
             if (interrupted.Error is null)
             {
@@ -135,7 +162,7 @@ internal sealed class DataRun(IDataRecords records)
         }
         finally
         {
-            _opened.Clear();
+            _opened.Close();
         }
 
         return Reply.IsTooLong ? RunOutcome.TooLong : RunOutcome.Done;
@@ -173,21 +200,19 @@ internal sealed class DataRun(IDataRecords records)
     public Collection? Open(ReadOnlyMemory<byte> key, RecordType type)
     {
         // A missing key that was opened as another type may be opened again as this one.
-        if (_opened.TryGetValue(key, out var opened) && (opened.Existed || opened.Type == type))
+        if (_opened.Find(key) is { } opened && (opened.Existed || opened.Type == type))
         {
             return opened.Type == type ? opened : null;
         }
 
-        var exists = records.TryFind(key, out var record);
+        var exists = Records.TryFind(key, out var record);
         var stored = exists ? Root.Read(record.Value) : new Root { Type = type };
         if (stored is not { } root || root.Type != type)
         {
             return null;
         }
 
-        var collection = new Collection(this, key, root, exists ? record.ExpiresAtMs : 0) { Existed = exists };
-        _opened[key] = collection;
-        return collection;
+        return _opened.Open(key, in root, exists ? record.ExpiresAtMs : 0, exists);
     }
 
     /// <summary>
@@ -197,7 +222,7 @@ internal sealed class DataRun(IDataRecords records)
     public Collection Create(int at, RecordType type, long expiresAtMs = 0)
     {
         Writable.Remove(_arguments[at]);
-        return _opened[_arguments[at]] = new Collection(this, _arguments[at], new Root { Type = type }, expiresAtMs);
+        return _opened.Open(_arguments[at], new Root { Type = type }, expiresAtMs, existed: false);
     }
 
     /// <summary>An argument as an option name in upper case. An argument that is longer than all options is truncated.</summary>
@@ -230,7 +255,7 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Finds the record under an argument; null if there is none. It must be of a type.</summary>
     public bool TryFind(int at, RecordType type, out Record? record)
     {
-        record = records.TryFind(_arguments[at], out var found) ? found : null;
+        record = Records.TryFind(_arguments[at], out var found) ? found : null;
         return record is null || RecordTypes.Of(found.Value.Span) == type || Fail(DataErrors.WrongType);
     }
 
@@ -259,7 +284,7 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Writes a record. One whose time is over is removed instead.</summary>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
-        if (LogTime.IsExpired(expiresAtMs, records.NowMs))
+        if (LogTime.IsExpired(expiresAtMs, Records.NowMs))
         {
             Writable.Remove(key);
             HasPutExpired = true;

@@ -29,6 +29,9 @@ public static class HiddenKeys
 
     private static readonly ushort[] Tags = FindTags();
 
+    /// <summary>The offset of the tag in a hidden key, after the mark and the kind.</summary>
+    internal static int TagAt => HiddenRange.Mark.Length + 1;
+
     /// <summary>Builds a hidden key, or a prefix of hidden keys.</summary>
     public static byte[] Of(HiddenKind kind, ReadOnlySpan<byte> tagAndName) => [.. HiddenRange.Mark, (byte)kind, .. tagAndName];
 
@@ -37,7 +40,7 @@ public static class HiddenKeys
         HiddenRange.Contains(key) && key[HiddenRange.Mark.Length..].StartsWith((byte)kind);
 
     /// <summary>A hidden key from its tag on.</summary>
-    public static ReadOnlySpan<byte> TagAndNameOf(ReadOnlySpan<byte> key) => key[Math.Min(key.Length, HiddenRange.Mark.Length + 1)..];
+    public static ReadOnlySpan<byte> TagAndNameOf(ReadOnlySpan<byte> key) => key[Math.Min(key.Length, TagAt)..];
 
     /// <summary>
     /// A short hash tag, with its braces, for the slot of a key. In a database the tag is the database's prefix, so that hidden records
@@ -48,6 +51,13 @@ public static class HiddenKeys
 
     /// <summary>A two-byte hash tag, with its braces, that hashes to the given slot.</summary>
     public static byte[] TagOf(Slot slot) => [(byte)'{', (byte)(Tags[slot.Value] >> 8), (byte)Tags[slot.Value], (byte)'}'];
+
+    /// <summary>Writes the bytes of a hidden key that come before its tag.</summary>
+    internal static void WriteKind(Span<byte> key, HiddenKind kind)
+    {
+        HiddenRange.Mark.CopyTo(key);
+        key[HiddenRange.Mark.Length] = (byte)kind;
+    }
 
     /// <summary>The length of a hidden key up to the end of its tag; 0 for other keys.</summary>
     internal static int PrefixLength(ReadOnlySpan<byte> key)

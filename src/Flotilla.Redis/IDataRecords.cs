@@ -48,7 +48,7 @@ internal interface IDataRecords
     }
 
     /// <summary>Reads a page by its whole key. False if it must come from the disk.</summary>
-    bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page) => throw new CommandInterruptedException(
+    bool TryFetchPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page) => throw new CommandInterruptedException(
         "ERR this hash is too large for one reply, and in mode quorum or async for any: use HSCAN in another mode");
 
     /// <summary>Finds a record that has not expired. Its memory is valid until the command ends.</summary>

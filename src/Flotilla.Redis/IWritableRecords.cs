@@ -28,7 +28,7 @@ internal interface IWritableRecords : IDataRecords
     /// <summary>
     /// Writes a hidden record by its full key, or removes it for an empty value. The old size in bytes is 0 for a new record.
     /// </summary>
-    void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes);
+    void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes);
 
     /// <summary>A new <see cref="Root.Id"/> for the collection under a key.</summary>
     byte[] NewId(ReadOnlyMemory<byte> key);

@@ -17,7 +17,9 @@ internal sealed class ReplyWriter
     /// <summary>The buffer doubles up to this size, which holds the longest replies and their frames.</summary>
     private const int MaxDoubledBytes = DataRun.MaxReplyBytes + (128 << 10);
 
-    private byte[] _bytes = new byte[32];
+    private const int InitialBytes = 32;
+
+    private byte[] _bytes = new byte[InitialBytes];
 
     /// <summary>The end of the kept replies. The current reply starts one byte later, which leaves space for a one-byte length.</summary>
     private int _keptEnd;
@@ -77,7 +79,20 @@ internal sealed class ReplyWriter
         KeptBytes += length;
     }
 
-    public void Clear() => (_keptEnd, KeptBytes) = (0, 0);
+    public void Clear()
+    {
+        _keptEnd = 0;
+        KeptBytes = 0;
+    }
+
+    /// <summary>Starts over with a new buffer. The replies that were kept so far stay valid.</summary>
+    public void Restart()
+    {
+        _bytes = new byte[InitialBytes];
+        IsResp2 = false;
+        Begin(maxBytes: 0);
+        Clear();
+    }
 
     /// <summary>A reply that is encoded already.</summary>
     public void Whole(ReadOnlySpan<byte> reply) => Append(reply);

@@ -199,7 +199,7 @@ public sealed class RecordCacheTests
         var records = new CachedRecords(0);
         for (var length = 0; length < 10_000; length++)
         {
-            records.Cache.Rewrite("k"u8, new byte[length], default, 0);
+            records.Cache.Rewrite("k"u8, new byte[length], default, 0, spareBytes: 64 + (length / 4));
         }
 
         Assert.InRange(records.Cache.UnwrittenBytes, 10_000, 70_000);
@@ -207,10 +207,58 @@ public sealed class RecordCacheTests
         Assert.Equal((true, 9999), (records.All().TryGet("k"u8, out var last), last.Value.Length));
     }
 
+    [Fact]
+    public void A_rewrite_does_not_reach_a_checkpoint_that_has_begun()
+    {
+        var cache = new RecordCache(new CheckedSlabs());
+        cache.Rewrite("k"u8, "first"u8, default, 0, spareBytes: 0);
+        var begun = cache.TakeCheckpoint();
+
+        cache.Rewrite("k"u8, "later"u8, default, 0, spareBytes: 0);
+
+        Assert.Equal("first"u8, Assert.Single(begun.Changes).Record.Value.Span);
+    }
+
+    [Fact]
+    public void After_a_checkpoint_the_tree_gets_the_rewritten_records_a_few_at_a_time()
+    {
+        var cache = new RecordCache(new CheckedSlabs());
+        for (var i = 0; i < 1000; i++)
+        {
+            cache.Rewrite(Key(i), [], default, 0, spareBytes: 500);
+            cache.Rewrite(Key(i), new byte[400], default, 0, spareBytes: 0);
+        }
+
+        var expected = RecordLines.Of(cache);
+        cache.Committed(cache.TakeCheckpoint());
+
+        Assert.False(cache.Evict());
+        while (!cache.Evict())
+        {
+            Assert.Equal(expected, RecordLines.Of(cache));
+        }
+
+        Assert.Equal(expected, RecordLines.Of(cache));
+        Assert.InRange(cache.CachedBytes, 400_000, 800_000);
+    }
+
+    [Fact]
+    public void A_record_may_be_rewritten_with_a_part_of_its_own_value()
+    {
+        var cache = new RecordCache(new CheckedSlabs());
+        cache.Rewrite("k"u8, "abcdef"u8, default, 0, spareBytes: 20);
+        cache.TryGet("k"u8, out var old);
+
+        cache.Rewrite("k"u8, old.Value.Span[..4], default, expiresAtMs: 1_000_000, spareBytes: 0);
+
+        cache.TryGet("k"u8, out var rewritten);
+        Assert.Equal("abcd"u8, rewritten.Value.Span);
+    }
+
     // Returns the number of answers.
     private static int Use(Random random, RecordCache cache, BTree model, byte[] key, Version version)
     {
-        var kind = random.Next(5);
+        var kind = random.Next(7);
         if (kind == 0)
         {
             var (prefix, from) = (key[..^1], random.Next(2) == 0 ? [] : Key(random));
@@ -229,19 +277,19 @@ public sealed class RecordCacheTests
         {
             Assert.Equal(model.Remove(key), cache.Remove(key));
         }
-        else if (kind < 4)
+        else if (kind < 6)
         {
             var length = random.Next(200) switch { 0 => Record.LongBytes, < 10 => random.Next(3000), _ => random.Next(30) };
             var value = random.GetItems(Letters, length);
             var record = new Record(key, value, version, random.Next(3));
             model.Put(record);
-            if (kind == 2)
+            if (kind == 2 || length == Record.LongBytes)
             {
                 cache.Put(record);
             }
             else
             {
-                cache.Rewrite(key, value, version, record.ExpiresAtMs);
+                cache.Rewrite(key, value, version, record.ExpiresAtMs, spareBytes: 20);
             }
         }
 

@@ -103,7 +103,7 @@ public sealed class RecordCursorTests
     public void A_rewrite_that_takes_the_place_of_a_seen_change_is_seen()
     {
         var records = new CachedRecords(1 << 20);
-        records.Cache.Rewrite(Key(2), new byte[10], new Version(1, 0, 1, 0), 0);
+        records.Cache.Rewrite(Key(2), new byte[10], new Version(1, 0, 1, 0), 0, spareBytes: 10);
         records.Store.EvictAll();
         var cursor = new RecordCursor(records.Cache, Even);
         var seen = new Lines(hasValues: true, limit: 0, end: null);
@@ -113,7 +113,7 @@ public sealed class RecordCursorTests
 
         Assert.False(records.Cache.Fetch(Key(2)));
         AnswerReads(records);
-        records.Cache.Rewrite(Key(2), new byte[20], new Version(1, 0, 2, 0), 0);
+        records.Cache.Rewrite(Key(2), new byte[20], new Version(1, 0, 2, 0), 0, spareBytes: 0);
         seen = new Lines(hasValues: true, int.MaxValue, end: null);
         cursor.VisitKnown([], ref seen);
 

@@ -11,7 +11,7 @@ namespace Flotilla.Data.Cache;
 internal sealed class ChangeList
 {
     private const int PageBytes = 64 << 10;
-    private const int LeastSpareBytes = 128;
+    private const int BytesBesideBuffer = 128; // The header of its array, and its entries in RewrittenRecords.
 
     private readonly List<byte[]> _pages = [[]]; // The first page is empty, so that a list without changes allocates nothing for them.
     private readonly List<Location> _locations = []; // Where the cell of each change lies, in the order of the changes.
@@ -27,7 +27,7 @@ internal sealed class ChangeList
 
     public int Count => _locations.Count;
 
-    /// <summary>The bytes of all cells and values.</summary>
+    /// <summary>The memory of all cells and values.</summary>
     public long Bytes { get; private set; }
 
     public Change this[int index]
@@ -83,13 +83,13 @@ internal sealed class ChangeList
     }
 
     /// <summary>Adds a put in a page of its own, with spare capacity. A later put of the same key may overwrite that page.</summary>
-    public byte[] AddReplaceable(in Cell.Draft draft)
+    public byte[] AddInBuffer(in Cell.Draft draft, int spareBytes)
     {
-        var page = GC.AllocateUninitializedArray<byte>(draft.Length + Math.Max(LeastSpareBytes, draft.Length / 4));
+        var page = GC.AllocateUninitializedArray<byte>(draft.Length + spareBytes);
         draft.WriteTo(page);
         _locations.Add(new Location(_pages.Count, Offset: 0, (ushort)draft.Key.Length, IsRemoval: false));
         _pages.Add(page);
-        Bytes += page.Length;
+        Bytes += page.Length + BytesBesideBuffer;
         return page;
     }
 

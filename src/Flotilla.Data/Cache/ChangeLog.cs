@@ -9,11 +9,12 @@ namespace Flotilla.Data.Cache;
 /// so they are replayed over whatever is read from it. They are indexed by key only when a disk read may need that, so a put to a cache
 /// with free capacity just appends. Once <see cref="Next"/> is set, any thread may read <see cref="Changes"/>.
 /// <para>There are three kinds of put. <see cref="Put"/> copies the value. <see cref="PutKept"/> keeps a reference to it.
-/// <see cref="Rewrite"/> is for a record that changes often: it overwrites its own earlier change, so that the log does not grow.</para>
+/// <see cref="PutInBuffer"/> is for a record that changes often: <see cref="RewrittenRecords"/> overwrites it in place.</para>
 /// </summary>
 internal sealed class ChangeLog
 {
     private const int BytesBesideCell = 80; // overhead per change in the list, the index and a checkpoint's sort
+    private const int ChangesIndexedPerCall = 2048;
 
     // Maps each key to the position of its last change in Changes (see VersionFor). The tree's pages grow in large steps, because each
     // step leaves the old page as garbage.
@@ -21,10 +22,6 @@ internal sealed class ChangeLog
 
     // For each key, the last value that PutKept has stored. The next such put releases that value.
     private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
-
-    // The keys whose last change was made by Rewrite, each with the page that the next Rewrite may overwrite in place.
-    private readonly Dictionary<ReadOnlyMemory<byte>, byte[]>.AlternateLookup<ReadOnlySpan<byte>> _replaceable =
-        new Dictionary<ReadOnlyMemory<byte>, byte[]>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
     private int _indexedCount; // How many changes, from the first on, are in _index.
 
@@ -54,7 +51,7 @@ internal sealed class ChangeLog
         }
         else
         {
-            BeginAppend(key);
+            Writes++;
             Changes.Add(new Cell.Draft(key, value, version, expiresAtMs), isRemoval: false);
         }
     }
@@ -62,7 +59,7 @@ internal sealed class ChangeLog
     /// <summary>Adds a put of an immutable value, without a copy.</summary>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
-        BeginAppend(key);
+        Writes++;
         var kept = Changes.Keep(value);
         var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
 
@@ -76,40 +73,34 @@ internal sealed class ChangeLog
         lastKept = kept;
     }
 
-    /// <summary>Adds a put. If the key's last change is also a rewrite and its page is large enough, the put overwrites it.</summary>
-    public void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    /// <summary>Adds a put in a buffer of its own, with this much spare capacity. Returns the buffer.</summary>
+    public byte[] PutInBuffer(in Cell.Draft draft, int spareBytes)
     {
-        var draft = new Cell.Draft(key, value, version, expiresAtMs);
-        if (_replaceable.TryGetValue(key, out var page) && draft.Length <= page.Length)
-        {
-            Writes++;
-            draft.WriteTo(page);
-            return;
-        }
-
-        BeginAppend(key);
-        page = Changes.AddReplaceable(draft);
-        _replaceable.Dictionary.Add(page.AsMemory(0, key.Length), page);
+        Writes++;
+        return Changes.AddInBuffer(draft, spareBytes);
     }
+
+    /// <summary>Counts a write that has overwritten a buffer of this log.</summary>
+    public void NoteOverwrite() => Writes++;
 
     public void Remove(ReadOnlySpan<byte> key)
     {
-        BeginAppend(key);
+        Writes++;
         Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
         RemovalBytes += key.Length + BytesBesideCell;
     }
 
-    /// <summary>Adds at most the given number of changes to the index. Returns how many were added.</summary>
-    public int Index(int maxChanges)
+    /// <summary>
+    /// Indexes a few more changes of this log and the later ones. A completed disk read needs the whole index, and building it only then
+    /// would stall the loop.
+    /// </summary>
+    public void IndexSomeChanges()
     {
-        var count = Math.Min(maxChanges, Changes.Count - _indexedCount);
-        for (var i = 0; i < count; i++)
+        var left = ChangesIndexedPerCall;
+        for (var log = this; log is not null && left > 0; log = log.Next)
         {
-            _index.Put(Changes.KeyAt(_indexedCount), value: [], VersionFor(_indexedCount), expiresAtMs: 0);
-            _indexedCount++;
+            left -= log.Index(left);
         }
-
-        return count;
     }
 
     /// <summary>Applies the last change of each key in a range to a tree.</summary>
@@ -134,14 +125,17 @@ internal sealed class ChangeLog
 
     private static int PositionIn(Version version) => (int)version.Counter;
 
-    // Counts a write that appends a change. The key's earlier page must no longer be overwritten, or changes would be out of order.
-    private void BeginAppend(ReadOnlySpan<byte> key)
+    // Adds at most the given number of changes to the index. Returns how many were added.
+    private int Index(int maxChanges)
     {
-        Writes++;
-        if (_replaceable.Dictionary.Count > 0)
+        var count = Math.Min(maxChanges, Changes.Count - _indexedCount);
+        for (var i = 0; i < count; i++)
         {
-            _replaceable.Remove(key);
+            _index.Put(Changes.KeyAt(_indexedCount), value: [], VersionFor(_indexedCount), expiresAtMs: 0);
+            _indexedCount++;
         }
+
+        return count;
     }
 
     private readonly struct Collector(ChangeList changes, int maxKeys) : IRecordVisitor

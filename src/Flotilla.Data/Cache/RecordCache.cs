@@ -11,7 +11,7 @@ namespace Flotilla.Data.Cache;
 /// <list type="number">
 /// <item>The records are those on the disk, overlaid by the unwritten changes in their order.</item>
 /// <item>Every cached record is current, and in a known range the tree has every record. So even a changed record may be evicted, as long
-/// as its range then counts as unknown.</item>
+/// as its range then counts as unknown. For a record that is changed in place, <see cref="RewrittenRecords"/> has the current value.</item>
 /// <item>Changes stay until their checkpoint is durable and all earlier reads have completed, since those may have seen the older disk.
 /// A read that outlasts two checkpoints is ignored instead, so that a hung read cannot fill the memory.</item>
 /// <item>No result depends on what is cached. Reading or changing an unknown key throws: it is never taken for missing.</item>
@@ -30,7 +30,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private const int MaxReadBytes = 256 << 10;
     private const int ReadSizeDivisor = 8; // One read fills at most this fraction of the cache.
     private const int MaxJoinedRanges = 4096; // The most known ranges that one read merges, because merging blocks the event loop.
-    private const int ChangesIndexedPerCall = 2048;
     private const int HarmlessHolesDivisor = 256; // Holes that total less than this fraction of the limit are not worth a compaction.
 
     private readonly Arena _recordPages;
@@ -40,6 +39,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private readonly RangeSet _known;
     private readonly RangeSet _pinned = new(new BTree());
     private readonly Eviction _eviction;
+    private readonly RewrittenRecords _rewritten;
     private ChangeLog _newest; // The log that takes new changes.
     private long _frozenBytes; // The memory of the unwritten change logs before _newest, which checkpoints have closed.
     private double _capacityRatioAtEviction;
@@ -55,6 +55,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _rangeTree = new BTree(_rangePages, TreeLimits.Default);
         _known = new RangeSet(_rangeTree);
         _eviction = new Eviction(this, _tree, _known, _pinned);
+        _rewritten = new RewrittenRecords(_tree, _recordPages);
         Unwritten = _newest = new ChangeLog();
         Reads = new PendingReads(this, Unwritten);
         if (count == 0)
@@ -113,8 +114,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     // How many times all records would fit, by the estimate.
     private double CapacityRatio => MaxBytes / (WholeBytes + 1.0);
 
-    private (long Count, long Bytes) TreeTotals => (_tree.Count, _tree.Bytes);
-
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key)
     {
@@ -155,16 +154,19 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor
     {
+        var updating = new RewrittenRecords.Updating<TVisitor>(_rewritten, visitor);
         if (IsWhole || prefix.Length > MaxKeyBytes)
         {
-            _tree.VisitPrefix(prefix, from, ref visitor);
+            _tree.VisitPrefix(prefix, from, ref updating);
+            visitor = updating.Inner;
             return null;
         }
 
         var range = RangeOf(prefix, from);
         var knownUntil = _known.Around(range.From) is { } around ? around.To : range.From;
         var knownPart = range.Before(knownUntil);
-        var visitorWantsMore = knownPart.Visit(_tree, ref visitor);
+        var visitorWantsMore = knownPart.Visit(_tree, ref updating);
+        visitor = updating.Inner;
         if (!visitorWantsMore || knownPart.To is not { } firstUnknown || !range.Reaches(firstUnknown))
         {
             return null;
@@ -222,13 +224,18 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
     public bool Evict()
     {
+        var isDone = _rewritten.WriteBack();
         if (CachedBytes > MaxBytes || LongBytes > MaxLongBytes)
         {
             _capacityRatioAtEviction = CapacityRatio;
         }
 
-        IndexSomeChanges();
-        var isDone = _eviction.EvictLongValues(_recordPages.LongValues);
+        if (!IsWhole || CachedBytes >= MaxBytes / 16 * 15) // Nothing is read from the disk until the cache is nearly full.
+        {
+            Unwritten.IndexSomeChanges();
+        }
+
+        isDone &= _eviction.EvictLongValues(_recordPages.LongValues);
         isDone &= _eviction.EvictRecords();
         isDone &= _recordPages.Compact(MaxBytes / HarmlessHolesDivisor);
         isDone &= _rangePages.Compact(MaxBytes / HarmlessHolesDivisor);
@@ -303,6 +310,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             _frozenBytes += _newest.Bytes;
             _newest.Next = new ChangeLog { Number = _newest.Number + 1 };
             _newest = _newest.Next;
+            _rewritten.Freeze();
         }
 
         return new RecordCheckpoint(Unwritten, _newest, Count, Bytes);
@@ -327,7 +335,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public bool TryGet(ReadOnlySpan<byte> key, out Record record)
     {
-        if (_tree.TryGet(key, out record))
+        if (_rewritten.TryGet(key, out record) || _tree.TryGet(key, out record))
         {
             return true;
         }
@@ -359,9 +367,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return;
         }
 
-        RequireWritable(key);
+        var before = BeginChange(key);
         _newest.Put(key, value, version, expiresAtMs);
-        var before = TreeTotals;
         _tree.Put(key, value, version, expiresAtMs);
         EndChange(before);
     }
@@ -369,25 +376,26 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>As <see cref="IRecordStore.PutKept"/>, also for a shorter value that is a whole array, and not empty.</summary>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
-        RequireWritable(key);
+        var before = BeginChange(key);
         _newest.PutKept(key, value, version, expiresAtMs);
-        ApplyLastChange();
+        _newest.Changes[^1].ApplyTo(_tree);
+        EndChange(before);
     }
 
-    /// <summary>Puts a record that is written again and again. Only its last change waits for the checkpoint.</summary>
-    /// <remarks>A value of <see cref="Record.LongBytes"/> or more is kept without a copy, and must never change.</remarks>
-    public void Rewrite(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
+    /// <inheritdoc/>
+    public void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, int spareBytes)
     {
-        if (value.Length >= Record.LongBytes)
+        var draft = new Cell.Draft(key, value, version, expiresAtMs);
+        if (_rewritten.TryOverwrite(draft, value, out var grownBytes))
         {
-            PutKept(key, value, version, expiresAtMs);
+            _newest.NoteOverwrite();
+            Bytes += grownBytes;
             return;
         }
 
-        RequireWritable(key);
-        _newest.Rewrite(key, value.Span, version, expiresAtMs);
-        var before = TreeTotals;
-        _tree.Put(key, value.Span, version, expiresAtMs);
+        var before = BeginChange(key);
+        _rewritten.Add(_newest.PutInBuffer(draft, spareBytes), key.Length, value.Length);
+        _tree.Put(key, value, version, expiresAtMs);
         EndChange(before);
     }
 
@@ -399,15 +407,18 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return false;
         }
 
+        var before = BeginChange(key);
         KnowMissing(key);
         _newest.Remove(key);
-        ApplyLastChange();
+        _newest.Changes[^1].ApplyTo(_tree);
+        EndChange(before);
         return true;
     }
 
     /// <summary>Removes a record that certainly exists, with a value of this length. Its key need not be known.</summary>
     public void RemoveUnread(ReadOnlySpan<byte> key, int valueBytes)
     {
+        _ = _rewritten.Forget(key);
         _newest.Remove(key);
         _tree.Remove(key);
         Count--;
@@ -438,7 +449,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     void IKeyIndex.Clear()
     {
         _tree.Clear();
-        (Count, Bytes) = (0, 0);
+        Count = 0;
+        Bytes = 0;
     }
 
     /// <inheritdoc/>
@@ -450,26 +462,12 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
 
-    // A completed disk read needs the index of the changes. Build it incrementally, since building it all then would stall the loop.
-    private void IndexSomeChanges()
+    // Prepares for a change of the tree. Returns the totals that the tree would have if its record of this key were up to date.
+    private (long Count, long Bytes) BeginChange(ReadOnlySpan<byte> key)
     {
-        if (IsWhole && CachedBytes < MaxBytes / 16 * 15) // Nothing is read from the disk until the cache is nearly full.
-        {
-            return;
-        }
-
-        var left = ChangesIndexedPerCall;
-        for (var changes = Unwritten; changes is not null && left > 0; changes = changes.Next)
-        {
-            left -= changes.Index(left);
-        }
-    }
-
-    private void ApplyLastChange()
-    {
-        var before = TreeTotals;
-        _newest.Changes[^1].ApplyTo(_tree);
-        EndChange(before);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
+        RequireKnown(key);
+        return (_tree.Count, _tree.Bytes + _rewritten.Forget(key));
     }
 
     // Updates Count and Bytes after a change of the tree. The changed key is known, so they change by as much as the tree's totals.
@@ -481,12 +479,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         {
             _tree.MarkUsed(_newest.Changes[^1].Key); // The record did not exist when its key was fetched, so mark it now.
         }
-    }
-
-    private void RequireWritable(ReadOnlySpan<byte> key)
-    {
-        ArgumentOutOfRangeException.ThrowIfGreaterThan(key.Length, MaxKeyBytes, nameof(key));
-        RequireKnown(key);
     }
 
     private void RequireKnown(ReadOnlySpan<byte> key)

@@ -93,6 +93,11 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     public override ReadOnlyMemory<byte> Lend(PageId page) =>
         LongValues.IsLongValue(page) ? LongValues[page] : pool.Lend(_blocks.MemoryAt(_table[page]), this);
 
+    /// <summary>Lends bytes that lie outside the arena. The loan ends together with those of the pages.</summary>
+    public ReadOnlyMemory<byte> Lend(Memory<byte> bytes) => pool.Lend(bytes, this);
+
+    public void EndLoans() => LoanPeriod++;
+
     public override int RoundUp(int bytes) => BlockAllocator.RoundUp(bytes);
 
     /// <summary>Ends all loans. If there are too many holes, moves the pages out of the emptiest slabs and releases those slabs.</summary>

@@ -14,7 +14,7 @@ internal sealed partial class Collection
     public bool Set(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         var (_, cell) = Seek(key, out var rank);
-        ChangeLeaf(cell.Start, cell.End, Cell.Encode(key, value), addedCount: cell.IsGap ? 1 : 0, GrowthAt(rank));
+        ChangeLeaf(cell.Start, cell.End, EncodeCell(key, value), addedCount: cell.IsGap ? 1 : 0, GrowthAt(rank));
         return cell.IsGap;
     }
 
@@ -24,7 +24,7 @@ internal sealed partial class Collection
         var (_, cell) = Seek(key, out var rank);
         if (cell.IsGap)
         {
-            ChangeLeaf(cell.Start, cell.End, Cell.Encode(key, value), addedCount: 1, GrowthAt(rank));
+            ChangeLeaf(cell.Start, cell.End, EncodeCell(key, value), addedCount: 1, GrowthAt(rank));
         }
 
         return cell.IsGap;
@@ -46,14 +46,14 @@ internal sealed partial class Collection
     public void Insert(long index, ReadOnlySpan<byte> value, ReadOnlySpan<byte> key = default)
     {
         var (_, cell) = Seek(index);
-        ChangeLeaf(cell.Start, cell.Start, Cell.Encode(key, value), addedCount: 1, GrowthAt(index));
+        ChangeLeaf(cell.Start, cell.Start, EncodeCell(key, value), addedCount: 1, GrowthAt(index));
     }
 
     /// <summary>Changes the value at an index below <see cref="Count"/>.</summary>
     public void SetAt(long index, ReadOnlySpan<byte> value)
     {
         var (leaf, cell) = Seek(index);
-        ChangeLeaf(cell.Start, cell.End, Cell.Encode(leaf.KeyOf(cell), value), addedCount: 0);
+        ChangeLeaf(cell.Start, cell.End, EncodeCell(leaf.KeyOf(cell), value), addedCount: 0);
     }
 
     /// <summary>Appends elements a page at a time. Their keys must be empty, or ascending and greater than all existing keys.</summary>
@@ -133,6 +133,13 @@ internal sealed partial class Collection
         }
 
         ChangeLeaf(first.Start, end, [], addedCount: -count);
+    }
+
+    private Span<byte> EncodeCell(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        var cell = call.Allocate(Cell.SizeOf(key, value)).Span;
+        Cell.Write(cell, key, value);
+        return cell;
     }
 
     private GrowthSide GrowthAt(long index)

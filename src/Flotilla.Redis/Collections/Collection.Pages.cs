@@ -5,15 +5,12 @@ internal sealed partial class Collection
 {
     private const int LeastReadAheadBytes = 32 << 10;
 
-    /// <summary>The initial capacity of <see cref="Pages"/> for each level of the tree.</summary>
-    private const int ExpectedPagesPerLevel = 3;
-
-    private long _nextPage = stored.NextPage;
+    private ReadOnlyMemory<byte> _id;
+    private long _nextPage;
     private Garbage? _garbage;
-    private Dictionary<long, Page>? _pages;
 
     /// <summary>The pages that this command has read or created, by their numbers. The top page is not among them.</summary>
-    public Dictionary<long, Page> Pages => _pages ??= new(ExpectedPagesPerLevel * stored.Height);
+    public Dictionary<long, Page> Pages => _pagePool.ByNumber;
 
     /// <summary>Requests the pages of these keys together, so that the command is not rerun for each page that is on disk.</summary>
     public void Expect(IReadOnlyCollection<byte[]> keys)
@@ -42,13 +39,9 @@ internal sealed partial class Collection
         }
 
         var records = call.Writable;
-        var needsId = stored.Id.IsEmpty && _nextPage > 0; // The ID is part of the keys of pages, so the first page creates it.
-        var id = needsId ? records.NewId(name) : stored.Id;
-        if (_pages is not null)
-        {
-            SavePages(id.Span);
-        }
-
+        var needsId = _id.IsEmpty && _nextPage > 0; // The ID is part of the keys of pages, so the first page creates it.
+        var id = needsId ? records.NewId(Name) : _id;
+        SavePages(id.Span);
         if (_garbage is not null)
         {
             // The record expires at once, and its expiry removes the pages that it lists.
@@ -58,13 +51,13 @@ internal sealed partial class Collection
 
         var root = new Root(Type, Head, id, _nextPage, Count, Bytes, _top.Height, _top.Bytes);
         var isRemoved = Count == 0 && Head.IsEmpty;
-        records.PutRoot(name, isRemoved ? default : RequireFitsRecord(root.Encode()), expiresAtMs);
+        records.PutRoot(Name, isRemoved ? default : RequireFitsRecord(root.Encode(call)), _expiresAtMs);
     }
 
     /// <summary>Creates a page with the next unused number.</summary>
     public Page NewPage(int height, ReadOnlyMemory<byte> cells)
     {
-        var page = new Page(_nextPage++, height, default, call.PageMemory);
+        var page = _pagePool.Take(_nextPage++, height, bytes: default, key: default);
         page.Replace(0, 0, cells.Span);
         Pages[page.Number] = page;
         return page;
@@ -101,8 +94,8 @@ internal sealed partial class Collection
     /// <summary>Reads a stored page from the cache. If the page is only on disk, this requests it and returns null.</summary>
     public Page? Fetch(long number, int height)
     {
-        var key = Root.KeyOf(HiddenKind.Page, stored.Id.Span, number);
-        return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes, call.PageMemory) { Key = key } : null;
+        var key = KeyOfPage(_id.Span, number);
+        return call.Records.TryFetchPage(key, out var bytes) ? _pagePool.Take(number, height, bytes, key) : null;
     }
 
     private static ReadOnlyMemory<byte> RequireFitsRecord(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
@@ -115,10 +108,17 @@ internal sealed partial class Collection
         {
             if (page.IsChanged)
             {
-                var key = page.Key ?? Root.KeyOf(HiddenKind.Page, id, number);
+                var key = page.Key.IsEmpty ? KeyOfPage(id, number) : page.Key;
                 call.Writable.PutHidden(key, RequireFitsRecord(page.Bytes), expiresAtMs: 0, page.StoredBytes);
             }
         }
+    }
+
+    private ReadOnlyMemory<byte> KeyOfPage(ReadOnlySpan<byte> id, long number)
+    {
+        var key = call.Allocate(Root.KeyLength(id));
+        Root.WriteKey(key.Span, HiddenKind.Page, id, number);
+        return key;
     }
 
     private bool IsWorthPrefetching(int searches)

@@ -10,32 +10,36 @@ namespace Flotilla.Redis.Collections;
 /// <item>Either the elements are ordered by distinct keys, or all keys are empty and elements are inserted by index.</item>
 /// <item>Exactly one link (child pointer) leads to a page, from its parent or from <see cref="Garbage"/>. No page number is reused.</item>
 /// <item>Nothing is written before the command ends. So any method may interrupt it, for a page on disk or at a limit.</item>
+/// <item>A command changes only its own copy of a page, and never the bytes that it has read. So undoing it means dropping the copies.
+/// The cache overwrites its pages in place only when the changes are committed.</item>
 /// <item>The tree's shape and a command's cost never depend on what is cached, because all replicas must have identical pages.</item>
 /// </list>
 /// </remarks>
-internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name, Root stored, long expiresAtMs)
+internal sealed partial class Collection(DataRun call)
 {
     /// <summary>What one search costs, in the steps that limit a command's work (<see cref="DataRun.Spend"/>).</summary>
     public const int StepsOfSearch = 8;
 
     /// <summary>The pages that the last search visited, from the top page down, each with the cell that was found in it.</summary>
-    private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1);
+    private readonly List<(Page Page, Cell Cell)> _path = [];
 
-    private Page _top = new(0, stored.Height, stored.Top, call.PageMemory);
+    private readonly PagePool _pagePool = new(call.PageMemory);
+    private Page _top = null!;
+    private long _expiresAtMs;
 
     /// <summary>The collection's key, as the client names it.</summary>
-    public ReadOnlyMemory<byte> Name => name;
+    public ReadOnlyMemory<byte> Name { get; private set; }
 
-    public RecordType Type => stored.Type;
+    public RecordType Type { get; private set; }
 
     /// <summary>Whether the collection's record existed before the command.</summary>
-    public bool Existed { get; init; }
+    public bool Existed { get; private set; }
 
     /// <summary>The number of elements.</summary>
-    public long Count { get; private set; } = stored.Count;
+    public long Count { get; private set; }
 
     /// <summary>The total size of the elements in bytes.</summary>
-    public long Bytes { get; private set; } = stored.Bytes;
+    public long Bytes { get; private set; }
 
     /// <summary>The type's metadata, such as a stream's last ID. A collection with neither metadata nor elements is removed.</summary>
     public ReadOnlyMemory<byte> Head
@@ -46,10 +50,38 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
             field = value;
             _isChanged = true;
         }
-    } = stored.Head;
+    }
 
     /// <summary>The element at an index below <see cref="Count"/>.</summary>
     public Element this[long index] => ElementAt(index, readAhead: default);
+
+    /// <summary>Makes this object stand for a collection until <see cref="Close"/>.</summary>
+    public void Open(ReadOnlyMemory<byte> name, in Root stored, long expiresAtMs, bool existed)
+    {
+        Name = name;
+        Type = stored.Type;
+        Existed = existed;
+        Count = stored.Count;
+        Bytes = stored.Bytes;
+        Head = stored.Head;
+        _id = stored.Id;
+        _nextPage = stored.NextPage;
+        _top = _pagePool.Take(number: 0, stored.Height, stored.Top, key: default);
+        _expiresAtMs = expiresAtMs;
+        _isChanged = false;
+    }
+
+    /// <summary>Discards all pages and changes of the command, so that the next command can reuse this object.</summary>
+    public void Close()
+    {
+        Name = default;
+        Head = default;
+        _id = default;
+        _top = null!;
+        _garbage = null;
+        _path.Clear();
+        _pagePool.ReleaseAll();
+    }
 
     /// <summary>The first or last element. If it is on disk, its neighbours come with it, since the next pops take them.</summary>
     public Element Outermost(bool atEnd) => ElementAt(atEnd ? Count - 1 : 0, new ReadAhead(0, Count, Backwards: atEnd));
@@ -84,7 +116,15 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
             for (var at = cells.IndexOf(firstCell); at >= 0 && at < cells.Count && from < to; at += direction)
             {
                 call.Spend(1);
-                (from, to) = backwards ? (from, to - 1) : (from + 1, to);
+                if (backwards)
+                {
+                    to--;
+                }
+                else
+                {
+                    from++;
+                }
+
                 yield return leaf.ElementOf(cells[at]);
             }
         }

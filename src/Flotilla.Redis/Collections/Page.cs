@@ -24,14 +24,21 @@ internal readonly record struct Link(long Number, long Count, long Bytes)
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static Link Read(ReadOnlySpan<byte> from) => new(Field(from), Field(from[FieldBytes..]), Field(from[(2 * FieldBytes)..]));
 
+    /// <summary>Reads only the count, of the link that ends at an offset.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static long CountBefore(ReadOnlySpan<byte> page, int end) => Field(page.Slice(end - (2 * FieldBytes), FieldBytes));
+
     public void Write(Span<byte> to)
     {
-        foreach (var field in (ReadOnlySpan<long>)[Number, Count, Bytes])
-        {
-            BinaryPrimitives.WriteUInt32LittleEndian(to, (uint)field);
-            BinaryPrimitives.WriteUInt16LittleEndian(to[sizeof(uint)..], (ushort)(field >> 32));
-            to = to[FieldBytes..];
-        }
+        WriteField(to, Number);
+        WriteField(to[FieldBytes..], Count);
+        WriteField(to[(2 * FieldBytes)..], Bytes);
+    }
+
+    private static void WriteField(Span<byte> to, long field)
+    {
+        BinaryPrimitives.WriteUInt32LittleEndian(to, (uint)field);
+        BinaryPrimitives.WriteUInt16LittleEndian(to[sizeof(uint)..], (ushort)(field >> 32));
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
@@ -51,20 +58,30 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
     public static Cell At(ReadOnlySpan<byte> page, int start)
     {
         var at = start;
-        var (keyBytes, valueBytes) = (ReadVarint(page, ref at), ReadVarint(page, ref at));
+        var keyBytes = ReadVarint(page, ref at);
+        var valueBytes = ReadVarint(page, ref at);
         return new Cell(start, at, at + keyBytes, at + keyBytes + valueBytes);
     }
 
     /// <summary>The place between two cells.</summary>
     public static Cell Gap(int at) => new(at, at, at, at);
 
-    public static byte[] Encode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    public static int SizeOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length);
+
+    /// <summary>Encodes a pair into <see cref="SizeOf"/> bytes.</summary>
+    public static void Write(Span<byte> cell, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
-        var cell = new byte[Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length)];
         var at = Encoded.WriteVarint(cell, 0, (uint)key.Length);
         at = Encoded.WriteVarint(cell, at, (uint)value.Length);
-        key.CopyTo(cell.AsSpan(at));
-        value.CopyTo(cell.AsSpan(at + key.Length));
+        key.CopyTo(cell[at..]);
+        value.CopyTo(cell[(at + key.Length)..]);
+    }
+
+    public static byte[] Encode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        var cell = new byte[SizeOf(key, value)];
+        Write(cell, key, value);
         return cell;
     }
 
@@ -100,26 +117,40 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 /// The key of a link is a separator: greater than all keys in earlier children, and at most the lowest key in its own child. The key of
 /// the first link is ignored.
 /// </remarks>
-internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, PageMemory? memory = null)
+internal sealed class Page(PageMemory? memory)
 {
     /// <summary>A longer page is split. Pages are short, because each write copies a few. All replicas must use the same value.</summary>
     public const int FullBytes = 1024;
 
-    public long Number => number;
+    public Page(long number, int height, ReadOnlyMemory<byte> bytes)
+        : this(memory: null) => Load(number, height, bytes, key: default);
+
+    public long Number { get; private set; }
 
     /// <summary>0 for a leaf.</summary>
-    public int Height => height;
+    public int Height { get; private set; }
 
     /// <summary>Empty once the page is removed.</summary>
-    public ReadOnlyMemory<byte> Bytes { get; private set; } = bytes;
+    public ReadOnlyMemory<byte> Bytes { get; private set; }
 
-    /// <summary>The key of the page's record; null for a new page.</summary>
-    public byte[]? Key { get; init; }
+    /// <summary>The key of the page's record; empty for a new page.</summary>
+    public ReadOnlyMemory<byte> Key { get; private set; }
 
     /// <summary>The page's length before the command; 0 for a new page.</summary>
-    public int StoredBytes { get; } = bytes.Length;
+    public int StoredBytes { get; private set; }
 
     public bool IsChanged { get; private set; }
+
+    /// <summary>Makes this object stand for another page, which is unchanged so far.</summary>
+    public void Load(long number, int height, ReadOnlyMemory<byte> bytes, ReadOnlyMemory<byte> key)
+    {
+        Number = number;
+        Height = height;
+        Bytes = bytes;
+        Key = key;
+        StoredBytes = bytes.Length;
+        IsChanged = false;
+    }
 
     public List<Cell> Cells()
     {
@@ -143,17 +174,26 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     /// <summary>The link that leads to this page.</summary>
     public Link ToLink()
     {
-        var cells = Cells();
-        return height == 0
-            ? new Link(number, cells.Count, Bytes.Length)
-            : new Link(number, cells.Sum(cell => LinkOf(cell).Count), cells.Sum(cell => LinkOf(cell).Bytes));
+        var page = Bytes.Span;
+        var count = 0L;
+        var leafBytes = 0L;
+        for (var at = 0; at < page.Length;)
+        {
+            var cell = Cell.At(page, at);
+            count += Height == 0 ? 1 : LinkOf(cell).Count;
+            leafBytes += Height == 0 ? cell.End - cell.Start : LinkOf(cell).Bytes;
+            at = cell.End;
+        }
+
+        return new Link(Number, count, leafBytes);
     }
 
     /// <summary>
     /// Finds the cell for a key: the link in an inner page, or the element or the insertion point in a leaf. Adds the number of preceding
     /// elements to the rank.
     /// </summary>
-    public Cell Find(ReadOnlySpan<byte> key, ref long rank) => height == 0 ? FindInLeaf(key, ref rank) : FindLink(key, ref rank);
+    public Cell Find(ReadOnlySpan<byte> key, ref long rank) =>
+        Height == 0 ? PageSearch.FindInLeaf(Bytes.Span, key, ref rank) : PageSearch.FindLink(Bytes.Span, key, ref rank);
 
     /// <summary>
     /// Finds the cell for an index: the link in an inner page, or the element or the end of a leaf. Subtracts the number of preceding
@@ -165,8 +205,8 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
         for (var at = 0; at < page.Length;)
         {
             var cell = Cell.At(page, at);
-            var count = height == 0 ? 1 : Link.Read(page[cell.ValueAt..]).Count;
-            var isLastLink = height > 0 && cell.End == page.Length; // The last child also takes the index after the last element.
+            var count = Height == 0 ? 1 : Link.CountBefore(page, cell.End);
+            var isLastLink = Height > 0 && cell.End == page.Length; // The last child also takes the index after the last element.
             if (index < count || isLastLink)
             {
                 return cell;
@@ -185,9 +225,10 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
         var old = Bytes.Span;
         var length = old.Length - (end - start) + cells.Length;
         var copy = memory?.Take(length) ?? new byte[length];
-        old[..start].CopyTo(copy.Span);
-        cells.CopyTo(copy.Span[start..]);
-        old[end..].CopyTo(copy.Span[(start + cells.Length)..]);
+        var bytes = copy.Span;
+        old[..start].CopyTo(bytes);
+        cells.CopyTo(bytes[start..]);
+        old[end..].CopyTo(bytes[(start + cells.Length)..]);
         Bytes = copy;
         IsChanged = true;
     }
@@ -204,67 +245,9 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
                 Replace(0, 0, []); // Gives the page its own writable copy of the bytes.
             }
 
-            var link = LinkOf(cell);
-            var updated = new Link(link.Number, link.Count + count, link.Bytes + leafBytes);
-            updated.Write(MemoryMarshal.AsMemory(Bytes).Span[cell.ValueAt..]);
+            var encoded = MemoryMarshal.AsMemory(Bytes).Span.Slice(cell.ValueAt, Link.Size);
+            var link = Link.Read(encoded);
+            new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(encoded);
         }
-    }
-
-    // Most keys differ in their first bytes. Comparing these inline is cheaper than calling SequenceCompareTo.
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static int Compare(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
-    {
-        if (BinaryPrimitives.TryReadUInt64BigEndian(a, out var headOfA) && BinaryPrimitives.TryReadUInt64BigEndian(b, out var headOfB))
-        {
-            if (headOfA == headOfB)
-            {
-                return a.SequenceCompareTo(b);
-            }
-
-            return headOfA < headOfB ? -1 : 1;
-        }
-
-        var firstBytesDiffer = !a.IsEmpty && !b.IsEmpty && a[0] != b[0];
-        return firstBytesDiffer ? a[0] - b[0] : a.SequenceCompareTo(b);
-    }
-
-    private Cell FindInLeaf(ReadOnlySpan<byte> key, ref long rank)
-    {
-        var page = Bytes.Span;
-        var at = 0;
-        while (at < page.Length)
-        {
-            var cell = Cell.At(page, at);
-            var order = Compare(page[cell.KeyAt..cell.ValueAt], key);
-            if (order >= 0)
-            {
-                return order == 0 ? cell : Cell.Gap(at);
-            }
-
-            rank++;
-            at = cell.End;
-        }
-
-        return Cell.Gap(at);
-    }
-
-    /// <summary>Finds the last link whose separator is at most the key. The first link has no separator, and takes lower keys.</summary>
-    private Cell FindLink(ReadOnlySpan<byte> key, ref long rank)
-    {
-        var page = Bytes.Span;
-        var found = Cell.At(page, 0);
-        while (found.End < page.Length)
-        {
-            var next = Cell.At(page, found.End);
-            if (Compare(page[next.KeyAt..next.ValueAt], key) > 0)
-            {
-                break;
-            }
-
-            rank += Link.Read(page[found.ValueAt..]).Count;
-            found = next;
-        }
-
-        return found;
     }
 }

@@ -3,9 +3,9 @@ using System.Buffers;
 namespace Flotilla.Redis.Collections;
 
 /// <summary>
-/// A bump allocator for the B+tree pages that the commands of one log entry write. Its blocks are pooled, so these pages cause no work for
-/// the garbage collector. A command never changes memory that an earlier command took, so a failed command needs no undo here. Not
-/// thread-safe.
+/// A bump allocator for the copies of B+tree pages that commands change, until the changes are committed. Its blocks are pooled, so these
+/// copies cause no work for the garbage collector. A command never changes memory that an earlier command took, so a failed command needs
+/// no undo here. Not thread-safe.
 /// </summary>
 internal sealed class PageMemory
 {
@@ -13,25 +13,39 @@ internal sealed class PageMemory
     private const int MaxBlocks = 16;
 
     private readonly List<byte[]> _blocks = [];
-    private Memory<byte> _free;
+    private int _usedBytes = BlockBytes; // The used part of the last block. Without a block, nothing is free.
 
     /// <summary>Bytes with any content, valid until <see cref="Release"/>. A long page gets an array of its own.</summary>
     public Memory<byte> Take(int length)
     {
-        if (length > 2 * Page.FullBytes || (length > _free.Length && _blocks.Count == MaxBlocks))
+        var needsBlock = length >= BlockBytes - _usedBytes;
+        if (length > 2 * Page.FullBytes || (needsBlock && _blocks.Count == MaxBlocks))
         {
             return new byte[length];
         }
 
-        if (length > _free.Length)
+        if (needsBlock)
         {
             _blocks.Add(ArrayPool<byte>.Shared.Rent(BlockBytes));
-            _free = _blocks[^1];
+            _usedBytes = 0;
         }
 
-        var taken = _free[..length];
-        _free = _free[length..];
+        var taken = _blocks[^1].AsMemory(_usedBytes, length);
+        _usedBytes += length;
         return taken;
+    }
+
+    /// <summary>As <see cref="Release"/>, but keeps a single block, so that the next command gets memory in the CPU's cache.</summary>
+    public void Rewind()
+    {
+        if (_blocks.Count == 1)
+        {
+            _usedBytes = 0;
+        }
+        else
+        {
+            Release();
+        }
     }
 
     /// <summary>Releases all memory that was taken. The store must have copied the pages, and no command may be running.</summary>
@@ -43,6 +57,6 @@ internal sealed class PageMemory
         }
 
         _blocks.Clear();
-        _free = default;
+        _usedBytes = BlockBytes;
     }
 }

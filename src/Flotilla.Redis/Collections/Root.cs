@@ -57,7 +57,8 @@ public readonly record struct Root(
         }
 
         var reader = new EncodedReader<MalformedPayloadException>(value[FieldsAt..]);
-        var (head, id) = (reader.Bytes(), reader.Bytes());
+        var head = reader.Bytes();
+        var id = reader.Bytes();
         var nextPage = (long)reader.Varint(long.MaxValue);
         var count = (long)reader.Varint(long.MaxValue);
         var bytes = (long)reader.Varint(long.MaxValue);
@@ -82,13 +83,24 @@ public readonly record struct Root(
     /// <summary>The key of a page, or of garbage.</summary>
     internal static byte[] KeyOf(HiddenKind kind, ReadOnlySpan<byte> id, long number)
     {
-        Span<byte> name = stackalloc byte[id.Length + sizeof(long)];
-        id.CopyTo(name);
-        BinaryPrimitives.WriteInt64BigEndian(name[id.Length..], number);
-        return HiddenKeys.Of(kind, name);
+        var key = new byte[KeyLength(id)];
+        WriteKey(key, kind, id, number);
+        return key;
     }
 
-    internal byte[] Encode()
+    /// <summary>The length of the keys of a collection's pages.</summary>
+    internal static int KeyLength(ReadOnlySpan<byte> id) => HiddenKeys.TagAt + id.Length + sizeof(long);
+
+    /// <summary>Writes the key of a page, or of garbage, into <see cref="KeyLength"/> bytes.</summary>
+    internal static void WriteKey(Span<byte> key, HiddenKind kind, ReadOnlySpan<byte> id, long number)
+    {
+        HiddenKeys.WriteKind(key, kind);
+        id.CopyTo(key[HiddenKeys.TagAt..]);
+        BinaryPrimitives.WriteInt64BigEndian(key[^sizeof(long)..], number);
+    }
+
+    /// <summary>Encodes the root, in memory of a command.</summary>
+    internal ReadOnlyMemory<byte> Encode(DataRun call)
     {
         const int typeAndZeroBytes = 2;
         const int varintCount = 6; // Two lengths and four numbers.
@@ -102,7 +114,11 @@ public readonly record struct Root(
             at = Encoded.WriteVarint(fields, at, (ulong)number);
         }
 
-        // With more than three parts, the compiler would gather them in a list first.
-        return [.. RecordTypes.Mark, .. fields[..at], .. Top.Span];
+        var value = call.Allocate(RecordTypes.Mark.Length + at + Top.Length);
+        var bytes = value.Span;
+        RecordTypes.Mark.CopyTo(bytes);
+        fields[..at].CopyTo(bytes[RecordTypes.Mark.Length..]);
+        Top.Span.CopyTo(bytes[^Top.Length..]);
+        return value;
     }
 }

@@ -29,7 +29,8 @@ internal static class ScoreWrites
         var firstScoreAt = 2;
         for (; firstScoreAt < call.Count; firstScoreAt++)
         {
-            var option = OptionOf(call.Option(firstScoreAt));
+            var beginsWithDigit = call[firstScoreAt].Span is [>= (byte)'0' and <= (byte)'9', ..];
+            var option = beginsWithDigit ? Options.None : OptionOf(call.Option(firstScoreAt));
             if (option == Options.None)
             {
                 break; // The first score.
@@ -63,7 +64,11 @@ internal static class ScoreWrites
     /// <summary>Writes the scores. Returns the number of added members, and with <c>CH</c> also counts the changed ones.</summary>
     private static int Add(ScoredSet set, Options options, byte[][] keys, Scored[] members)
     {
-        var storedScores = Array.ConvertAll(keys, key => set.ScoreOf(key)); // The runtime is slow to make a delegate of a struct's method.
+        var storedScores = new double?[keys.Length];
+        for (var i = 0; i < keys.Length; i++)
+        {
+            storedScores[i] = set.ScoreOf(keys[i]);
+        }
 
         // The scores that this command has written. A member may be named twice, and its second write must see the first.
         Dictionary<ReadOnlyMemory<byte>, double>? written = null;

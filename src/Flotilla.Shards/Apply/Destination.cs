@@ -38,9 +38,9 @@ internal abstract class Destination
                 ShowOverwritten(OverwrittenKeys, Step!.Overwritten, version, entry.Machine.Renewal.SubStep);
             }
 
-            foreach (var change in changes.Take())
+            foreach (ref readonly var change in changes.TakeToCommit())
             {
-                Write(change, version);
+                Write(in change, version);
             }
 
             End(changes);
@@ -52,6 +52,7 @@ internal abstract class Destination
             entry.Machine.KeyEvents?.Committed.AddRange(changes.Events);
             entry.MessagesOfCommand.AddRange(changes.Messages);
             changes.Clear();
+            entry.PageMemory.Rewind();
         }
 
         /// <summary>
@@ -80,10 +81,10 @@ internal abstract class Destination
             }
         }
 
-        public void Write(ChangeSet.Change change, Version version)
+        public void Write(in ChangeSet.Change change, Version version)
         {
-            entry.Budget.SpendOnChange(change);
-            entry.Machine.Writer.Write(change, spansSlots ? entry.Machine.InSlotOf(change.Key.Span, version) : version, origin);
+            entry.Budget.SpendOnChange(in change);
+            entry.Machine.Writer.Write(in change, spansSlots ? entry.Machine.InSlotOf(change.Key.Span, version) : version, origin);
         }
     }
 

@@ -82,16 +82,14 @@ internal sealed class EntryBudget(ChecksummedStore store)
         _isAdmitted = false;
     }
 
-    public void SpendOnChange(ChangeSet.Change change) => _spentBytes += BytesPerChange + change.Key.Length + change.Bytes;
+    public void SpendOnChange(in ChangeSet.Change change) => _spentBytes += BytesPerChange + change.Key.Length + change.Bytes;
 
     public void SpendOnReply(int bytes) => _spentBytes += bytes;
 
     private BudgetVerdict Measure(in ParsedCommand command)
     {
-        // If all records of the shard fit into the limit together, those of one command do too, and need not be measured. The store may not
-        // count the changes of this entry yet, so they are added.
-        var mostShardBytes = store.Bytes + _spentBytes;
-        if (mostShardBytes <= Limits.NamedBytes)
+        // If all records of the shard fit into the limit together, those of one command do too, and need not be measured.
+        if (store.Bytes <= Limits.NamedBytes)
         {
             return BudgetVerdict.Runs;
         }

@@ -1,3 +1,4 @@
+using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
@@ -14,6 +15,7 @@ namespace Flotilla.Shards.Apply;
 /// </summary>
 internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
 {
+    private readonly DataRun _interpreter = new() { PageMemory = entry.PageMemory };
     private int _bytesUpToLastChange;
 
     /// <summary>The Redis batch that has begun, and not ended; null for none.</summary>
@@ -36,6 +38,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
                 Paused = null;
                 _bytesUpToLastChange = run.BytesUpToLastChange;
                 entry.Changes.Clear();
+                _interpreter.Detach();
                 if (batch.Head.Guard is { } guard && run.HasRunWhole)
                 {
                     machine.Guards.NoteWhole(parsed.Slot, guard);
@@ -59,8 +62,9 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
 
     private CommandResult? RefusalOf(DecodedBatch batch, in CommandTerms terms)
     {
-        foreach (var (key, expected) in batch.Watched)
+        for (var i = 0; i < batch.Watched.Count; i++)
         {
+            var (key, expected) = batch.Watched[i];
             var present = machine.Writer.TryFind(key, terms.NowMs, out var record) ? record.Version : Version.None;
 
             // For a key that was missing at its WATCH, `expected` is no version, but the moment of the WATCH. The key must still be
@@ -95,7 +99,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
             Version = terms.Version,
             Level = machine.Level,
             Limits = entry.Budget.Limits,
-            PageMemory = entry.PageMemory,
+            Interpreter = _interpreter,
             KeyEvents = machine.KeyEvents,
             StoredKeys = terms.Database == RangeFetch.Ready ? entry.Changes.StoredKeysOf(head.Prefix.Span, entry.Budget.Limits) : null,
             Reply = { IsResp2 = head.IsResp2 },

@@ -66,8 +66,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>The keys of all stored records of the database, if a command needs them.</summary>
     public List<ReadOnlyMemory<byte>>? StoredKeys { get; set; }
 
-    /// <inheritdoc cref="DataRun.PageMemory"/>
-    public PageMemory? PageMemory { get; init; }
+    /// <summary>An interpreter that no other workspace uses at present. If it is null, the workspace creates its own.</summary>
+    public DataRun? Interpreter { get; init; }
 
     /// <summary>Says which keyspace notifications the changes get; null for none.</summary>
     public KeyEvents? KeyEvents { get; init; }
@@ -128,7 +128,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     CommandLimits IDataRecords.Limits => new(Limits.CommandSteps, Limits.CommandBytes);
 
-    private DataRun Call => field ??= new DataRun(this) { PageMemory = PageMemory };
+    private DataRun Call => field ??= (Interpreter ?? new DataRun()).Attach(this);
 
     /// <summary>Begins the next command of the batch. Its random numbers must not depend on earlier reads, which a leader skips.</summary>
     public void BeginCommand(int index) => _picks = (ulong)index << 32;
@@ -252,9 +252,10 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public ulong NextChance() => StableHash.Mix(++_picks);
 
-    public bool TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
+    public bool TryFetchPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page)
     {
-        if (!Fetch(key))
+        // The list of needed keys outlives the memory of this key, so it gets a copy.
+        if (!IsInMemory && !Fetch(key.ToArray()))
         {
             page = default;
             return false;
@@ -294,7 +295,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         Set(fullKey, value.IsEmpty ? null : new Record(fullKey, value, Version, expiresAtMs));
     }
 
-    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
+    public void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
         Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew: oldBytes == 0, oldBytes);
 
     // Makes the id of a new collection. A slot never repeats a version.

@@ -213,16 +213,11 @@ public sealed partial class StateMachine
     }
 
     /// <summary>Lets reads see the commands of the entry that have ended so far.</summary>
-    internal void PauseEntry()
-    {
-        _store.WriteDeferred();
-        IsPaused = true;
-    }
+    internal void PauseEntry() => IsPaused = true;
 
     /// <summary>Completes an entry once all of it is applied.</summary>
     internal void EndEntry(in Entry entry)
     {
-        _store.WriteDeferred();
         _store.EndEntry(entry, LogTimeMs, counts: Level >= FormatLevel.Checksums);
         LastApplied = entry.Index;
         LastTerm = entry.Term;

@@ -58,7 +58,7 @@ internal sealed class PlainRecords : IWritableRecords
 
     public List<ReadOnlyMemory<byte>> AllKeys() => throw new NotSupportedException("These records are no database.");
 
-    public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
+    public void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
         throw new NotSupportedException("These records have no pages.");
 
     public byte[] NewId(ReadOnlyMemory<byte> key) => throw new NotSupportedException("These records have no pages.");

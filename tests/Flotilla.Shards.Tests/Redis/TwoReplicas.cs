@@ -44,6 +44,9 @@ internal sealed class TwoReplicas
     /// <summary>Called whenever the replica with the small cache has paused in an entry.</summary>
     public Action Paused { get; set; } = static () => { };
 
+    /// <summary>Called after each entry, with the entry and its results.</summary>
+    public Action<Entry, List<CommandResult>>? Applied { get; set; }
+
     /// <summary>How many reads the disk has answered.</summary>
     public long DiskReads { get; private set; }
 
@@ -92,6 +95,7 @@ internal sealed class TwoReplicas
         });
         Assert.Equal(warm.Select(Words.Printed), cold.Select(Words.Printed), StringComparer.Ordinal);
         Assert.Equal(Warm.Checksum, Cold.Checksum);
+        Applied?.Invoke(entry, warm);
         return warm;
     }
 

@@ -27,7 +27,10 @@ public sealed class CachedRecords
     public SimulatedRecordDisk Disk { get; } = new(new SimulatedDisk());
 
     /// <summary>All records, in a view that does not change.</summary>
-    public IRecordView All() => Cache.TakeCheckpoint().Over(_stores.RecordsOf(Cache, Disk.TakeView()));
+    public IRecordView All() => AllAt(Cache.TakeCheckpoint());
+
+    /// <summary>All records of a checkpoint that has just been taken, in a view that does not change.</summary>
+    public IRecordView AllAt(RecordCheckpoint checkpoint) => checkpoint.Over(_stores.RecordsOf(Cache, Disk.TakeView()));
 
     /// <summary>Reads the checkpoints that were written.</summary>
     public void Execute(RecordRead read) => read.Execute(_stores.RecordsOf(read.Cache));

@@ -197,7 +197,7 @@ public sealed class RedisRead : IDataRecords
 
     ulong IDataRecords.NextChance() => StableHash.Mix(++_machine!.ReadPicks);
 
-    bool IDataRecords.TryFetchPage(byte[] key, out ReadOnlyMemory<byte> page)
+    bool IDataRecords.TryFetchPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page)
     {
         if (!Fetch(key))
         {
@@ -205,7 +205,7 @@ public sealed class RedisRead : IDataRecords
             return false;
         }
 
-        page = _machine!.Store.TryGet(key, out var record) ? record.Value : throw DataErrors.LostPage();
+        page = _machine!.Store.TryGet(key.Span, out var record) ? record.Value : throw DataErrors.LostPage();
         return !page.IsEmpty;
     }
 

@@ -73,17 +73,17 @@ internal static class RedisBatchCodec
     /// <exception cref="MalformedPayloadException">The bytes are no batch, or name a command that this release does not know.</exception>
     public static DecodedBatch Decode(ReadOnlyMemory<byte> batch)
     {
-        var commands = new List<(DataCommand, ReadOnlyMemory<byte>[])>();
-        var watched = new List<(ReadOnlyMemory<byte>, Version)>();
+        var commands = new List<(DataCommand, ReadOnlyMemory<byte>[])>(capacity: 1);
         var reader = new EncodedReader<MalformedPayloadException>(batch);
         var head = ReadHead(ref reader, FormOf(batch.Span));
         var watchedCount = reader.Int32(0, reader.Remaining / MinWatchedBytes);
+        (ReadOnlyMemory<byte>, Version)[] watched = watchedCount == 0 ? [] : new (ReadOnlyMemory<byte>, Version)[watchedCount];
         for (var i = 0; i < watchedCount; i++)
         {
             var key = reader.Bytes();
             reader.Require(!key.IsEmpty && key.Span.StartsWith(head.Prefix.Span), "a watched key is empty, or of another database");
             var version = reader.Version();
-            watched.Add((key, version));
+            watched[i] = (key, version);
         }
 
         var maxCommands = head.Form is BatchForm.Earlier or BatchForm.SubBatch ? RedisBatch.MaxCommands : LargeBatch.MaxCommands;

@@ -99,7 +99,6 @@ internal sealed class PurgeWalk
             _openCursor = (slots, store.OpenCursor(slots, hasValues: false));
         }
 
-        store.WriteDeferred();
         return _openCursor.Value.Cursor;
     }
 

@@ -14,13 +14,15 @@ namespace Flotilla.Shards.State.Records;
 internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 {
     private const int MaxRetainedCapacity = 64;
+    private const int None = -1;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _positionByKey = new(SameBytes.Instance);
     private readonly List<Change> _changes = [];
 
-    // The undo log. Each item has a position in _changes, the change that was there before (null for a key's first change), and the value
-    // of Bytes before.
-    private readonly List<(int Index, Change? Before, long Bytes)> _undo = [];
+    // The undo log. Each item has a position in _changes, the position in _replaced of the change that was there before (None for a
+    // key's first change), and the value of Bytes before.
+    private readonly List<(int Index, int Replaced, long Bytes)> _undo = [];
+    private readonly List<Change> _replaced = [];
     private SortedSet<ReadOnlyMemory<byte>>? _sortedWrittenKeys; // Null until a script lists keys.
 
     /// <summary>The number of changed keys.</summary>
@@ -52,14 +54,14 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     public Dictionary<ReadOnlyMemory<byte>, bool> ChangedSince(int mark, long nowMs)
     {
         var changed = new Dictionary<ReadOnlyMemory<byte>, bool>(SameBytes.Instance);
-        foreach (var (index, before, _) in _undo.Skip(mark))
+        foreach (var (index, replaced, _) in _undo.Skip(mark))
         {
             var key = _changes[index].Key;
 
             // Only the first change of a key shows the state before the savepoint. Internal records, such as pages, are left out.
             if (!HiddenRange.Contains(key.Span) && !changed.ContainsKey(key))
             {
-                changed[key] = before is null ? TryFindStored(key, nowMs, out _) : before.Record is not null;
+                changed[key] = replaced == None ? TryFindStored(key, nowMs, out _) : _replaced[replaced].Record is not null;
             }
         }
 
@@ -81,8 +83,9 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     {
         if (Count > 0 && _positionByKey.TryGetValue(key, out var index))
         {
-            record = _changes[index].Record.GetValueOrDefault();
-            return _changes[index].Record is not null;
+            var changed = _changes[index].Record;
+            record = changed.GetValueOrDefault();
+            return changed is not null;
         }
 
         return TryFindStored(key, nowMs, out record);
@@ -101,14 +104,16 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         {
             // The key's first change is appended. Assigning to `index` stores its position in the dictionary.
             index = Count;
-            _undo.Add((index, null, Bytes));
-            _changes.Add(new Change(key, record, WasWritten: record is not null, isNew) { PageBytes = pageBytes });
-            Bytes += _changes[^1].Bytes;
+            _undo.Add((index, None, Bytes));
+            var first = new Change(key, in record, wasWritten: record is not null, isNew) { PageBytes = pageBytes };
+            _changes.Add(first);
+            Bytes += first.Bytes;
             return;
         }
 
         var before = _changes[index];
-        _undo.Add((index, before, Bytes));
+        _undo.Add((index, _replaced.Count, Bytes));
+        _replaced.Add(before);
         _changes[index] = new Change(key, record, before.WasWritten || record is not null, before.IsNew) { PageBytes = before.PageBytes };
         Bytes += _changes[index].Bytes - before.Bytes;
     }
@@ -122,12 +127,13 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     {
         while (_undo.Count > mark)
         {
-            var (index, before, bytesBefore) = _undo[^1];
+            var (index, replaced, bytesBefore) = _undo[^1];
             _undo.RemoveAt(_undo.Count - 1);
             Bytes = bytesBefore;
-            if (before is { } change)
+            if (replaced != None)
             {
-                _changes[index] = change;
+                _changes[index] = _replaced[replaced];
+                _replaced.RemoveAt(replaced);
             }
             else
             {
@@ -138,7 +144,11 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     }
 
     /// <summary>Discards the undo log and frees the replaced values. The changes so far can then no longer be undone.</summary>
-    public void ForgetUndo() => _undo.Clear();
+    public void ForgetUndo()
+    {
+        _undo.Clear();
+        _replaced.Clear();
+    }
 
     /// <summary>Brings the stored records with a prefix into memory, if they are within the limits.</summary>
     public RangeFetch FetchRange(ReadOnlySpan<byte> prefix, EntryLimits limits)
@@ -179,21 +189,39 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return _changes;
     }
 
+    /// <summary>
+    /// As <see cref="Take"/>, but the changes of a single collection stay unsorted. Only its own key is visible to watchers, so nobody can
+    /// observe the order of its pages.
+    /// </summary>
+    public ReadOnlySpan<Change> TakeToCommit()
+    {
+        var changes = CollectionsMarshal.AsSpan(_changes);
+        var visibleCount = 0;
+        foreach (ref readonly var change in changes)
+        {
+            visibleCount += HiddenRange.Contains(change.Key.Span) ? 0 : 1;
+        }
+
+        _positionByKey.Clear();
+        return visibleCount > 1 ? CollectionsMarshal.AsSpan(Take()) : changes;
+    }
+
     /// <summary>Drops all changes.</summary>
     public void Clear()
     {
         _positionByKey.Clear();
         _changes.Clear();
-        _undo.Clear();
+        ForgetUndo();
         _sortedWrittenKeys = null;
         Events.Clear();
         Messages.Clear();
         Bytes = 0;
-        if (_changes.Capacity > MaxRetainedCapacity)
+        if (Math.Max(_changes.Capacity, _replaced.Capacity) > MaxRetainedCapacity)
         {
             _positionByKey.TrimExcess();
             _changes.TrimExcess();
             _undo.TrimExcess();
+            _replaced.TrimExcess();
             Events.TrimExcess();
         }
     }
@@ -201,20 +229,35 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     private bool TryFindStored(ReadOnlyMemory<byte> key, long nowMs, out Record record) =>
         store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
 
-    /// <summary>The last change of a key.</summary>
-    /// <param name="Key">The key.</param>
-    /// <param name="Record">The record; null if it is removed.</param>
-    /// <param name="WasWritten">The key was written, even if it was removed afterwards.</param>
-    /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
-    internal sealed record Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
+    /// <summary>The last change of a key. It stores the fields of its record, because a nullable record would be much larger.</summary>
+    internal readonly struct Change(ReadOnlyMemory<byte> key, in Record? record, bool wasWritten, bool isNew)
     {
+        private readonly Version _version = record?.Version ?? default;
+        private readonly long _expiresAtMs = record?.ExpiresAtMs ?? 0;
+
+        public ReadOnlyMemory<byte> Key => key;
+
+        /// <summary>The value; empty for a removal.</summary>
+        public ReadOnlyMemory<byte> Value { get; } = record?.Value ?? default;
+
+        public bool IsRemoval { get; } = record is null;
+
+        /// <summary>The record; null if it is removed.</summary>
+        public Record? Record => IsRemoval ? null : new Record(key, Value, _version, _expiresAtMs);
+
+        /// <summary>The key was written, even if it was removed afterwards.</summary>
+        public bool WasWritten => wasWritten;
+
+        /// <summary>The store certainly has no such record, so it was not fetched.</summary>
+        public bool IsNew => isNew;
+
         /// <summary>
         /// The length of the stored page that this change replaces; 0 for other records, whose size the leader checks before it proposes a
         /// batch.
         /// </summary>
         public int PageBytes { get; init; }
 
-        public int Bytes => Math.Max(PageBytes, Record?.Value.Length ?? 0);
+        public int Bytes => Math.Max(PageBytes, Value.Length);
     }
 
     // Counts the visited records and their bytes, and stops once they exceed the limits. It also collects their keys, if a list is given.

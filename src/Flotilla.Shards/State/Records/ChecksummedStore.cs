@@ -15,8 +15,7 @@ namespace Flotilla.Shards.State.Records;
 /// is stored.
 /// <para>Because every write passes through this class, it also updates the counts for slots and quotas, and notifies slot moves, waiting
 /// scans and blocked clients. If the underlying store is a cache in front of the disk, a record must be <em>fetched</em> into memory before
-/// it is used. <em>Hidden</em> records are internal ones, such as the pages of large collections. A <em>deferred</em> record was
-/// written, but is still buffered here (<see cref="PutDeferred"/>).</para>
+/// it is used. <em>Hidden</em> records are internal ones, such as the pages of large collections.</para>
 /// </summary>
 /// <remarks>
 /// Snapshots contain the checksum, and releases compare theirs. So it is a format: if an entry gives another checksum than before, even
@@ -28,11 +27,6 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 {
     /// <summary>How many records or commands are fetched together, so that their reads overlap.</summary>
     public const int FetchedTogether = 64;
-
-    private const int MaxDeferred = 256;
-
-    private readonly Dictionary<ReadOnlyMemory<byte>, Record>.AlternateLookup<ReadOnlySpan<byte>> _deferred =
-        new Dictionary<ReadOnlyMemory<byte>, Record>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
     // The sum of the hashes of the current entry's changes. With a sum, the order of the changes does not matter.
     private ulong _changesHash;
@@ -60,7 +54,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public RecentReads? Reads { get; set; }
 
     /// <summary>False if certainly no record has pages.</summary>
-    public bool HasHidden => Counts.Hidden.Keys > 0 || HasDeferred;
+    public bool HasHidden => Counts.Hidden.Keys > 0;
 
     /// <summary>The store, if it is a cache.</summary>
     public RecordCache? Cache => store as RecordCache;
@@ -78,8 +72,6 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <summary>Is notified of each key that is written or removed, on behalf of blocked clients; null if nobody listens.</summary>
     public IKeyListener? Listener { get; set; }
-
-    private bool HasDeferred => _deferred.Dictionary.Count > 0;
 
     /// <summary>The journal of a move; null if this replica has none.</summary>
     public MoveJournal? JournalOf(OutgoingMove move) => Journals.Find(journal => journal.Move == move);
@@ -172,7 +164,6 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         AnnounceWrite(key, value, version, expiresAtMs); // Must come first, since the spans may point into the store.
-        _ = DropDeferred(key);
         var before = BeginChange(key, value, RecordCount.Of(key, value, expiresAtMs));
         store.Put(key, value, version, expiresAtMs);
         EndChange(before);
@@ -182,52 +173,34 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
         AnnounceWrite(key, value.Span, version, expiresAtMs);
-        _ = DropDeferred(key);
         var before = BeginChange(key, value.Span, RecordCount.Of(key, value.Span, expiresAtMs));
         store.PutKept(key, value, version, expiresAtMs);
         EndChange(before);
     }
 
-    /// <summary>
-    /// Writes a record that the next commands probably write again, such as an upper page of a collection. Reads, moves and the checksum
-    /// see it at once. The store and the counts get only its last value, in <see cref="WriteDeferred"/>. It must not change till then.
-    /// </summary>
-    public void PutDeferred(in Record record)
+    /// <inheritdoc/>
+    public void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, int spareBytes)
     {
-        AnnounceWrite(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs);
-        _deferred.Dictionary[record.Key] = record;
-        if (_deferred.Dictionary.Count == MaxDeferred)
-        {
-            WriteDeferred();
-        }
+        AnnounceWrite(key, value, version, expiresAtMs);
+        var before = BeginChange(key, value, RecordCount.Of(key, value, expiresAtMs));
+        store.Rewrite(key, value, version, expiresAtMs, spareBytes);
+        EndChange(before);
     }
 
     /// <summary>
-    /// Writes the deferred records to the store. Call it before the state machine pauses or ends an entry, since other code uses the cache
-    /// and the counts directly.
+    /// As <see cref="Rewrite"/>, for a page of a collection. Pages never expire and belong to no quota, so the old page need not be read.
     /// </summary>
-    public void WriteDeferred()
+    public void RewritePage(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, int spareBytes)
     {
-        foreach (var (key, value, version, expiresAtMs) in _deferred.Dictionary.Values)
+        AnnounceWrite(key, value, version, expiresAtMs: 0);
+        var countBefore = Count;
+        var bytesBefore = Bytes;
+        store.Rewrite(key, value, version, expiresAtMs: 0, spareBytes);
+        var growth = new RecordCount(Count - countBefore, Expiring: 0, Bytes - bytesBefore);
+        if (growth != default)
         {
-            if (Cache is { } cache && HiddenKeys.Is(HiddenKind.Page, key.Span))
-            {
-                // Rewrite keeps only the last value of a page in memory for the next checkpoint, however often the page changes.
-                var countBefore = cache.Count;
-                var bytesBefore = cache.Bytes;
-                cache.Rewrite(key.Span, value, version, expiresAtMs);
-                var growth = new RecordCount(cache.Count - countBefore, Expiring: 0, cache.Bytes - bytesBefore);
-                Counts.Add(Slot.Of(key.Span), key.Span, growth);
-            }
-            else
-            {
-                var before = BeginChange(key.Span, value.Span, RecordCount.Of(key.Span, value.Span, expiresAtMs));
-                store.Put(key.Span, value.Span, version, expiresAtMs);
-                EndChange(before);
-            }
+            Counts.Add(Slot.Of(key), key, growth);
         }
-
-        _deferred.Dictionary.Clear();
     }
 
     /// <inheritdoc/>
@@ -237,9 +210,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         Listener?.Note(key);
         var removalHash = DigestOfRemoval(key);
         var before = BeginChange(key, [], next: default);
-        var wasDeferred = DropDeferred(key);
-        var wasStored = store.Remove(key);
-        var existed = wasDeferred || wasStored;
+        var existed = store.Remove(key);
         EndChange(before);
         _changesHash += existed ? removalHash : 0;
         return existed;
@@ -264,45 +235,36 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         _changesHash += DigestOfRemoval(key);
     }
 
-    /// <summary>A cursor over the records of some slots. It sees deferred records only after <see cref="WriteDeferred"/>.</summary>
+    /// <summary>A cursor over the records of some slots.</summary>
     public RecordCursor OpenCursor(SlotSet slots, bool hasValues) =>
         new(store, new RecordSelection(key => slots.Contains(Slot.Of(key)), hasValues));
 
-    /// <summary>A cursor over any selection. It sees no deferred record.</summary>
+    /// <summary>A cursor over any selection.</summary>
     public RecordCursor OpenCursor(RecordSelection selection) => new(store, selection);
 
-    /// <summary>A cursor over the keys below an end key, with summaries of their values. It sees no deferred record.</summary>
+    /// <summary>A cursor over the keys below an end key, with summaries of their values.</summary>
     public RecordCursor OpenKeys(byte[]? end, int? most = null) =>
         new(store, new RecordSelection(static _ => true, HasValues: false) { End = end, MaxRecords = most });
 
     /// <inheritdoc/>
-    public IRecordView Snapshot() => StoreWithDeferredWrites().Snapshot();
+    public IRecordView Snapshot() => store.Snapshot();
 
     /// <inheritdoc/>
-    public bool TryGet(ReadOnlySpan<byte> key, out Record record) =>
-        (HasDeferred && _deferred.TryGetValue(key, out record)) || store.TryGet(key, out record);
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record) => store.TryGet(key, out record);
 
     /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => StoreWithDeferredWrites().Visit(from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => store.Visit(from, ref visitor);
 
     /// <inheritdoc/>
     public void VisitPrefix<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => StoreWithDeferredWrites().VisitPrefix(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => store.VisitPrefix(prefix, from, ref visitor);
 
     /// <inheritdoc/>
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
-        where TVisitor : struct, IRecordVisitor => StoreWithDeferredWrites().VisitKnown(prefix, from, ref visitor);
+        where TVisitor : struct, IRecordVisitor => store.VisitKnown(prefix, from, ref visitor);
 
     private static ulong DigestOfRemoval(ReadOnlySpan<byte> key) => StableHash.Mix(Crc32C.Compute(0, key));
-
-    private bool DropDeferred(ReadOnlySpan<byte> key) => HasDeferred && _deferred.Remove(key);
-
-    private IRecordStore StoreWithDeferredWrites()
-    {
-        WriteDeferred();
-        return store;
-    }
 
     // BeginChange and EndChange surround each change of the store, and update the counts in one of two ways:
     // - For an ordinary key, BeginChange returns the store's totals, and EndChange counts how they have changed. This needs no lookup.

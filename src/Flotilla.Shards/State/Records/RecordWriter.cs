@@ -9,6 +9,7 @@ using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
+using Page = Flotilla.Redis.Collections.Page;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Records;
@@ -27,6 +28,11 @@ internal readonly record struct WriteOrigin(long LogTimeMs, bool IsRedis);
 /// </summary>
 internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeTarget
 {
+    private const int LeastSpareBytes = 64;
+
+    /// <summary>The spare capacity for the version and the length of a rewritten page, which are stored as varints.</summary>
+    private const int VersionGrowthBytes = 8;
+
     private ChecksummedStore Store => machine.Store;
 
     private LogIndex CurrentEntry => machine.LastApplied.Next;
@@ -45,12 +51,16 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, NonRedisOrigin);
 
     /// <summary>Writes one change of a batch that has succeeded.</summary>
-    public void Write(ChangeSet.Change change, Version version, WriteOrigin origin)
+    public void Write(in ChangeSet.Change change, Version version, WriteOrigin origin)
     {
         var key = change.Key;
-        if (HiddenRange.Contains(key.Span))
+        if (!change.IsRemoval && HiddenKeys.Is(HiddenKind.Page, key.Span))
         {
-            WriteHidden(key.Span, change.Record is { } page ? page with { Version = version } : null, change.IsNew);
+            PutPage(key.Span, change.Value, version, change.IsNew);
+        }
+        else if (HiddenRange.Contains(key.Span))
+        {
+            WriteHidden(key.Span, change.Record is { } hidden ? hidden with { Version = version } : null, change.IsNew);
         }
         else if (change.Record is { } written)
         {
@@ -117,8 +127,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         DropPages(key.Span, value.Span, origin);
         if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.Read(value) is { } root)
         {
+            PutRoot(in record);
+
             // Watchers get only the type and the size of a collection.
-            Store.PutDeferred(in record);
             machine.Events?.Add(ShardEventKind.Put, key.Span, value.Span[..^root.Top.Length], version);
         }
         else if (value.Length < Record.LongBytes)
@@ -135,6 +146,43 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
         machine.Expiry.Change(key.Span, oldExpiryMs, expiryMs);
     }
+
+    // The next commands probably write the collection again, so the cache changes its root in place.
+    private void PutRoot(in Record root)
+    {
+        var (key, value, version, expiryMs) = root;
+        if (value.Length < Record.LongBytes)
+        {
+            Store.Rewrite(key.Span, value.Span, version, expiryMs, SpareBytesOf(value.Length));
+        }
+        else
+        {
+            Store.PutKept(key.Span, CopyUnlessFillsBuffer(value), version, expiryMs);
+        }
+    }
+
+    private void PutPage(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> page, Version version, bool isNew)
+    {
+        if (isNew)
+        {
+            Store.Cache?.KnowMissing(key);
+        }
+
+        var length = page.Length;
+        if (length < Record.LongBytes)
+        {
+            // A page is split before it exceeds its full size, unless it has long elements.
+            var spareBytes = length <= Page.FullBytes ? Page.FullBytes - length + VersionGrowthBytes : SpareBytesOf(length);
+            Store.RewritePage(key, page.Span, version, spareBytes);
+        }
+        else
+        {
+            Store.PutKept(key, CopyUnlessFillsBuffer(page), version, expiresAtMs: 0);
+        }
+    }
+
+    // The capacity for growth that a rewritten value gets, if its final size is unknown.
+    private static int SpareBytesOf(int valueBytes) => Math.Max(LeastSpareBytes, valueBytes / 4);
 
     // Redis commands have events of their own. Other writes count as SET.
     private void NotifyOfPut(KeyEvents events, in Record record, long oldExpiryMs, WriteOrigin origin)
@@ -214,11 +262,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         var isPage = HiddenKeys.Is(HiddenKind.Page, key);
         var oldExpiryMs = !isNew && !isPage && Store.TryGet(key, out var old) ? old.ExpiresAtMs : 0;
         machine.Expiry.Change(key, oldExpiryMs, record?.ExpiresAtMs ?? 0);
-        if (isPage && record is { } page)
-        {
-            Store.PutDeferred(in page);
-        }
-        else if (record is { } written)
+        if (record is { } written)
         {
             Store.Put(in written);
         }

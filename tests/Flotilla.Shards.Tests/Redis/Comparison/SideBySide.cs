@@ -19,6 +19,8 @@ internal sealed class SideBySide : IDisposable
 
     public SideBySide(int port, int protocol)
     {
+        Replicas.Applied += new BusyReplica(Replicas.Warm, cacheBytes: long.MaxValue).Apply;
+        Replicas.Applied += new BusyReplica(Replicas.Warm, cacheBytes: 32 << 10).Apply;
         _client.Connect(IPAddress.Loopback, port);
         _replies = new BufferedStream(_client.GetStream());
         _isBefore72 = Theirs("HELLO", $"{protocol}").Items[3].Text.StartsWith("7.0.", StringComparison.Ordinal);

@@ -1,0 +1,172 @@
+using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
+using Flotilla.Data.Pages;
+using Flotilla.Data.Tree;
+
+namespace Flotilla.Data.Cache;
+
+/// <summary>
+/// A hash table of the records that a <see cref="RecordCache"/> changes in place, such as the pages of collections. The first rewrite of a
+/// record after a checkpoint is an ordinary put, whose change gets a <em>buffer</em> of its own in the change log. Later rewrites only
+/// overwrite that buffer. So they neither search the cache's tree nor lengthen the log, and the tree's copy becomes <em>outdated</em>.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>The buffer of a key in this table is the last change of that key. Any other change of the key must call <see cref="Forget"/>.
+/// Otherwise a later rewrite would go into an earlier place of the log.</item>
+/// <item>A buffer never changes once its log is closed (<see cref="Freeze"/>). Checkpoints, backups and snapshots for other replicas
+/// read only closed logs, so they see one moment, on any thread. The next rewrite gets a new buffer.</item>
+/// <item>Only committed changes come here. Commands, trial runs of scripts and prepared transactions change copies of their own, so no
+/// buffer is ever rolled back.</item>
+/// <item>The tree alone decides which keys exist and which are known. But every value that is read from it must pass through this table.
+/// An outdated record leaves the table only when the tree is brought up to date, or has evicted the record.</item>
+/// <item>A record that is read from a buffer is a loan, like one from the tree. Overwriting a buffer ends all loans.</item>
+/// </list>
+/// </remarks>
+/// <param name="tree">The cached records.</param>
+/// <param name="pages">The memory of the tree, which keeps track of loans.</param>
+internal sealed class RewrittenRecords(BTree tree, Arena pages)
+{
+    private const int WrittenBackPerCall = 256;
+
+    // Each key is a slice of its buffer.
+    private readonly Dictionary<ReadOnlyMemory<byte>, Buffer>.AlternateLookup<ReadOnlySpan<byte>> _buffers =
+        new Dictionary<ReadOnlyMemory<byte>, Buffer>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
+
+    // The key of each buffer that was added, oldest first. The first _frozenKeys of them were added before the last Freeze.
+    private readonly Queue<ReadOnlyMemory<byte>> _addedKeys = new();
+    private int _frozenKeys;
+
+    // The number of calls of Freeze. Only the buffers of the present period may be overwritten.
+    private long _period;
+
+    private bool IsEmpty => _buffers.Dictionary.Count == 0;
+
+    /// <summary>Adds the buffer of a put that the tree gets too. The key must not be in the table.</summary>
+    public void Add(byte[] cell, int keyBytes, int valueBytes)
+    {
+        var key = cell.AsMemory(0, keyBytes);
+        _buffers.Dictionary.Add(key, new Buffer(cell, _period, valueBytes, IsTreeOutdated: false));
+        _addedKeys.Enqueue(key);
+    }
+
+    /// <summary>Overwrites the buffer of a key. False if the key has none, or if its buffer is frozen or too small.</summary>
+    /// <param name="draft">The new record.</param>
+    /// <param name="value">Its value.</param>
+    /// <param name="grownBytes">By how much the value has grown.</param>
+    public bool TryOverwrite(in Cell.Draft draft, ReadOnlySpan<byte> value, out int grownBytes)
+    {
+        grownBytes = 0;
+        ref var buffer = ref CollectionsMarshal.GetValueRefOrNullRef(_buffers, draft.Key);
+        if (Unsafe.IsNullRef(ref buffer) || buffer.Period != _period)
+        {
+            return false;
+        }
+
+        // A value that is a loan of the buffer itself would be damaged while the buffer is written.
+        if (draft.Length > buffer.Cell.Length || value.Overlaps(buffer.Cell))
+        {
+            return false;
+        }
+
+        pages.EndLoans();
+        draft.WriteTo(buffer.Cell);
+        grownBytes = value.Length - buffer.ValueBytes;
+        buffer.ValueBytes = value.Length;
+        buffer.IsTreeOutdated = true;
+        return true;
+    }
+
+    /// <summary>Finds the current record of a key. False if the key is not in the table, so that the tree is up to date.</summary>
+    public bool TryGet(ReadOnlySpan<byte> key, out Record record)
+    {
+        if (IsEmpty || !_buffers.TryGetValue(key, out var buffer))
+        {
+            record = default;
+            return false;
+        }
+
+        var cell = new Cell(buffer.Cell, key.Length);
+        var bytes = pages.Lend(buffer.Cell);
+        record = new Record(bytes[..key.Length], bytes[cell.ValueStart..cell.Length], cell.Version, cell.ExpiresAtMs);
+        return true;
+    }
+
+    /// <summary>
+    /// Drops the buffer of a key whose record the caller then replaces or removes in the tree. Returns by how many bytes the record's
+    /// current value is longer than the tree's.
+    /// </summary>
+    public int Forget(ReadOnlySpan<byte> key)
+    {
+        if (IsEmpty || !_buffers.Remove(key, out _, out var buffer))
+        {
+            return 0;
+        }
+
+        return buffer.IsTreeOutdated && tree.TryGet(key, out var outdated) ? buffer.ValueBytes - outdated.Value.Length : 0;
+    }
+
+    /// <summary>Makes all buffers immutable. Call it when the change log is closed for a checkpoint.</summary>
+    public void Freeze()
+    {
+        _period++;
+        _frozenKeys = _addedKeys.Count;
+    }
+
+    /// <summary>
+    /// Copies some frozen records into the tree, and drops their buffers, whose memory the checkpoint is about to free. Returns false if
+    /// more are left: doing all at once would stall the thread.
+    /// </summary>
+    public bool WriteBack()
+    {
+        if (_frozenKeys == 0)
+        {
+            return true;
+        }
+
+        for (var left = Math.Min(_frozenKeys, WrittenBackPerCall); left > 0; left--)
+        {
+            WriteBack(_addedKeys.Dequeue().Span);
+            _frozenKeys--;
+        }
+
+        if (_addedKeys.Count == 0)
+        {
+            _addedKeys.TrimExcess();
+            _buffers.Dictionary.TrimExcess();
+        }
+
+        return _frozenKeys == 0;
+    }
+
+    private void WriteBack(ReadOnlySpan<byte> key)
+    {
+        // The key may have been forgotten, or have got a new buffer.
+        if (!_buffers.TryGetValue(key, out var buffer) || buffer.Period == _period)
+        {
+            return;
+        }
+
+        _buffers.Remove(key);
+        if (buffer.IsTreeOutdated && tree.Contains(key))
+        {
+            var cell = new Cell(buffer.Cell, key.Length);
+            tree.Put(key, buffer.Cell.AsSpan(cell.ValueStart..cell.Length), cell.Version, cell.ExpiresAtMs);
+        }
+    }
+
+    /// <summary>Passes on the records of the tree, with the current record in place of each outdated one.</summary>
+    internal struct Updating<TVisitor>(RewrittenRecords rewritten, TVisitor inner) : IRecordVisitor
+        where TVisitor : struct, IRecordVisitor
+    {
+        public TVisitor Inner = inner;
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
+            !rewritten.IsEmpty && rewritten.TryGet(key, out var current)
+                ? Inner.Visit(key, current.Value.Span, current.Version, current.ExpiresAtMs)
+                : Inner.Visit(key, value, version, expiresAtMs);
+    }
+
+    /// <summary>A record in the encoding of <see cref="Tree.Cell"/>, followed by spare capacity.</summary>
+    private record struct Buffer(byte[] Cell, long Period, int ValueBytes, bool IsTreeOutdated);
+}

@@ -1,0 +1,93 @@
+using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Records;
+using Flotilla.Shards.Tests.Redis;
+using Flotilla.Testing.Records;
+using Flotilla.Topology;
+using Record = Flotilla.Data.Record;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Tests;
+
+public sealed class RewrittenPagesTests
+{
+    [Theory]
+    [InlineData(4, 10)]
+    [InlineData(250, 3000)]
+    public void Rewriting_changes_no_record_count_or_checksum(int names, int stepsOfEntry)
+    {
+        var direct = new ChecksummedStore(new BTree(), 0);
+        var rewriting = new ChecksummedStore(new RecordCache(new CheckedSlabs()), 0);
+        var random = new Random(1);
+        for (var step = 1; step <= 6000; step++)
+        {
+            byte[] name = [.. "{redis:1}"u8, (byte)random.Next(names)];
+            var (key, expiresAtMs) = random.Next(2) == 0 ? (name, random.Next(2)) : (HiddenKeys.Of(HiddenKind.Page, name), 0);
+            var record = new Record(key, new byte[random.Next(1, 50)], new Version(1, 0, (ulong)step, 0), expiresAtMs);
+            Assert.Equal((direct.TryGet(key, out var one), one.Version), (rewriting.TryGet(key, out var other), other.Version));
+            switch (random.Next(8))
+            {
+                case 0:
+                    Assert.Equal(direct.Remove(key), rewriting.Remove(key));
+                    break;
+                case 1:
+                    direct.Put(record);
+                    rewriting.Put(record);
+                    break;
+                case < 6 when HiddenRange.Contains(key):
+                    direct.Put(record);
+                    rewriting.RewritePage(key, record.Value.Span, record.Version, spareBytes: 20);
+                    break;
+                default:
+                    direct.Put(record);
+                    rewriting.Rewrite(key, record.Value.Span, record.Version, expiresAtMs, spareBytes: 20);
+                    break;
+            }
+
+            if (step % stepsOfEntry == 0)
+            {
+                Assert.Equal(EndEntry(direct), EndEntry(rewriting));
+            }
+        }
+    }
+
+    [Fact]
+    public void A_page_that_is_written_often_waits_for_the_checkpoint_once()
+    {
+        var cache = new RecordCache(new CheckedSlabs());
+        var store = new ChecksummedStore(cache, 0);
+        for (var entry = 0; entry < 100; entry++)
+        {
+            store.RewritePage(HiddenKeys.Of(HiddenKind.Page, "{a}"u8), new byte[900 + entry], default, spareBytes: 100);
+        }
+
+        Assert.InRange(cache.UnwrittenBytes, 1000, 1500);
+        Assert.Equal(999, Assert.Single(cache.TakeCheckpoint().Changes).Record.Value.Length);
+    }
+
+    [Fact]
+    public void A_command_that_fails_after_it_has_changed_pages_leaves_them_as_they_were()
+    {
+        var replicas = new TwoReplicas { Limits = EntryLimits.Default with { CommandSteps = 400 } };
+        for (var i = 0; i < 300; i++)
+        {
+            replicas.Run($"ZADD scores {i} member-{i}");
+        }
+
+        var before = RecordLines.Of(replicas.Warm.Store);
+        var reply = replicas.Run("ZADD scores" + string.Concat(Enumerable.Range(0, 20).Select(static i => $" {i} new-{i}")));
+
+        Assert.Contains("nothing was written", reply, StringComparison.Ordinal);
+        Assert.Equal(before, RecordLines.Of(replicas.Warm.Store));
+        Assert.Equal(":1", replicas.Run("ZADD scores 0 new-0"));
+    }
+
+    private static object EndEntry(ChecksummedStore store)
+    {
+        store.EndEntry(default, 0, counts: true);
+        var records = string.Join('\n', RecordLines.Of(store)!);
+        return (records, store.Checksum, store.Counts.Hidden, store.Counts.Databases.Total, store.Counts.BytesOf(Slot.Of("{redis:1}"u8)));
+    }
+}

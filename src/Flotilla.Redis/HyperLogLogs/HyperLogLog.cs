@@ -24,12 +24,19 @@ internal readonly ref struct HyperLogLog(Span<byte> registers)
 
     public Span<byte> Registers { get; } = registers;
 
-    /// <summary>Adds an element. False if that changes nothing.</summary>
-    public bool Add(ReadOnlySpan<byte> element)
+    /// <summary>The index of an element's register, and the element's rank.</summary>
+    public static (int Index, int Rank) PlaceOf(ReadOnlySpan<byte> element)
     {
         var hash = MurmurHash64A(element);
         var rank = Math.Min(HighestRank, BitOperations.TrailingZeroCount(hash >> IndexBits) + 1);
-        ref var register = ref Registers[(int)(hash % Size)];
+        return ((int)(hash % Size), rank);
+    }
+
+    /// <summary>Adds an element. False if that changes nothing.</summary>
+    public bool Add(ReadOnlySpan<byte> element)
+    {
+        var (index, rank) = PlaceOf(element);
+        ref var register = ref Registers[index];
         var rises = rank > register;
         register = Math.Max(register, (byte)rank);
         return rises;

@@ -12,27 +12,23 @@ internal static class HyperLogLogCommands
     private const string OtherString = "WRONGTYPE Key is not a valid HyperLogLog string value.";
     private const string Corrupt = "INVALIDOBJ Corrupted HLL object detected";
 
-    /// <summary>The steps for one pass over all registers.</summary>
+    /// <summary>The steps for reading or writing one value. Part of the format.</summary>
     private const int StepsPerPass = 256;
 
     public static void Add(DataRun call)
     {
-        var sketch = new HyperLogLog(stackalloc byte[HyperLogLog.Size]);
-        if (!TryMerge(call, 1, sketch, out var old))
+        if (!TryFind(call, 1, out var old))
         {
             return;
         }
 
-        var hasChanged = old is null;
-        for (var at = 2; at < call.Count; at++)
+        if (old is { } stored && IsDense(stored))
         {
-            call.Spend(1 + (call[at].Length / Members.BytesOfStep));
-            hasChanged |= sketch.Add(call[at].Span);
+            AddToDense(call, stored);
         }
-
-        if (!hasChanged || TrySave(call, old, sketch, IsDense(old)))
+        else
         {
-            call.Reply.Number(hasChanged ? 1 : 0);
+            AddToSparse(call, old);
         }
     }
 
@@ -41,7 +37,7 @@ internal static class HyperLogLogCommands
         var union = new HyperLogLog(stackalloc byte[HyperLogLog.Size]);
         for (var at = 1; at < call.Count; at++)
         {
-            if (!TryMerge(call, at, union, out _))
+            if (!TryFind(call, at, out var source) || !TryMerge(call, source, union))
             {
                 return;
             }
@@ -54,7 +50,7 @@ internal static class HyperLogLogCommands
     public static void Merge(DataRun call)
     {
         var union = new HyperLogLog(stackalloc byte[HyperLogLog.Size]);
-        if (!TryMerge(call, 1, union, out var old))
+        if (!TryFind(call, 1, out var old) || !TryMerge(call, old, union))
         {
             return;
         }
@@ -62,7 +58,7 @@ internal static class HyperLogLogCommands
         var isDense = IsDense(old);
         for (var at = 2; at < call.Count; at++)
         {
-            if (!TryMerge(call, at, union, out var source))
+            if (!TryFind(call, at, out var source) || !TryMerge(call, source, union))
             {
                 return;
             }
@@ -70,19 +66,61 @@ internal static class HyperLogLogCommands
             isDense |= IsDense(source);
         }
 
-        if (TrySave(call, old, union, isDense))
+        if (TrySave(call, old, HyperLogLogFormat.Write(union.Registers, isDense)))
         {
             call.Reply.Ok();
         }
     }
 
+    // Reads only the registers of the elements, and copies the value only if one of them rises.
+    private static void AddToDense(DataRun call, Record old)
+    {
+        byte[]? changed = null;
+        for (var at = 2; at < call.Count; at++)
+        {
+            SpendOnElement(call, at);
+            var (index, rank) = HyperLogLog.PlaceOf(call[at].Span);
+            if (rank > HyperLogLogFormat.RankIn(changed is null ? old.Value.Span : changed, index))
+            {
+                changed ??= HyperLogLogFormat.CopyDense(old.Value.Span);
+                HyperLogLogFormat.SetRank(changed, index, rank);
+            }
+        }
+
+        if (changed is null || TrySave(call, old, changed))
+        {
+            call.Reply.Number(changed is null ? 0 : 1);
+        }
+    }
+
+    // A sparse value must be decoded and encoded again. That work depends on its runs, not on the number of registers.
+    private static void AddToSparse(DataRun call, Record? old)
+    {
+        var sketch = new HyperLogLog(stackalloc byte[HyperLogLog.Size]);
+        if (!TryMerge(call, old, sketch))
+        {
+            return;
+        }
+
+        var hasChanged = old is null;
+        for (var at = 2; at < call.Count; at++)
+        {
+            SpendOnElement(call, at);
+            hasChanged |= sketch.Add(call[at].Span);
+        }
+
+        if (!hasChanged || TrySave(call, old, HyperLogLogFormat.Write(sketch.Registers, mustBeDense: false)))
+        {
+            call.Reply.Number(hasChanged ? 1 : 0);
+        }
+    }
+
+    private static void SpendOnElement(DataRun call, int at) => call.Spend(1 + (call[at].Length / Members.BytesOfStep));
+
     private static bool IsDense(Record? record) => record is { } stored && HyperLogLogFormat.IsDense(stored.Value.Span);
 
-    /// <summary>
-    /// Merges the HyperLogLog under an argument's key into another one. A missing key counts as empty. Returns false after writing an
-    /// error.
-    /// </summary>
-    private static bool TryMerge(DataRun call, int at, HyperLogLog into, out Record? record)
+    /// <summary>Finds the HyperLogLog under an argument's key; null if there is none. Returns false after writing an error.</summary>
+    private static bool TryFind(DataRun call, int at, out Record? record)
     {
         if (!call.TryFindText(at, out record))
         {
@@ -90,22 +128,16 @@ internal static class HyperLogLogCommands
         }
 
         call.Spend(record is null ? 1 : StepsPerPass);
-        if (record is not { Value: var value })
-        {
-            return true;
-        }
-
-        if (!HyperLogLogFormat.Has(value.Span))
-        {
-            return call.Fail(OtherString);
-        }
-
-        return HyperLogLogFormat.TryMerge(value.Span, into.Registers) || call.Fail(Corrupt);
+        return record is not { } stored || HyperLogLogFormat.Has(stored.Value.Span) || call.Fail(OtherString);
     }
 
-    private static bool TrySave(DataRun call, Record? old, HyperLogLog sketch, bool isDense)
+    /// <summary>Merges a stored HyperLogLog into another one. A missing one counts as empty. Returns false after an error reply.</summary>
+    private static bool TryMerge(DataRun call, Record? record, HyperLogLog into) =>
+        record is not { } stored || HyperLogLogFormat.TryMerge(stored.Value.Span, into.Registers) || call.Fail(Corrupt);
+
+    private static bool TrySave(DataRun call, Record? old, byte[] value)
     {
         call.Spend(StepsPerPass);
-        return call.TryPut(call[1], HyperLogLogFormat.Write(sketch.Registers, isDense), old?.ExpiresAtMs ?? 0, old?.Value.Length ?? 0);
+        return call.TryPut(call[1], value, old?.ExpiresAtMs ?? 0, old?.Value.Length ?? 0);
     }
 }

@@ -18,6 +18,7 @@ internal static class HyperLogLogFormat
     /// <summary>The default of Redis's <c>hll-sparse-max-bytes</c>.</summary>
     private const int MaxSparseBytes = 3000;
 
+    private const int RankMask = 0b111111;
     private const int MaxSparseRank = 32;
     private const int MaxRankRun = 4;
     private const int MaxShortRun = 64;
@@ -49,10 +50,10 @@ internal static class HyperLogLogFormat
         // Three bytes hold four registers of 6 bits.
         for (int at = HeadBytes, index = 0; at < value.Length; at += 3)
         {
-            var fourRegisters = value[at] | (value[at + 1] << 8) | (value[at + 2] << 16);
+            var fourRegisters = FourRegistersAt(value, at);
             for (var shift = 0; shift < 24; shift += 6, index++)
             {
-                registers[index] = Math.Max(registers[index], (byte)((fourRegisters >> shift) & 63));
+                registers[index] = Math.Max(registers[index], (byte)((fourRegisters >> shift) & RankMask));
             }
         }
 
@@ -64,9 +65,50 @@ internal static class HyperLogLogFormat
     {
         var sparse = mustBeDense ? null : WriteSparse(registers);
         var value = sparse ?? WriteDense(registers);
+        WriteHead(value);
+        return value;
+    }
+
+    /// <summary>Reads one register of a dense value.</summary>
+    public static int RankIn(ReadOnlySpan<byte> dense, int index)
+    {
+        var (at, shift) = PositionOf(index);
+        return (FourRegistersAt(dense, at) >> shift) & RankMask;
+    }
+
+    /// <summary>Overwrites one register of a dense value.</summary>
+    public static void SetRank(Span<byte> dense, int index, int rank)
+    {
+        var (at, shift) = PositionOf(index);
+        var otherRegisters = FourRegistersAt(dense, at) & ~(RankMask << shift);
+        WriteFourRegisters(dense, at, otherRegisters | (rank << shift));
+    }
+
+    /// <summary>A copy of a dense value that is about to change. It has the header that <see cref="Write"/> gives a value.</summary>
+    public static byte[] CopyDense(ReadOnlySpan<byte> dense)
+    {
+        var copy = dense.ToArray();
+        copy.AsSpan(0, HeadBytes).Clear();
+        WriteHead(copy);
+        return copy;
+    }
+
+    private static void WriteHead(Span<byte> value)
+    {
         "HYLL"u8.CopyTo(value);
         value[HeadBytes - 1] = CountIsStale;
-        return value;
+    }
+
+    // Three bytes hold four registers of 6 bits. Returns the offset of a register's three bytes, and its lowest bit in them.
+    private static (int At, int Shift) PositionOf(int index) => (HeadBytes + (index / 4 * 3), index % 4 * 6);
+
+    private static int FourRegistersAt(ReadOnlySpan<byte> dense, int at) => dense[at] | (dense[at + 1] << 8) | (dense[at + 2] << 16);
+
+    private static void WriteFourRegisters(Span<byte> dense, int at, int fourRegisters)
+    {
+        dense[at] = (byte)fourRegisters;
+        dense[at + 1] = (byte)(fourRegisters >> 8);
+        dense[at + 2] = (byte)(fourRegisters >> 16);
     }
 
     private static bool TryMergeSparse(ReadOnlySpan<byte> runs, Span<byte> registers)
@@ -141,10 +183,7 @@ internal static class HyperLogLogFormat
         var value = new byte[DenseBytes];
         for (var at = HeadBytes; !registers.IsEmpty; at += 3, registers = registers[4..])
         {
-            var fourRegisters = registers[0] | (registers[1] << 6) | (registers[2] << 12) | (registers[3] << 18);
-            value[at] = (byte)fourRegisters;
-            value[at + 1] = (byte)(fourRegisters >> 8);
-            value[at + 2] = (byte)(fourRegisters >> 16);
+            WriteFourRegisters(value, at, registers[0] | (registers[1] << 6) | (registers[2] << 12) | (registers[3] << 18));
         }
 
         return value;

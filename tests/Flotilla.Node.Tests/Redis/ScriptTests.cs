@@ -134,6 +134,29 @@ public sealed class ScriptTests
         Assert.Equal(":21", await client.CallAsync("EVAL", "redis.call('LRANGE', 'list', 0, -1) return redis.call('DBSIZE')", "0"));
     }
 
+    [SimulatedFact(Seeds = "1"), Slow]
+    public async Task Scripts_of_other_databases_run_beside_a_script_that_has_written_much()
+    {
+        const string Large = "local value = ('x'):rep(500000) for i = 1, 20 do redis.call('set', 'k' .. i, value) end "
+            + "redis.log(redis.LOG_WARNING, 'has written') for i = 1, 20000000 do end redis.log(redis.LOG_WARNING, 'ends') return 1";
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        using RedisConnection client = await cluster.RedisToAsync(0), other = await cluster.RedisToAsync(0);
+        _ = await client.CallAsync("SELECT", "1");
+        _ = await other.CallAsync("SELECT", "2");
+
+        var large = client.CallAsync("EVAL", Large, "0");
+        var answeredMeanwhile = 0;
+        while (!large.IsCompleted)
+        {
+            Assert.StartsWith(":", await other.CallAsync("EVAL", Count, "0"), StringComparison.Ordinal);
+            var isBetweenLogLines = cluster.Log.Count(eventId: 1090) == 1;
+            answeredMeanwhile += isBetweenLogLines ? 1 : 0;
+        }
+
+        Assert.Equal(":1", await large);
+        Assert.InRange(answeredMeanwhile, 3, int.MaxValue);
+    }
+
     // The client is at a follower, so the leader does not know its scripts.
     private static async Task<(SimulatedCluster, RedisConnection)> StartAsync()
     {

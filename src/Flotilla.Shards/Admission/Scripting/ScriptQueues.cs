@@ -43,20 +43,13 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     /// <summary>Fewer scripts are not worth an entry of their own, so they wait until the earlier ones are applied.</summary>
     private const int MinScriptsToContinue = 4;
 
-    /// <summary>The most concurrent rounds. The limit exists because a paused round holds memory.</summary>
-    private const int MaxRounds = 16;
-
-    /// <summary>Once the rounds hold so many bytes together, they finish one by one.</summary>
-    private const int MaxRunningBytes = 8 << 20;
-
     private readonly Dictionary<Slot, SlotQueue> _queues = [];
     private readonly Queue<SlotQueue> _turns = new();
     private readonly SpanningWrites _spanning = new();
-    private readonly List<SlotQueue> _running = []; // The queues with a running round, oldest first.
+    private readonly RunningRounds _running = new(claim);
     private readonly ListingCursors _cursors = new();
     private readonly OpenRounds _openRounds = new();
     private readonly HashSet<Slot> _demandedSlots = [];
-    private SlotQueue? _queueWithManyPages; // The only queue whose round may keep many pages in memory.
     private Instant _pauseEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
@@ -69,10 +62,10 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     public bool HasScripts => _queues.Count > 0;
 
     /// <summary>A round has begun, and not ended.</summary>
-    public bool IsRunning => _running.Count > 0;
+    public bool IsRunning => _running.Any;
 
     /// <summary>The memory that the running rounds hold, in bytes.</summary>
-    public long RunningBytes => IsRunning ? _running.Sum(static queue => queue.Round!.HeldBytes) : 0;
+    public long RunningBytes => _running.Bytes;
 
     public Instant NextRelease => HasScripts && !IsPausedAfterLongTurn && _turns.Any(MayRun) ? Now : Instant.Min(_pauseEnd, _lockWaitEnd);
 
@@ -256,13 +249,10 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         return queue;
     }
 
-    private bool MayRun(SlotQueue queue) => !claim.Waits && IsReady(queue) && IsWithinMemoryLimit(queue);
+    private bool MayRun(SlotQueue queue) => !claim.Waits && IsReady(queue);
 
     private bool IsReady(SlotQueue queue) =>
-        queue.Round is null ? MayBegin(queue) && _running.Count < MaxRounds && !claim.IsOverdue : !queue.IsWaiting;
-
-    // Above the limit only one round runs, so that it ends and frees its memory.
-    private bool IsWithinMemoryLimit(SlotQueue queue) => RunningBytes <= MaxRunningBytes || queue == (_queueWithManyPages ?? _running[0]);
+        queue.Round is null ? MayBegin(queue) && _running.HasCapacity : !queue.IsWaiting && _running.MayContinue(queue.Round);
 
     // A round begins once all earlier writes to the slot are applied. With enough scripts, the slot's open round is continued before that.
     private bool MayBegin(SlotQueue queue) =>
@@ -284,7 +274,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
             queue.Round = queue.Awaited <= LastApplied ? NewRound(queue.Slot) : open!.Reopen();
             queue.Steps = StepsOf(queue, queue.Round);
-            _running.Add(queue);
+            _running.Add(queue.Round);
         }
 
         var beforeMs = usedMs - queue.Round.UsedMs;
@@ -296,6 +286,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
             queue.IsWaiting = queue.Steps.Current is Pause.ForRecords or Pause.ForSubscribers;
         }
 
+        _running.NoteGrowth();
         return goesOn;
     }
 
@@ -303,15 +294,12 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     {
         Name = (Raft.Term, ++_roundCount),
         Cursors = _cursors,
-        MayNeedMuch = () => MayNeedMuch(_queues[slot]),
+        MayNeedMuch = () => _running.TryMakeLarge(_queues[slot].Round!),
         Request = count => Output.Counts.Add(count),
         Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
         MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
         Shortage = capacity.ShortageForScripts(),
     };
-
-    // The first queue that asks may keep many pages in memory until its round ends. All others get false.
-    private bool MayNeedMuch(SlotQueue queue) => (_queueWithManyPages ??= queue) == queue;
 
     // Proposes a hold if the first script needs one. The round begins when that is applied.
     private bool TryProposeHold(SlotQueue queue)
@@ -395,9 +383,9 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
     private void EndRound(SlotQueue queue)
     {
-        if (_queueWithManyPages == queue)
+        var wasLarge = queue.Round is { } round && _running.Remove(round);
+        if (wasLarge)
         {
-            _queueWithManyPages = null;
             Fetched();
         }
 
@@ -414,7 +402,6 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         }
 
         queue.ForgetRound();
-        _running.Remove(queue);
 
         // Pass on all traces first, and then the writes without scripts.
         while (queue.Traced.TryDequeue(out var next) || queue.Others.TryDequeue(out next))

@@ -155,6 +155,9 @@ public static class FormatLevel
     /// <summary>From this level on, a leader can report which keys a script has used, for a client that caches results.</summary>
     public const int ScriptKeys = 10;
 
+    /// <summary>From this level on, each Redis batch has a seed of its own for commands that pick random members.</summary>
+    public const int BatchSeeds = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

@@ -89,8 +89,8 @@ internal static class Picks
     }
 
     /// <summary>
-    /// All replicas must pick the same members for a write. So its seed depends only on the collection, the log time, and the command's
-    /// position in its batch.
+    /// All replicas must pick the same members for a write. So its seed depends only on the collection, the log time, the seed of the
+    /// command's batch, and its position in that batch.
     /// </summary>
     private static SplitMix64 RandomOf(DataRun call, long length)
     {

@@ -4,6 +4,7 @@ using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
@@ -60,6 +61,13 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
     public ReadOnlyMemory<byte> UpToLastChange(in CommandResult result) =>
         result.Code == ResultCode.Ok ? result.Value[..Math.Min(_bytesUpToLastChange, result.Value.Length)] : result.Value;
 
+    private static ulong HashOf(Version version)
+    {
+        var hash = new StableHash(version.Counter);
+        hash.Add(version.Sub);
+        return hash.Value;
+    }
+
     private CommandResult? RefusalOf(DecodedBatch batch, in CommandTerms terms)
     {
         for (var i = 0; i < batch.Watched.Count; i++)
@@ -97,6 +105,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
             Time = machine.Ownership.Time,
             MaxValueBytes = parsed.Command.MaxValueBytes,
             Version = terms.Version,
+            Seed = head.Guard?.Next ?? HashOf(terms.Version), // The leader does not know the version yet when it runs a script.
             Level = machine.Level,
             Limits = entry.Budget.Limits,
             Interpreter = _interpreter,

@@ -37,7 +37,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     private (int Changes, long WrittenBytes, long GrownBytes, uint IdCount, ulong Picks) _before; // What Undo restores.
     private uint _idCount;
 
-    // The seed of random numbers: the command's index in the batch (upper 32 bits), and how many numbers it has drawn (lower 32 bits).
+    // The command's index in the batch (upper 32 bits), and how many random numbers it has drawn (lower 32 bits).
     private ulong _picks;
     private long _touchedBytes;
     private int _misses;
@@ -58,6 +58,12 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     /// <summary>The version that written records get. It is unique among the workspaces whose changes are committed.</summary>
     public required Version Version { get; set; }
+
+    /// <summary>
+    /// Makes the random picks of this batch independent of those of other batches, from <see cref="FormatLevel.BatchSeeds"/> on. It must be
+    /// the same at all replicas, and in the leader's run of the batch's scripts.
+    /// </summary>
+    public ulong Seed { get; init; }
 
     public int Level { get; init; } = FormatLevel.Newest;
 
@@ -250,7 +256,12 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public void Prefetch(IEnumerable<byte[]> keys) => store.Prefetch(keys.Select(key => KeyOf(key)));
 
-    public ulong NextChance() => StableHash.Mix(++_picks);
+    public ulong NextChance()
+    {
+        _picks++;
+        var chance = StableHash.Mix(_picks);
+        return Level >= FormatLevel.BatchSeeds ? chance ^ Seed : chance;
+    }
 
     public bool TryFetchPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page)
     {

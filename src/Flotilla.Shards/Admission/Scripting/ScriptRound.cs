@@ -143,6 +143,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             Time = machine.Ownership.Time,
             MaxValueBytes = command.MaxValueBytes,
             Level = machine.Level,
+            Seed = NextOfGuard(),
             Limits = Limits,
             CountsGrowth = Shortage is null ? null : Shortage.Covers,
             Version = new Version(0, 0, ulong.MaxValue, _batchCount), // A placeholder that no stored record has.
@@ -247,12 +248,18 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         Result = Result with { Value = RedisBatchCodec.Encode(head, loggedCommands, batch.Watched) };
     }
 
-    private ScriptGuard NextGuard(Workspace records)
+    // The ScriptGuard.Next of the present batch. It differs for each batch, so it is also the seed of the batch's random picks.
+    private ulong NextOfGuard()
     {
         var next = new StableHash(_nextMark);
         next.Add(Name.Term.Value);
         next.Add(Name.Number);
-        var guard = new ScriptGuard(_nextMark, next.Value, records.DueMs);
+        return next.Value;
+    }
+
+    private ScriptGuard NextGuard(Workspace records)
+    {
+        var guard = new ScriptGuard(_nextMark, NextOfGuard(), records.DueMs);
         _nextMark = machine.Guards.MarkAfter(records.Slot, guard.Next);
         _marks.Add(_nextMark);
         if (records.DueMs != 0)

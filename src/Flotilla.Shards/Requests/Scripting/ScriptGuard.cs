@@ -7,6 +7,6 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// </summary>
 /// <param name="Mark">The mark that the batch's slot must have.</param>
 /// <param name="Next">The value from which the slot's new mark is derived once the whole batch has run. If the leader has run another
-/// batch on top of this one, that batch expects the new mark.</param>
+/// batch on top of this one, that batch expects the new mark. It is also the seed of the batch's random picks.</param>
 /// <param name="DueMs">The earliest expiry of the records that the batch has found or listed; 0 if none expires.</param>
 public sealed record ScriptGuard(ulong Mark, ulong Next, long DueMs);

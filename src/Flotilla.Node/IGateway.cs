@@ -94,6 +94,9 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     /// <summary>Answer NoQuorum at once if the shard is known to be down, because other requests wait behind this one.</summary>
     public bool FailsFast { get; init; }
 
+    /// <summary>For <c>GetAsync</c> and <c>GetManyAsync</c>: eviction does not count the read as a use of the records.</summary>
+    public bool IsNoTouch { get; init; }
+
     /// <summary>Forward, linearizable, default time.</summary>
     public static CallOptions Default => new(Forward: true, Stale: false, TimeoutMs: 0);
 }

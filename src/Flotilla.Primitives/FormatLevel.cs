@@ -158,6 +158,9 @@ public static class FormatLevel
     /// <summary>From this level on, each Redis batch has a seed of its own for commands that pick random members.</summary>
     public const int BatchSeeds = 10;
 
+    /// <summary>From this level on, a Redis batch can say that its client has set <c>CLIENT NO-TOUCH</c>.</summary>
+    public const int NoTouch = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

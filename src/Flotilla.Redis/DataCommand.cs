@@ -35,6 +35,12 @@ public enum DataFlags
 
     /// <summary>The command can't be split (<see cref="Joining"/>), but runs as a transaction if its keys are in several slots.</summary>
     Spans = 128,
+
+    /// <summary>The command only inspects its keys, so it does not protect them from eviction.</summary>
+    Inspects = 256,
+
+    /// <summary>The command protects its keys from eviction even if its client has set <c>CLIENT NO-TOUCH</c>.</summary>
+    Touches = 512,
 }
 
 /// <summary>How the replies for single keys become one, if a command may be split because its keys have several slots.</summary>
@@ -136,6 +142,11 @@ public sealed record DataCommand : CommandSpec
     /// <param name="payload">The message.</param>
     public static ReadOnlyMemory<byte>[] ArgumentsToPublish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> payload) =>
         [PublishName, channel, payload];
+
+    /// <summary>Whether eviction counts the command's lookups as uses of the records, by the rules of Redis.</summary>
+    /// <param name="isNoTouch">Whether the client has set <c>CLIENT NO-TOUCH</c>.</param>
+    public bool CountsAsUse(bool isNoTouch) =>
+        isNoTouch ? (Flags & DataFlags.Touches) != DataFlags.None : (Flags & DataFlags.Inspects) == DataFlags.None;
 
     /// <summary>The keys, or beginnings of keys, that a user must be allowed to read or to write, without the database's prefix.</summary>
     /// <param name="arguments">All arguments, with the name.</param>

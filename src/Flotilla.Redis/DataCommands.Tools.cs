@@ -37,8 +37,8 @@ internal static partial class DataCommands
     [
         Sort("sort", Write | Grows | Returns | Copies) with { FindDestination = static arguments => new SortOptions(arguments).StoreAt },
         Sort("sort_ro", Returns),
-        new("object", -2, None, (2, 2, 1), ObjectCommands.Describe),
-        new("memory", -2, None, (2, 2, 1), ObjectCommands.Measure),
+        new("object", -2, Inspects, (2, 2, 1), ObjectCommands.Describe),
+        new("memory", -2, Inspects, (2, 2, 1), ObjectCommands.Measure),
     ];
 
     private static DataCommand Sort(string name, DataFlags flags) =>

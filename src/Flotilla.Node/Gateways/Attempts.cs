@@ -110,9 +110,10 @@ internal static class Attempts
         }
 
         // Every command other than a get travels as a write.
-        return request.Command.Kind == CommandKind.Get
-            ? CallRequest.Get(0, route.Shard, hops, timeoutMs, request.Command.Key, request.Stale)
-            : CallRequest.Write(0, route.Shard, hops, timeoutMs, request.Command);
+        var command = request.Command;
+        return command.Kind == CommandKind.Get
+            ? CallRequest.Get(0, route.Shard, hops, timeoutMs, command.Key, request.Stale) with { IsNoTouch = command.IsNoTouch }
+            : CallRequest.Write(0, route.Shard, hops, timeoutMs, command);
     }
 
     private static Outcome NotTaken(Posted posted, NodeId leader) => posted == Posted.Full

@@ -120,7 +120,8 @@ internal sealed class Gateway : IGateway, IDisposable
     }
 
     /// <inheritdoc/>
-    public ValueTask<Answer> GetAsync(ReadOnlyMemory<byte> key, CallOptions options) => ExecuteAsync(Command.Get(key), options);
+    public ValueTask<Answer> GetAsync(ReadOnlyMemory<byte> key, CallOptions options) =>
+        ExecuteAsync(Command.Get(key) with { IsNoTouch = options.IsNoTouch }, options);
 
     /// <inheritdoc/>
     public async Task<Answer[]> ExecuteManyAsync(IReadOnlyList<Command> commands, CallOptions options)

@@ -36,7 +36,8 @@ internal sealed class LocalGets
         var groups = Group(gets, table);
 
         // Submit the request of each group, and drop the groups that can't be read here. Then wake each loop once.
-        groups.RemoveAll(group => !group.TryBegin(targets, in how));
+        var isNoTouch = gets.All(static get => get.IsNoTouch);
+        groups.RemoveAll(group => !group.TryBegin(targets, in how, isNoTouch));
         foreach (var group in groups)
         {
             group._route.Hosted?.Loop.Wake();
@@ -77,9 +78,10 @@ internal sealed class LocalGets
         return groups;
     }
 
-    private bool TryBegin(Targets targets, in ReplicaRequest how)
+    private bool TryBegin(Targets targets, in ReplicaRequest how, bool isNoTouch)
     {
-        var request = how with { Shard = _route.Shard, Page = new ScanRequest(default, default, _keys.Count, PageBytes) { Keys = _keys } };
+        var page = new ScanRequest(default, default, _keys.Count, PageBytes) { Keys = _keys, IsNoTouch = isNoTouch };
+        var request = how with { Shard = _route.Shard, Page = page };
         if (targets.Choose(in request, default, 0) is not { Location: Location.Here, IsOpen: false } target
             || _route.Hosted is not { } local)
         {

@@ -55,7 +55,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
     }
 
     private static ReplicaRequest RequestOf(in CallRequest request) =>
-        new(request.Kind == CallKind.Get ? Command.Get(request.Key) : request.Command,
+        new(request.Kind == CallKind.Get ? Command.Get(request.Key) with { IsNoTouch = request.IsNoTouch } : request.Command,
             request.Shard, request.Stale, Forward: true, NodeClock.Now.PlusMs(request.TimeoutMs))
         {
             Page = request.Kind == CallKind.Scan ? request.Scan : null,

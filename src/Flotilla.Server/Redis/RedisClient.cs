@@ -16,7 +16,6 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal sealed class RedisClient : IDisposable
 {
-    private bool _isNoTouch;
 
     public RedisClient(RedisServer server, ClientEnds ends, ClientStream stream, ConnectionSecurity security)
     {
@@ -107,13 +106,6 @@ internal sealed class RedisClient : IDisposable
     /// <summary>When the client connected.</summary>
     public DateTimeOffset Since { get; } = Machine.Current.GetUtcNow();
 
-    /// <summary>The flags of <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c>. The latter is only reported back, and has no effect.</summary>
-    public (bool NoEvict, bool NoTouch) Switches
-    {
-        get => (Stream.IsSpared, _isNoTouch);
-        set => (Stream.IsSpared, _isNoTouch) = value;
-    }
-
     /// <inheritdoc cref="CommandArrival.IsLoading"/>
     public bool IsLoading => Arrival.IsLoading;
 
@@ -158,7 +150,7 @@ internal sealed class RedisClient : IDisposable
         UseProtocol(2);
         Name = "";
         Redirects = default;
-        Switches = default;
+        Stream.IsSpared = false;
         Transaction.End();
         Tracking.TurnOff();
         Subscriptions.End();

@@ -149,7 +149,8 @@ public sealed class Admission : ReplicaPart
     /// <param name="stale">Whether the state applied here is enough, however old.</param>
     /// <param name="deadline">When to stop waiting.</param>
     /// <param name="clock">The time.</param>
-    public void Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline, ClockReading clock)
+    /// <param name="isNoTouch">See <see cref="Command.IsNoTouch"/>.</param>
+    public void Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline, ClockReading clock, bool isNoTouch = false)
     {
         deadline = LimitDeadline(deadline, clock.Now);
         if (RefusalOfGet(key.Span) is { } invalid)
@@ -170,7 +171,7 @@ public sealed class Admission : ReplicaPart
         }
         else
         {
-            _reads.Gather(new PendingRead(id, deadline, key, null), stale);
+            _reads.Gather(new PendingRead(id, deadline, key, null) { IsNoTouch = isNoTouch }, stale);
         }
     }
 

@@ -44,6 +44,11 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
         // An expired record has no version, since readers do not see it either.
         var exists = target.TryFind(command.Key, terms.NowMs, out var old);
         var presentVersion = exists ? old.Version : Version.None;
+        if (exists && command.Kind == CommandKind.PutIfAbsent && machine.Store.Reads is { IsKept: true } reads)
+        {
+            reads.Note(command.Key.Span); // As in Redis, a SETNX that fails is a use of the record.
+        }
+
         return IsConditionMet(in command, exists, presentVersion)
             ? Change(in command, exists, in old, in terms, target)
             : new CommandResult(ResultCode.VersionMismatch, presentVersion, default);

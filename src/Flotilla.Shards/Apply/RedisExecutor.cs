@@ -99,6 +99,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
         return new Workspace(machine.Store, entry.Changes)
         {
             Prefix = head.Prefix,
+            IsNoTouch = head.IsNoTouch,
             Slot = parsed.Slot,
             NowMs = ScriptTrace.TimeOf(parsed.Redis) ?? terms.NowMs,
             LogTimeMs = terms.NowMs,

@@ -78,6 +78,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>Says which keyspace notifications the changes get; null for none.</summary>
     public KeyEvents? KeyEvents { get; init; }
 
+    /// <inheritdoc cref="BatchHead.IsNoTouch"/>
+    public bool IsNoTouch { get; init; }
+
     public bool IsDatabase => !Prefix.IsEmpty;
 
     public bool IsInMemory => store.Cache is not { IsWhole: false };
@@ -241,7 +244,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         var isFound = changes.TryFind(fullKey, LogTimeMs, out record);
         if (isFound)
         {
-            if (store.Reads is { IsKept: true } reads)
+            if (store.Reads is { IsKept: true } reads && Call.Command.CountsAsUse(IsNoTouch))
             {
                 reads.Note(fullKey.Span); // Followers need not report these reads to the leader.
             }

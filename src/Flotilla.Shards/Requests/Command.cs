@@ -111,6 +111,9 @@ public readonly record struct Command(
     /// </summary>
     public bool KeepsExpiry { get; init; }
 
+    /// <summary>For a get: eviction does not count it as a use of the record.</summary>
+    public bool IsNoTouch { get; init; }
+
     /// <summary>Whether the command only reads, and so stays out of the log.</summary>
     public bool IsRead => Kind is CommandKind.Get or CommandKind.RedisRead or CommandKind.RedisWait;
 

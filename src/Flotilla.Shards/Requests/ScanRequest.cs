@@ -19,6 +19,9 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     /// </summary>
     public IReadOnlyList<ReadOnlyMemory<byte>>? Keys { get; init; }
 
+    /// <summary>Eviction does not count the read of <see cref="Keys"/> as a use of their records.</summary>
+    public bool IsNoTouch { get; init; }
+
     /// <summary>Also asks for <see cref="ScanPage.Count"/>. If <c>Prefix</c> is that of a Redis database, only its records count.</summary>
     public bool Counts { get; init; }
 

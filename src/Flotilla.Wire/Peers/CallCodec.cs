@@ -56,7 +56,7 @@ internal static class CallCodec
                 proto.Command = CommandProto.Of(request.Command);
                 break;
             case CallKind.Get:
-                proto.Get = new Proto.Get { Key = Check.Wrap(request.Key) };
+                proto.Get = new Proto.Get { Key = Check.Wrap(request.Key), NoTouch = request.IsNoTouch };
                 break;
             case CallKind.Scan:
                 proto.Scan = ToProto(request.Scan);
@@ -88,7 +88,8 @@ internal static class CallCodec
                 Check.That(!proto.Stale, "a write says that it may be stale");
                 return CallRequest.Write(proto.Id, shard, hops, timeoutMs, CommandProto.Read(proto.Command));
             case Proto.CallRequest.CallOneofCase.Get:
-                return CallRequest.Get(proto.Id, shard, hops, timeoutMs, Check.Key(proto.Get.Key), proto.Stale);
+                var get = CallRequest.Get(proto.Id, shard, hops, timeoutMs, Check.Key(proto.Get.Key), proto.Stale);
+                return get with { IsNoTouch = proto.Get.NoTouch };
             case Proto.CallRequest.CallOneofCase.Scan:
                 return CallRequest.ScanPage(proto.Id, shard, hops, timeoutMs, FromProto(proto.Scan), proto.Stale);
             case Proto.CallRequest.CallOneofCase.Inquiry:
@@ -118,6 +119,7 @@ internal static class CallCodec
             CountsNoDatabases = scan.CountsNoDatabases,
             OmitsValues = scan.OmitsValues,
             TellsMoment = scan.TellsMoment,
+            NoTouch = scan.IsNoTouch,
         };
         proto.Keys.AddRange((scan.Keys ?? []).Select(static key => Check.Wrap(key)));
         return proto;
@@ -134,6 +136,7 @@ internal static class CallCodec
             CountsNoDatabases = proto.CountsNoDatabases,
             OmitsValues = proto.OmitsValues,
             TellsMoment = proto.TellsMoment,
+            IsNoTouch = proto.NoTouch,
         };
     }
 

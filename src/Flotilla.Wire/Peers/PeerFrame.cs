@@ -322,6 +322,9 @@ public readonly record struct CallRequest(
     /// <summary>The request may change a record: without a reply its outcome is unknown.</summary>
     public bool IsWrite => Kind == CallKind.Command && !Command.IsRead;
 
+    /// <summary>For <see cref="CallKind.Get"/>: eviction does not count the read as a use of the record.</summary>
+    public bool IsNoTouch { get; init; }
+
     /// <summary>The encoded administrative request; null unless <see cref="CallKind.Change"/>.</summary>
     public Protos.ShardChange? Change { get; init; }
 

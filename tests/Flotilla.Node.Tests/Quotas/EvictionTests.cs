@@ -44,7 +44,7 @@ public sealed class EvictionTests
         for (var round = 0; round < 30; round++)
         {
             await cluster[0].Gateway.WriteKeysAsync(60, Value, $"{Database}cold{round}/");
-            Assert.Equal(":100", await reader.CallAsync(["EXISTS", .. hot]));
+            Assert.Equal(":100", await reader.CallAsync(["TOUCH", .. hot]));
             await Claim.PassAsync(0.15);
         }
 

@@ -45,6 +45,7 @@ internal sealed class TogetherRead(
     private List<ScanPage> _lastPages = []; // The pages of the last round; empty if that round failed, or the routing table has changed.
     private RoutingTable? _tableOfLastPages;
     private Instant _pinsNeededAt;
+    private bool _isNoTouch;
 
     /// <summary>
     /// Reads until the result is consistent, a shard refuses, or the deadline passes. Records are in the order of the keys.
@@ -52,6 +53,7 @@ internal sealed class TogetherRead(
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
         var sortedKeys = keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray();
+        _isNoTouch = options.IsNoTouch;
         var born = NodeClock.Read();
         _pinsNeededAt = born.Now.PlusMs(TimeFractionWithoutPins * deadline.MsSince(born.Now));
         var conflicts = 0; // The tries that failed because a writer changed or locked a key.
@@ -162,7 +164,7 @@ internal sealed class TogetherRead(
         var outcomes = await Task.WhenAll(shares.Select(share => read(template with
         {
             Shard = share.Route.Shard,
-            Page = new ScanRequest(default, default, share.Keys.Count, maxBytes) { Keys = share.Keys },
+            Page = new ScanRequest(default, default, share.Keys.Count, maxBytes) { Keys = share.Keys, IsNoTouch = _isNoTouch },
         }).AsTask()));
         var pages = new List<ScanPage>();
         var modes = new SortedSet<ShardMode>();

@@ -161,7 +161,7 @@ internal sealed class LoopRequests(LoopServices services)
                 target.Replica.Admission.Wait(id, request.Command, call.Deadline, clock);
                 break;
             case CallKind.Get:
-                target.Replica.Admission.Get(id, request.Command.Key, request.Stale, call.Deadline, clock);
+                target.Replica.Admission.Get(id, request.Command.Key, request.Stale, call.Deadline, clock, request.Command.IsNoTouch);
                 break;
             default:
                 target.Replica.Admission.Scan(id, request.Page!.Value, request.Stale, call.Deadline, clock);

@@ -1,6 +1,7 @@
 using Flotilla.Machines.Connections;
 using Flotilla.Node;
 using Flotilla.Node.Access;
+using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Topology;
@@ -24,6 +25,7 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
 
     private (string? UserName, RedisDatabase? Database) _userDatabase;
     private bool _hasDatabases;
+    private bool _shardsKnowNoTouch;
 
     /// <summary>The services and settings of the server.</summary>
     public ServerContext Server => server;
@@ -45,6 +47,9 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
 
     /// <summary>Whether the client has turned <c>CLIENT TRACKING</c> on.</summary>
     public bool IsTracking { get; set; }
+
+    /// <summary>Whether the client has turned <c>CLIENT NO-TOUCH</c> on. Any thread may read it.</summary>
+    public bool IsNoTouch { get; set; }
 
     /// <summary>Takes note of the client's writes; null unless the client tracks with <c>NOLOOP</c>.</summary>
     public OwnWrites? OwnWrites { get; set; }
@@ -120,6 +125,21 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     /// <summary>Whether the client's transactions may have keys in several slots.</summary>
     public bool SpansSlots => !ends.IsCluster && Database is null && Served.Probes is not null;
 
+    // Until an upgrade is finished, a shard would refuse a batch with this flag.
+    private bool ShardsKnowNoTouch
+    {
+        get
+        {
+            if (!_shardsKnowNoTouch)
+            {
+                var shards = Served.Gateway.Status.Shards;
+                _shardsKnowNoTouch = shards.Count > 0 && shards.All(static shard => shard.Level >= FormatLevel.NoTouch);
+            }
+
+            return _shardsKnowNoTouch;
+        }
+    }
+
     /// <summary>The database that a number means for this client; null for the sharded key space.</summary>
     public RedisDatabase? DatabaseOf(int number)
     {
@@ -133,7 +153,8 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     }
 
     /// <summary>The header for a batch of this client's commands, with its database and its protocol.</summary>
-    public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) => new(form, Prefix, replyBytes, Protocol == 2);
+    public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) =>
+        new(form, Prefix, replyBytes, Protocol == 2) { IsNoTouch = IsNoTouch && ShardsKnowNoTouch };
 
     /// <summary>The slot of a command's keys in the selected database; null if the keys are in several slots.</summary>
     public Slot? SlotOf(CommandSpec entry, RespCommand command)
@@ -173,13 +194,14 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
         return null;
     }
 
-    /// <summary>Returns to the user and the database of a new connection, and turns replies on.</summary>
+    /// <summary>Returns to the user and the database of a new connection, turns replies on, and turns NO-TOUCH off.</summary>
     public void Reset()
     {
         LastCaller = null;
         _userDatabase = default;
         DatabaseNumber = 0;
         Silence = ReplySilence.None;
+        IsNoTouch = false;
     }
 }
 

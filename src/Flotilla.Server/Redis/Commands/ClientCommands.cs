@@ -80,7 +80,15 @@ internal static class ClientCommands
             return client.Fail(DataErrors.Syntax);
         }
 
-        client.Switches = Is(command[1], "no-evict") ? client.Switches with { NoEvict = isOn } : client.Switches with { NoTouch = isOn };
+        if (Is(command[1], "no-evict"))
+        {
+            client.Stream.IsSpared = isOn;
+        }
+        else
+        {
+            client.State.IsNoTouch = isOn;
+        }
+
         return client.ReplyOk();
     }
 
@@ -309,7 +317,7 @@ internal static class ClientCommands
         var (transaction, subscriptions) = (client.Transaction, client.Subscriptions);
         var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.Blocking.IsBlocked ? "b" : "")
             + TrackingCommands.LettersOf(client)
-            + (client.Redirects.ReadsHere ? "r" : "") + (client.Switches.NoEvict ? "e" : "") + (client.Switches.NoTouch ? "T" : "");
+            + (client.Redirects.ReadsHere ? "r" : "") + (client.Stream.IsSpared ? "e" : "") + (client.State.IsNoTouch ? "T" : "");
         return string.Create(
             CultureInfo.InvariantCulture,
             $"id={client.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "

@@ -263,7 +263,7 @@ internal sealed class Transaction
         for (var i = 1; i < command.Count && !client.IsLoading; i++)
         {
             var key = RedisDatabase.KeyOf(client.State.Prefix, command[i].ToArray());
-            var answer = await client.Served.Gateway.GetAsync(key, client.State.Options);
+            var answer = await client.Served.Gateway.GetAsync(key, client.State.Options with { IsNoTouch = true });
             if (answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound))
             {
                 client.Reply.WriteError(RedisErrors.Of(in answer));

@@ -45,10 +45,16 @@ internal static class PlainRequests
             return null; // NOLOOP needs the version of a delete, which the answer to a plain request lacks.
         }
 
+        if (!isPlain && client.IsNoTouch && command.Data.IsWrite)
+        {
+            return null; // A plain SETNX that fails would count as a use of the record.
+        }
+
         var key = RedisDatabase.KeyOf(client.Prefix, command[1]);
         if (!command.Data.IsWrite)
         {
-            return isPlain || command.Data.Name == "get" ? Command.Get(key) : null;
+            var isNoTouch = !command.Data.CountsAsUse(client.IsNoTouch);
+            return isPlain || command.Data.Name == "get" ? Command.Get(key) with { IsNoTouch = isNoTouch } : null;
         }
 
         var hasUsualSizes = command.Dispatch == DispatchKind.SubBatch || client.HasUsualSizes(in command);
@@ -110,7 +116,8 @@ internal static class PlainRequests
 
         await Task.Yield(); // Matching a pattern may take too long for an event loop.
         var keys = command.Data.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(client.Prefix, key));
-        var page = await gateway.GetManyAsync([.. keys], client.Options);
+        var options = client.Options with { IsNoTouch = !command.Data.CountsAsUse(client.IsNoTouch) };
+        var page = await gateway.GetManyAsync([.. keys], options);
         if (page.Code == ResultCode.Ok)
         {
             lookups.Count(in command, page.Records.Count);

@@ -200,7 +200,7 @@ internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, I
             if (hasMemory || isFirstWrite)
             {
                 _plan.Spanning ??= new SpanningPlan();
-                isPlaced = _plan.Spanning.TryAdd(client, index, in command); // False if the round has too many keys.
+                isPlaced = _plan.Spanning.TryAdd(client, index, in command);
             }
         }
 

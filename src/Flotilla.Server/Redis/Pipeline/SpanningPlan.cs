@@ -24,6 +24,9 @@ internal sealed class SpanningPlan
     /// <summary>The keys of all reads.</summary>
     public List<ReadOnlyMemory<byte>> ReadKeys { get; } = [];
 
+    /// <summary>Whether eviction counts the reads as uses of their keys. They share a request, so they must all agree in this.</summary>
+    public bool ReadsAreUses { get; private set; }
+
     /// <summary>True if the plan has at least one read.</summary>
     public bool HasReads => Reads.Count > 0;
 
@@ -34,7 +37,7 @@ internal sealed class SpanningPlan
     public static bool Allows(ClientState client, in QueuedCommand command) =>
         command.Data.MaySpanSlots && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
 
-    /// <summary>Adds a command. False if the round already has too many keys.</summary>
+    /// <summary>Adds a command. False if the round already has too many keys, or has reads that this read can't join.</summary>
     public bool TryAdd(ClientState client, int index, in QueuedCommand command)
     {
         if (ReadKeys.Count + _writtenKeys + command.Keys > ScanRequest.MaxKeys)
@@ -45,6 +48,13 @@ internal sealed class SpanningPlan
         var arguments = command.Arguments();
         if (!command.Data.IsWrite)
         {
+            var isUse = command.Data.CountsAsUse(client.IsNoTouch);
+            if (HasReads && isUse != ReadsAreUses)
+            {
+                return false;
+            }
+
+            ReadsAreUses = isUse;
             Reads.Add(index);
             ReadKeys.AddRange(command.Data.KeysOf(arguments));
             return true;

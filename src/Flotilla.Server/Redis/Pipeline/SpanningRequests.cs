@@ -25,7 +25,7 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
     {
         var gateway = client.Served.Gateway;
         var writes = Task.WhenAll(plan.Writes.Select(write => gateway.ExecuteAsync(write.Request, options).AsTask()));
-        _readAnswer = plan.HasReads ? await gateway.GetManyAsync(plan.ReadKeys, options) : null;
+        _readAnswer = plan.HasReads ? await gateway.GetManyAsync(plan.ReadKeys, options with { IsNoTouch = !plan.ReadsAreUses }) : null;
         _writeAnswers = await writes;
     }
 

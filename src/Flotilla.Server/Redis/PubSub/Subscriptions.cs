@@ -81,7 +81,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>True if the client has asked not to be disconnected when others need memory. Any thread may read it.</summary>
-    public bool IsSpared => client.Switches.NoEvict;
+    public bool IsSpared => client.Stream.IsSpared;
 
     /// <summary>Completes when <see cref="SendAsync"/> has something to do.</summary>
     public Task Arrival

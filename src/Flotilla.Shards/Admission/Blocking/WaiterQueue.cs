@@ -96,7 +96,7 @@ internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, Rea
         const int ArgumentCount = 2; // The command's name, and the key.
         const int KeyAt = 1;
         var read = new RedisRead { Head = new BatchHead(BatchForm.SubBatch, default), FirstBlockedAt = machine.LastApplied };
-        var command = new DataCommand("look", ArgumentCount, DataFlags.None, (KeyAt, KeyAt, 1), CountElements);
+        var command = new DataCommand("look", ArgumentCount, DataFlags.Inspects, (KeyAt, KeyAt, 1), CountElements);
         var arguments = read.Add(command, Slot.Of(key.Span), ArgumentCount);
         arguments[KeyAt] = key;
         return read;

@@ -18,6 +18,9 @@ internal readonly record struct PendingRead(RequestId Id, Instant Deadline, Read
     /// <summary>Redis commands in place of a get.</summary>
     public RedisRead? Commands { get; init; }
 
+    /// <inheritdoc cref="Command.IsNoTouch"/>
+    public bool IsNoTouch { get; init; }
+
     /// <summary>Whether the read has had to wait for the disk.</summary>
     public bool HasMissed { get; init; }
 

@@ -225,7 +225,11 @@ public sealed class RedisRead : IDataRecords
             return false;
         }
 
-        _machine.Store.Reads?.Note(KeyOf(key.Span));
+        if (_machine.Store.Reads is { } reads && _call.Command.CountsAsUse(Head.IsNoTouch))
+        {
+            reads.Note(KeyOf(key.Span));
+        }
+
         _foundRecords++;
         _foundBytes += record.Value.Length;
         if (LogTime.IsExpired(record.ExpiresAtMs, _nowMs))

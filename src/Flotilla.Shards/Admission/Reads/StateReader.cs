@@ -73,7 +73,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Late, expiresAtMs);
         }
 
-        if (result.Code == ResultCode.Ok)
+        if (result.Code == ResultCode.Ok && !read.IsNoTouch)
         {
             Machine.Store.Reads?.Note(read.Key.Span);
         }
@@ -147,7 +147,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
         foreach (var record in page.Records)
         {
             // For eviction, only a read of named keys counts as a use of the records. A range scan does not.
-            if (request.Keys is not null)
+            if (request is { Keys: not null, IsNoTouch: false })
             {
                 Machine.Store.Reads?.Note(record.Key.Span);
             }

@@ -138,6 +138,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         var records = new Workspace(machine.Store, _changes)
         {
             Prefix = batch.Head.Prefix,
+            IsNoTouch = batch.Head.IsNoTouch,
             Slot = slot,
             NowMs = nowMs,
             Time = machine.Ownership.Time,

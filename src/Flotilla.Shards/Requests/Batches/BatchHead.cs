@@ -37,6 +37,9 @@ public readonly record struct BatchHead(
     /// <summary>Whether the leader adds <see cref="ScriptKeys"/> to the reply of each script.</summary>
     public bool ReportsKeys { get; init; }
 
+    /// <summary>Whether the client has set <c>CLIENT NO-TOUCH</c>: see <see cref="DataCommand.CountsAsUse"/>.</summary>
+    public bool IsNoTouch { get; init; }
+
     /// <summary>
     /// The state of the slot on which the leader has run the batch's scripts. Replicas apply the batch only in that state. Null until the
     /// leader adds it, and below <see cref="FormatLevel.ScriptGuards"/>.

@@ -49,7 +49,9 @@ public sealed record DecodedBatch(
         get
         {
             var levelOfForm = FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form);
-            var levelOfHead = Head.ReportsKeys ? Math.Max(FormatLevel.ScriptKeys, levelOfForm) : levelOfForm;
+            var levelOfKeys = Head.ReportsKeys ? FormatLevel.ScriptKeys : FormatLevel.First;
+            var levelOfNoTouch = Head.IsNoTouch ? FormatLevel.NoTouch : FormatLevel.First;
+            var levelOfHead = Math.Max(levelOfForm, Math.Max(levelOfKeys, levelOfNoTouch));
             return Math.Max(levelOfHead, Commands.Max(static call => call.Command.Level));
         }
     }

@@ -23,7 +23,7 @@ namespace Flotilla.Shards.Requests.Batches;
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
 /// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [permissions:bytes]   [guard]
 ///            since format level 8; flags: 1 = RESP2; 2 = scripts, so permissions follow; 4 = a guard follows (since level 9);
-///            8 = the replies of scripts report their keys (since level 10)
+///            8 = the replies of scripts report their keys; 16 = CLIENT NO-TOUCH (both since level 10)
 /// guard    = mark:u64   next:u64   due:varint (ScriptGuard)
 /// command  = arguments:varint   arguments × bytes              the first is the name
 /// replies  = (reply:bytes  [found:varint]) …                   found: only in a sub-batch; a reply is empty if it was not kept

@@ -18,6 +18,7 @@ internal static class RedisBatchCodec
     private const int ScriptsFlag = 2;
     private const int GuardFlag = 4;
     private const int KeysFlag = 8;
+    private const int NoTouchFlag = 16;
 
     /// <summary>Reads the form of a batch without decoding the rest.</summary>
     public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
@@ -144,7 +145,7 @@ internal static class RedisBatchCodec
         var at = Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span);
         at = Encoded.WriteVarint(bytes, at, (uint)head.ReplyBytes);
         var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag)
-            | (head.ReportsKeys ? KeysFlag : 0);
+            | (head.ReportsKeys ? KeysFlag : 0) | (head.IsNoTouch ? NoTouchFlag : 0);
         bytes[at++] = (byte)flags;
         if (head.HasScripts)
         {
@@ -171,10 +172,14 @@ internal static class RedisBatchCodec
         _ = reader.Take(FormAt + 1);
         var prefix = reader.Bytes();
         var replyBytes = reader.Int32(1, RedisBatch.MaxReplyBytes);
-        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag | KeysFlag);
+        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag | KeysFlag | NoTouchFlag);
         reader.Require(form <= BatchForm.Aborted, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
-        var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0) { ReportsKeys = (flags & KeysFlag) != 0 };
+        var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0)
+        {
+            ReportsKeys = (flags & KeysFlag) != 0,
+            IsNoTouch = (flags & NoTouchFlag) != 0,
+        };
         if ((flags & ScriptsFlag) != 0)
         {
             head = head with { HasScripts = true, Permissions = reader.Bytes() };

@@ -41,6 +41,9 @@ public sealed record WatchRequest(EventFilter Filter, string? From, bool Forward
 {
     /// <summary>As <see cref="CallOptions.Caller"/>.</summary>
     public Access.Caller? Caller { get; init; }
+
+    /// <summary>Opens the watch even if the process has its maximum number of watches. Only for a watch of the process itself.</summary>
+    public bool IgnoresLimit { get; init; }
 }
 
 /// <summary>How an attempt to watch ended.</summary>

@@ -67,10 +67,11 @@ public sealed class LoopSocket : ConnectionStream
     public async ValueTask<byte?> PeekAsync()
     {
         var first = new byte[1];
-        return await ReceiveAsync(first, peeks: true) == 0 ? null : first[0];
+        return await ReceiveAsync(first, peeks: true, CancellationToken.None) == 0 ? null : first[0];
     }
 
     /// <inheritdoc/>
+    /// <remarks>A read that is already waiting notices its cancellation only after <see cref="WakeReader"/>.</remarks>
     public override ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
         if (buffer.IsEmpty)
@@ -80,7 +81,7 @@ public sealed class LoopSocket : ConnectionStream
         }
 
         var received = TryReceive(buffer.Span, peeks: false);
-        return received is { } count ? new ValueTask<int>(count) : ReceiveAsync(buffer, peeks: false);
+        return received is { } count ? new ValueTask<int>(count) : ReceiveAsync(buffer, peeks: false, cancellationToken);
     }
 
     /// <summary>Reads without waiting. Returns the count of bytes, 0 at the end, or null if the reader must wait for a turn.</summary>
@@ -196,10 +197,11 @@ public sealed class LoopSocket : ConnectionStream
     }
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private async ValueTask<int> ReceiveAsync(Memory<byte> buffer, bool peeks)
+    private async ValueTask<int> ReceiveAsync(Memory<byte> buffer, bool peeks, CancellationToken cancellation)
     {
         while (true)
         {
+            cancellation.ThrowIfCancellationRequested();
             _ = await ReadAsync(Memory<byte>.Empty, CancellationToken.None);
             if (TryReceive(buffer.Span, peeks) is { } count)
             {

@@ -329,15 +329,11 @@ public sealed class TrackingTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_node_without_a_free_watch_accepts_tracking_and_invalidates_each_read_until_it_has_one()
+    public async Task Tracking_works_on_a_node_that_has_its_maximum_number_of_watches()
     {
         var cluster = await SimulatedCluster.StartAsync(1, change: static one => one with { MaxWatches = 1 });
-        var onlyWatch = await WatchLog.OpenAsync(cluster[0].Watches);
+        await using var onlyWatch = await WatchLog.OpenAsync(cluster[0].Watches);
         using var client = await cluster.TrackAsync(0);
-        Assert.Equal("_ !k", await client.ExchangeAsync("GET k"));
-
-        await onlyWatch.DisposeAsync();
-        Assert.Equal(Flush, await client.InvalidatedAsync(seconds: 1));
         Assert.Equal("_", await client.ExchangeAsync("GET k"));
         await cluster[0].Gateway.WriteAsync("k", "1");
         Assert.Equal("!k", await client.InvalidatedAsync());

@@ -44,7 +44,7 @@ internal sealed class Watches : IWatches
     /// <inheritdoc/>
     public async ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
     {
-        if (Interlocked.Increment(ref _open) > _maxWatches)
+        if (Interlocked.Increment(ref _open) > _maxWatches && !request.IgnoresLimit)
         {
             Interlocked.Decrement(ref _open);
             var advice = "Try another node, or try again later.";

@@ -45,6 +45,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     private static readonly byte[] LineEnd = "\r\n"u8.ToArray();
 
+#pragma warning disable CA2213 // It has no timer to dispose of, and another thread may still cancel it after the connection has closed.
+    private readonly CancellationTokenSource _woken = new();
+#pragma warning restore CA2213
     private Task<byte[]>? _backgroundRead; // A read that continues while replies are sent; null if there is none.
     private long _heldBytes; // The request memory that is reserved for received bytes.
     private long _arrivedBytes; // Bytes of commands since the last ReceiveAsync, including those already taken from the reader.
@@ -82,17 +85,37 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
     public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : EnsureBackgroundRead();
 
-    /// <summary>
-    /// Whether the connection can wait with <see cref="WaitAsync"/> and <see cref="TryReceive"/>, which allocate no task. False with TLS,
-    /// and whenever a receive has more to do than a plain read.
-    /// </summary>
-    public bool CanWaitOnSocket => stream == socket && !_hasUnread && !_hasEnded && _heldBytes == 0 && _backgroundRead is null;
+    /// <summary>Whether the next receive is a plain read, so that the connection can wait for it without allocating a task.</summary>
+    public bool IsIdle => !_hasUnread && !_hasEnded && _heldBytes == 0 && _backgroundRead is null;
 
-    /// <summary>Waits until the socket may have data, or until <see cref="Wake"/> is called. The result is always 0.</summary>
+    /// <summary>Whether the connection is encrypted.</summary>
+    public bool UsesTls => stream != socket;
+
+    /// <summary>Without TLS: waits until the socket may have data, or until <see cref="Wake"/>. The result is always 0.</summary>
     public ValueTask<int> WaitAsync() => socket.ReadAsync(default);
 
-    /// <summary>Ends the present or the next <see cref="WaitAsync"/>. Any thread may call this.</summary>
-    public void Wake() => socket.WakeReader();
+    /// <summary>With TLS: waits until <see cref="ReceiveAsync"/> has something to report. False after <see cref="Wake"/>.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    public async ValueTask<bool> WaitWithTlsAsync()
+    {
+        try
+        {
+            _ = await stream.ReadAsync(Memory<byte>.Empty, _woken.Token);
+            return true;
+        }
+        catch (OperationCanceledException) when (_woken.IsCancellationRequested)
+        {
+            return false;
+        }
+    }
+
+    /// <summary>Ends the present or the next wait. The connection must not wait in these ways again. Any thread may call this.</summary>
+    public void Wake()
+    {
+        _woken.Cancel();
+        socket.WakeReader();
+    }
 
     /// <summary>Reads after <see cref="WaitAsync"/>. True if <see cref="ReceiveAsync"/> now has something to report.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>

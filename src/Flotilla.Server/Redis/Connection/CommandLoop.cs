@@ -56,8 +56,16 @@ internal sealed class CommandLoop(RedisClient client)
         var staysBusy = !IsUntrusted && connection.TryBegin();
         while (!client.IsLeaving)
         {
-            // The wait on the socket is cheaper than a wait for messages. It ends too when another connection redirects to this one.
-            if (!client.GetsMessages && _stream.CanWaitOnSocket)
+            // These two waits are cheaper than a wait for messages. They end too when another connection redirects to this one.
+            var awaitsOnlyCommands = !client.GetsMessages && _stream.IsIdle;
+            if (awaitsOnlyCommands && _stream.UsesTls)
+            {
+                if (!await _stream.WaitWithTlsAsync())
+                {
+                    continue;
+                }
+            }
+            else if (awaitsOnlyCommands)
             {
                 _ = await _stream.WaitAsync();
                 if (!_stream.TryReceive())

@@ -167,9 +167,15 @@ internal sealed class ClientTracking(RedisClient client)
         }
 
         var declared = variant.KeysOf(RespArguments.Of(command)).ToList();
-        if (variant.IsWrite)
+        if (variant.IsWrite && used is not null)
         {
-            InvalidateOwnWrites(session, used?.Writes ?? declared);
+            InvalidateOwnWrites(session, used.Writes);
+        }
+        else if (variant.IsWrite && !session.Options.IsNoLoop)
+        {
+            // The script may have written any key, even one that it has not declared.
+            FlushAfterOwnWrite(session);
+            return;
         }
 
         var hasReadOnlyDeclaredKeys = used is { UndeclaredReads.Count: 0 };
@@ -317,6 +323,16 @@ internal sealed class ClientTracking(RedisClient client)
         else
         {
             Tracker.Invalidate(session, in invalidation);
+        }
+    }
+
+    // Besides, the tracker sends a flush after the replies to any later reads that are in flight.
+    private void FlushAfterOwnWrite(TrackingSession session)
+    {
+        Tracker.FlushAll(session);
+        if (session.Options.Redirect is null)
+        {
+            Sender.FlushAll(isUrgent: false);
         }
     }
 

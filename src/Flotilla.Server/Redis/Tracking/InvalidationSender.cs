@@ -169,7 +169,9 @@ internal sealed class InvalidationSender(RedisClient client)
 
     private void CloseInsteadOfFlush()
     {
-        if (CanReceive)
+        // A subscriber in RESP2 runs no slow commands, so it gets the flush as soon as it reads. And FreeRedis would keep its cache if that
+        // connection closed.
+        if (client.State.Protocol == 3)
         {
             client.AbortAfterPop();
         }

@@ -37,7 +37,7 @@ internal sealed class TrackedKeys
     /// <summary>The approximate memory of the table.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>The key that has been in the table longest; null if the table is empty.</summary>
+    /// <summary>The key whose last read is the oldest; null if the table is empty.</summary>
     public TrackedKey? Oldest => _oldestFirst.First?.Value;
 
     /// <summary>The entry of a key; null if no client has read it.</summary>
@@ -52,6 +52,11 @@ internal sealed class TrackedKeys
             entry.Place = _oldestFirst.AddLast(entry);
             _byKey[entry.Key] = entry;
             Bytes += BytesPerKey + key.Length;
+        }
+        else
+        {
+            _oldestFirst.Remove(entry.Place!);
+            _oldestFirst.AddLast(entry.Place!);
         }
 
         entry.LastReadMs = Machine.Current.NowMs;

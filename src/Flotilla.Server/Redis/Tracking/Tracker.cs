@@ -23,7 +23,8 @@ namespace Flotilla.Server.Redis.Tracking;
 /// <item>Until a new watch is open, each read is invalidated right after its reply, and the caches of <c>BCAST</c> and
 /// <c>REDIRECT</c> are flushed repeatedly.</item>
 /// <item>With <c>REDIRECT</c>, a client may handle an invalidation before a reply that was sent earlier. So an invalidation that closely
-/// follows a read does not end the registration. That case is common, because the event of a write can arrive after the next read.</item>
+/// follows a read does not end the registration. That case is common, because the event of a write can arrive after the next read. For
+/// the same reason, the flush that ends a gap is sent once more.</item>
 /// </list>
 /// Besides, a client's own write is invalidated before its next reply (<see cref="ClientTracking"/>), and a client learns only the names of
 /// keys that it may read (<see cref="InvalidationSender"/>).
@@ -256,7 +257,9 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             var entry = _keys.Find(key);
             var mayBeCached = entry?.Readers.Contains(session) == true || session.Held.MayContain(key)
                 || session.Options.Prefixes.Any(prefix => Invalidation.Of(key).Name.StartsWith(prefix));
-            if (mayBeCached && !hasReadsInFlight)
+
+            // With REDIRECT, the write's event decides whether the registration ends (invariant 6).
+            if (mayBeCached && !hasReadsInFlight && session.Options.Redirect is null)
             {
                 session.Held.Remove(key);
                 Forget(session, key);
@@ -289,7 +292,16 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             foreach (var session in _sessions)
             {
                 _keys.RemoveAll(session);
-                session.FlushAllAtOnce();
+                if (feed.IsComplete)
+                {
+                    // The gap has ended. That is no reason to close a connection which is busy with a slow command.
+                    session.FlushAll();
+                    session.FlushesAgainAtMs = session.Options.Redirect is null ? null : Machine.Current.NowMs + RecentReadMs;
+                }
+                else
+                {
+                    session.FlushAllAtOnce();
+                }
             }
         }
     }
@@ -310,6 +322,20 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             foreach (var session in _sessions.Where(static session => session.Options.IsBroadcast || session.Options.Redirect is not null))
             {
                 session.FlushAllAtOnce();
+            }
+        }
+    }
+
+    /// <summary>Sends the flush that has ended a gap once more, to the clients of <c>REDIRECT</c> (invariant 6).</summary>
+    public void FlushAgainAfterGap()
+    {
+        lock (_gate)
+        {
+            var nowMs = Machine.Current.NowMs;
+            foreach (var session in _sessions.Where(session => session.FlushesAgainAtMs <= nowMs))
+            {
+                session.FlushesAgainAtMs = null;
+                session.FlushAll();
             }
         }
     }

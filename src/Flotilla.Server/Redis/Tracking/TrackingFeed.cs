@@ -20,7 +20,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
     private const int MaxEventsBetweenChecks = 1000;
 
     private static readonly TimeSpan CheckInterval = TimeSpan.FromMilliseconds(100);
-    private static readonly WatchRequest AllKeys = new(new EventFilter { MaxValueBytes = 0 }, From: null);
+    private static readonly WatchRequest AllKeys = new(new EventFilter { MaxValueBytes = 0 }, From: null) { IgnoresLimit = true };
 
     private readonly CancellationTokenSource _stop = new();
     private readonly IWatches _watches;
@@ -102,6 +102,8 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
             {
                 _tracker.RepeatFlush(this);
             }
+
+            _tracker.FlushAgainAfterGap();
         }
     }
 

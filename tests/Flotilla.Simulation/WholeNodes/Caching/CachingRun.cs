@@ -6,7 +6,7 @@ namespace Flotilla.Simulation.WholeNodes.Caching;
 
 /// <summary>
 /// A run in which clients cache values with <c>CLIENT TRACKING</c>, under the usual faults and changes. Once the cluster is quiet, every
-/// cached value must be the stored one.
+/// cached value must be the stored one. A <see cref="Watcher"/> shares the nodes' feeds with these clients.
 /// <para>A later write to a key would hide an invalidation that was lost. So each key is written for a short time only.</para>
 /// </summary>
 internal sealed class CachingRun(WholeRun run)
@@ -49,8 +49,15 @@ internal sealed class CachingRun(WholeRun run)
     public async Task RunAsync()
     {
         var caching = Array.ConvertAll(TrackingOptions, options => new CachingClient(run, options, this));
-        Task[] clients = [WriteAsync(), WriteAsync(), .. caching.Select(static client => client.RunAsync())];
+        Task[] clients =
+        [
+            WriteAsync(), WriteAsync(), new HttpWriter(run, "http").RunAsync(), .. caching.Select(static client => client.RunAsync()),
+        ];
+        var watcher = new Watcher(run);
+        _ = run.BeginAsync(watcher.RunAsync());
         await run.StrikeAndHealAsync([.. clients.Select(run.BeginAsync)], new HostFaults(run).RunAsync);
+        await new HttpWriter(run, HttpWriter.Last).ReadAllAsync();
+        await watcher.CheckAsync();
         await Claim.PassAsync(QuietSeconds);
 
         using var session = new RedisSession(run);

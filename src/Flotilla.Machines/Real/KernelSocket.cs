@@ -9,6 +9,8 @@ namespace Flotilla.Machines.Real;
 /// <summary>A connected socket of the kernel.</summary>
 internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint remote) : TcpSocket
 {
+    private const int TcpNotSentLowWater = 25; // Linux's TCP_NOTSENT_LOWAT.
+
     public Socket Socket => socket;
 
     /// <summary>The portable poller that watches this socket, and must know of its reads and sends. Null with <c>epoll</c>.</summary>
@@ -50,6 +52,23 @@ internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint r
         }
 
         return sent;
+    }
+
+    public override void LimitUnsentBytes(int bytes)
+    {
+        if (!OperatingSystem.IsLinux())
+        {
+            return;
+        }
+
+        try
+        {
+            socket.SetRawSocketOption((int)ProtocolType.Tcp, TcpNotSentLowWater, BitConverter.GetBytes(bytes));
+        }
+        catch (Exception e) when (e is SocketException or ObjectDisposedException)
+        {
+            // The socket is already closed.
+        }
     }
 
     public override void Shutdown(SocketShutdown how)

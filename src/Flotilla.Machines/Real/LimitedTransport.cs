@@ -39,6 +39,7 @@ public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Fu
             () => connection.Abort(new ConnectionAbortedException("The connection was idle, and another one needed its place.")),
             connection.ConnectionClosed);
         connection.Features.Set(counted);
+        connection.Features.Set(accepted);
         if (!HasTls)
         {
             connection.Begin(connection.Socket);

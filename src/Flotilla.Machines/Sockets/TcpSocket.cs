@@ -23,6 +23,14 @@ public abstract class TcpSocket : IDisposable
     /// <summary>Sends as many bytes as the system takes at once.</summary>
     public abstract int Send(ReadOnlySpan<byte> bytes, out SocketError failure);
 
+    /// <summary>
+    /// Limits the bytes that the system keeps for a peer that does not read, where the system can do that. Bytes that are on their way do
+    /// not count, so the limit does not slow down a distant peer. Does nothing once the socket is closed.
+    /// </summary>
+    public virtual void LimitUnsentBytes(int bytes)
+    {
+    }
+
     /// <summary>Ends one direction or both. Does nothing once the socket is closed.</summary>
     public abstract void Shutdown(SocketShutdown how);
 

@@ -158,6 +158,9 @@ internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions opt
             await using var stream = opening.Stream;
             exchange.ResponseHeaders.CacheControl = "no-store";
             exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
+
+            // The kernel would keep megabytes for each stalled client. Thousands of them would use up the memory of all its TCP sockets.
+            exchange.LimitUnsentBytes(FlushBytes);
             output = await exchange.Begin(200, "text/event-stream");
             output.Write("retry: 500\n"u8);
             if (await Send(exchange, stream, form, output, ended.Token) && !exchange.ClientIsGone)

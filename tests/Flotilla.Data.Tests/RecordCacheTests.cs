@@ -229,6 +229,7 @@ public sealed class RecordCacheTests
             cache.Rewrite(Key(i), new byte[400], default, 0, spareBytes: 0);
         }
 
+        Assert.True(cache.Evict());
         var expected = RecordLines.Of(cache);
         cache.Committed(cache.TakeCheckpoint());
 
@@ -240,6 +241,29 @@ public sealed class RecordCacheTests
 
         Assert.Equal(expected, RecordLines.Of(cache));
         Assert.InRange(cache.CachedBytes, 400_000, 800_000);
+    }
+
+    [Fact]
+    public void The_tree_gets_the_rewritten_records_faster_than_new_ones_are_rewritten()
+    {
+        var cache = new RecordCache(new CheckedSlabs());
+        var keys = 0;
+        for (var checkpoint = 0; checkpoint < 5; checkpoint++)
+        {
+            var isWrittenBack = false;
+            for (var flush = 0; flush < 4; flush++)
+            {
+                for (var i = 0; i < 600; i++)
+                {
+                    cache.Rewrite(BitConverter.GetBytes(keys++), "v"u8, default, 0, spareBytes: 0);
+                }
+
+                isWrittenBack = cache.Evict();
+            }
+
+            Assert.True(isWrittenBack);
+            cache.Committed(cache.TakeCheckpoint());
+        }
     }
 
     [Fact]

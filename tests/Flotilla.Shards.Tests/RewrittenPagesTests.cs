@@ -1,8 +1,12 @@
 using Flotilla.Data;
 using Flotilla.Data.Cache;
+using Flotilla.Primitives;
 using Flotilla.Redis;
+using Flotilla.Shards.Apply;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
+using Flotilla.Shards.Tests.Harness;
 using Flotilla.Shards.Tests.Redis;
 using Flotilla.Testing.Records;
 using Flotilla.Topology;
@@ -65,6 +69,23 @@ public sealed class RewrittenPagesTests
 
         Assert.InRange(cache.UnwrittenBytes, 1000, 1500);
         Assert.Equal(999, Assert.Single(cache.TakeCheckpoint().Changes).Record.Value.Length);
+    }
+
+    [Fact]
+    public void A_long_element_that_moves_back_and_forth_does_not_fill_the_memory()
+    {
+        // The two replicas take checkpoints all the time, so a third one gets their entries.
+        var cache = new RecordCache(new CheckedSlabs());
+        var machine = new StateMachine(cache, Words.AllSlots, level: FormatLevel.Newest);
+        var replicas = new TwoReplicas { Applied = (entry, _) => new EntryRun(machine).Begin(in entry, []) };
+        replicas.Run($"RPUSH {{list}}a {new string('x', 50_000)}");
+        for (var i = 0; i < 50; i++)
+        {
+            replicas.Run("RENAME {list}a {list}b");
+            replicas.Run("RENAME {list}b {list}a");
+        }
+
+        Assert.InRange(cache.UnwrittenBytes, 50_000, 500_000);
     }
 
     [Fact]

@@ -36,6 +36,7 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     // The key of each buffer that was added, oldest first. The first _frozenKeys of them were added before the last Freeze.
     private readonly Queue<ReadOnlyMemory<byte>> _addedKeys = new();
     private int _frozenKeys;
+    private int _addedSinceWriteBack;
 
     // The number of calls of Freeze. Only the buffers of the present period may be overwritten.
     private long _period;
@@ -48,6 +49,7 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
         var key = cell.AsMemory(0, keyBytes);
         _buffers.Dictionary.Add(key, new Buffer(cell, _period, valueBytes, IsTreeOutdated: false));
         _addedKeys.Enqueue(key);
+        _addedSinceWriteBack++;
     }
 
     /// <summary>Overwrites the buffer of a key. False if the key has none, or if its buffer is frozen or too small.</summary>
@@ -119,12 +121,15 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     /// </summary>
     public bool WriteBack()
     {
+        // This must be faster than the writes that add buffers, or the frozen buffers would pile up.
+        var maxRecords = WrittenBackPerCall + (2 * _addedSinceWriteBack);
+        _addedSinceWriteBack = 0;
         if (_frozenKeys == 0)
         {
             return true;
         }
 
-        for (var left = Math.Min(_frozenKeys, WrittenBackPerCall); left > 0; left--)
+        for (var left = Math.Min(_frozenKeys, maxRecords); left > 0; left--)
         {
             WriteBack(_addedKeys.Dequeue().Span);
             _frozenKeys--;

@@ -30,6 +30,12 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 {
     private const int LeastSpareBytes = 64;
 
+    /// <summary>
+    /// Longer roots and pages are not rewritten in place. A buffer stays in memory until the next checkpoint, even if its record is
+    /// removed. So short commands that move a long element back and forth would fill the memory.
+    /// </summary>
+    private const int MaxRewrittenBytes = 2 * Page.FullBytes;
+
     /// <summary>The spare capacity for the version and the length of a rewritten page, which are stored as varints.</summary>
     private const int VersionGrowthBytes = 8;
 
@@ -151,13 +157,13 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     private void PutRoot(in Record root)
     {
         var (key, value, version, expiryMs) = root;
-        if (value.Length < Record.LongBytes)
+        if (value.Length <= MaxRewrittenBytes)
         {
             Store.Rewrite(key.Span, value.Span, version, expiryMs, SpareBytesOf(value.Length));
         }
         else
         {
-            Store.PutKept(key.Span, CopyUnlessFillsBuffer(value), version, expiryMs);
+            PutWithoutRewrite(key.Span, value, version, expiryMs);
         }
     }
 
@@ -169,7 +175,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
 
         var length = page.Length;
-        if (length < Record.LongBytes)
+        if (length <= MaxRewrittenBytes)
         {
             // A page is split before it exceeds its full size, unless it has long elements.
             var spareBytes = length <= Page.FullBytes ? Page.FullBytes - length + VersionGrowthBytes : SpareBytesOf(length);
@@ -177,7 +183,19 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
         else
         {
-            Store.PutKept(key, CopyUnlessFillsBuffer(page), version, expiresAtMs: 0);
+            PutWithoutRewrite(key, page, version, expiryMs: 0);
+        }
+    }
+
+    private void PutWithoutRewrite(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiryMs)
+    {
+        if (value.Length < Record.LongBytes)
+        {
+            Store.Put(key, value.Span, version, expiryMs);
+        }
+        else
+        {
+            Store.PutKept(key, CopyUnlessFillsBuffer(value), version, expiryMs);
         }
     }
 

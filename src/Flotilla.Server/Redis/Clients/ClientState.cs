@@ -20,12 +20,15 @@ namespace Flotilla.Server.Redis.Clients;
 /// <param name="security">The TLS state of the connection. A client certificate can identify the user.</param>
 internal sealed class ClientState(ServerContext server, ClientEnds ends, ConnectionSecurity security)
 {
+    private const int LevelCheckIntervalMs = 1000;
+
     private static readonly RedisDatabase?[] Numbered =
         [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
 
     private (string? UserName, RedisDatabase? Database) _userDatabase;
     private bool _hasDatabases;
     private bool _shardsKnowNoTouch;
+    private long _checksLevelsAtMs;
 
     /// <summary>The services and settings of the server.</summary>
     public ServerContext Server => server;
@@ -130,8 +133,10 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
     {
         get
         {
-            if (!_shardsKnowNoTouch)
+            // The status is too costly to ask for with every batch.
+            if (!_shardsKnowNoTouch && Machine.Current.NowMs >= _checksLevelsAtMs)
             {
+                _checksLevelsAtMs = Machine.Current.NowMs + LevelCheckIntervalMs;
                 var shards = Served.Gateway.Status.Shards;
                 _shardsKnowNoTouch = shards.Count > 0 && shards.All(static shard => shard.Level >= FormatLevel.NoTouch);
             }

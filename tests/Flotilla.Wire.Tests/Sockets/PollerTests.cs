@@ -56,6 +56,15 @@ public abstract class PollerTests(string? poller) : IDisposable
     }
 
     [Fact]
+    public void With_a_limit_on_unsent_bytes_the_kernel_keeps_little_for_a_client_that_does_not_read()
+    {
+        var (server, client) = Connect();
+        client.ReceiveBufferSize = 64 << 10;
+        server.LimitUnsentBytes(32 << 10);
+        Assert.InRange(Fill(server), 1, OperatingSystem.IsLinux() ? 512 << 10 : int.MaxValue);
+    }
+
+    [Fact]
     public async Task A_reset_stays_an_error_for_the_reader()
     {
         var (server, client) = Connect();

@@ -27,6 +27,18 @@ public sealed class TrackingRaceTests
         await switching;
     }
 
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "120")]
+    public async Task With_REDIRECT_a_read_that_cannot_be_registered_is_followed_by_a_later_flush()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var target = await cluster.RedisToAsync(0, protocol: 3);
+        using var client = await cluster.TrackAsync(0, $"REDIRECT {(await target.CallAsync("CLIENT", "ID"))![1..]}");
+        _ = await client.ExchangeAsync("EVAL_RO return(redis.call('get','{a}undeclared')) 1 a");
+        Assert.Contains("!{a}undeclared", await target.InvalidatedAsync(seconds: 0.9), StringComparison.Ordinal);
+        Assert.Equal(Flush, await target.InvalidatedAsync(seconds: 1.2));
+        Assert.Equal("", await target.InvalidatedAsync(seconds: 5));
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_script_whose_keys_are_unknown_flushes_its_clients_cache_before_the_next_reply()
     {

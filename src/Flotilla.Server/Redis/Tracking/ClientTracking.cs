@@ -127,7 +127,7 @@ internal sealed class ClientTracking(RedisClient client)
             }
             else
             {
-                Tracker.Invalidate(session, InvalidationOf(key));
+                Tracker.InvalidateRead(session, InvalidationOf(key));
             }
         }
     }
@@ -188,7 +188,7 @@ internal sealed class ClientTracking(RedisClient client)
         var names = declared.Concat(used?.UndeclaredReads ?? []).ToList();
         foreach (var name in names)
         {
-            Tracker.Invalidate(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
+            Tracker.InvalidateRead(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
         }
 
         if (names.Count == 0)
@@ -234,7 +234,7 @@ internal sealed class ClientTracking(RedisClient client)
         {
             foreach (var name in entry.Data!.KeysOf(RespArguments.Of(command)))
             {
-                Tracker.Invalidate(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
+                Tracker.InvalidateRead(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
             }
         }
 
@@ -322,7 +322,7 @@ internal sealed class ClientTracking(RedisClient client)
         }
         else
         {
-            Tracker.Invalidate(session, in invalidation);
+            Tracker.InvalidateOwnWrite(session, in invalidation);
         }
     }
 

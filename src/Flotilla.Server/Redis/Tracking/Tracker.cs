@@ -23,8 +23,8 @@ namespace Flotilla.Server.Redis.Tracking;
 /// <item>Until a new watch is open, each read is invalidated right after its reply, and the caches of <c>BCAST</c> and
 /// <c>REDIRECT</c> are flushed repeatedly.</item>
 /// <item>With <c>REDIRECT</c>, a client may handle an invalidation before a reply that was sent earlier. So an invalidation that closely
-/// follows a read does not end the registration. That case is common, because the event of a write can arrive after the next read. For
-/// the same reason, the flush that ends a gap is sent once more.</item>
+/// follows a read does not end the registration. That case is common, because the event of a write can arrive after the next read. If
+/// such a read can't stay registered, the cache is flushed again a little later.</item>
 /// </list>
 /// Besides, a client's own write is invalidated before its next reply (<see cref="ClientTracking"/>), and a client learns only the names of
 /// keys that it may read (<see cref="InvalidationSender"/>).
@@ -190,7 +190,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             var wouldEvictManyKeys = key.Length > maxBytes / 16;
             if (_feed is not { IsComplete: true } || wouldEvictManyKeys)
             {
-                session.Invalidate(Invalidation.Of(key.ToArray()));
+                InvalidateUnregisteredRead(session, Invalidation.Of(key.ToArray()));
             }
             else if (!session.Options.IsBroadcast)
             {
@@ -200,12 +200,21 @@ internal sealed class Tracker(long maxBytes, ILogger log)
         }
     }
 
-    /// <summary>Gives one session an invalidation that no event has caused.</summary>
-    public void Invalidate(TrackingSession session, in Invalidation invalidation)
+    /// <summary>Gives a session the invalidation of its client's own write.</summary>
+    public void InvalidateOwnWrite(TrackingSession session, in Invalidation invalidation)
     {
         lock (_gate)
         {
             session.Invalidate(in invalidation);
+        }
+    }
+
+    /// <summary>Keeps the result of a read out of a client's cache, because its key can't be registered.</summary>
+    public void InvalidateRead(TrackingSession session, in Invalidation invalidation)
+    {
+        lock (_gate)
+        {
+            InvalidateUnregisteredRead(session, in invalidation);
         }
     }
 
@@ -296,7 +305,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
                 {
                     // The gap has ended. That is no reason to close a connection which is busy with a slow command.
                     session.FlushAll();
-                    session.FlushesAgainAtMs = session.Options.Redirect is null ? null : Machine.Current.NowMs + RecentReadMs;
+                    FlushAgainIfRedirected(session);
                 }
                 else
                 {
@@ -326,18 +335,34 @@ internal sealed class Tracker(long maxBytes, ILogger log)
         }
     }
 
-    /// <summary>Sends the flush that has ended a gap once more, to the clients of <c>REDIRECT</c> (invariant 6).</summary>
-    public void FlushAgainAfterGap()
+    /// <summary>Flushes the caches of <c>REDIRECT</c> that may have got an unregistered value (invariant 6). Call it regularly.</summary>
+    public void FlushAgain()
     {
         lock (_gate)
         {
-            var nowMs = Machine.Current.NowMs;
-            foreach (var session in _sessions.Where(session => session.FlushesAgainAtMs <= nowMs))
+            foreach (var session in _sessions.Where(static session => session.FlushesUntilMs is not null))
             {
-                session.FlushesAgainAtMs = null;
                 session.FlushAll();
+                if (session.FlushesUntilMs <= Machine.Current.NowMs)
+                {
+                    session.FlushesUntilMs = null;
+                }
             }
         }
+    }
+
+    private static void FlushAgainIfRedirected(TrackingSession session)
+    {
+        if (session.Options.Redirect is not null)
+        {
+            session.FlushesUntilMs = Machine.Current.NowMs + RecentReadMs;
+        }
+    }
+
+    private static void InvalidateUnregisteredRead(TrackingSession session, in Invalidation invalidation)
+    {
+        session.Invalidate(in invalidation);
+        FlushAgainIfRedirected(session);
     }
 
     private static long BytesOfPrefixes(TrackingOptions options) => options.Prefixes.Sum(static one => BytesPerPrefix + (2L * one.Length));
@@ -374,6 +399,10 @@ internal sealed class Tracker(long maxBytes, ILogger log)
             {
                 Forget(reader, oldest.Key);
                 reader.Invalidate(Invalidation.Of(oldest.Key));
+                if (Machine.Current.NowMs - oldest.LastReadMs < RecentReadMs)
+                {
+                    FlushAgainIfRedirected(reader);
+                }
             }
         }
     }

@@ -103,7 +103,7 @@ internal sealed partial class TrackingFeed : IAsyncDisposable
                 _tracker.RepeatFlush(this);
             }
 
-            _tracker.FlushAgainAfterGap();
+            _tracker.FlushAgain();
         }
     }
 

@@ -36,8 +36,8 @@ internal sealed class TrackingSession(RedisClient client, InvalidationQueue held
     /// <summary>An invalidation was lost, because the target of <c>REDIRECT</c> has closed. Any thread may read it.</summary>
     public bool IsRedirectBroken { get; set; }
 
-    /// <summary>When the client must get another flush, in the milliseconds of <see cref="Machine.NowMs"/>; null if never.</summary>
-    public long? FlushesAgainAtMs { get; set; }
+    /// <summary>If set, the client gets regular flushes, and the last one at or after this <see cref="Machine.NowMs"/>.</summary>
+    public long? FlushesUntilMs { get; set; }
 
     /// <summary>Whether a record is in a database that the client can select.</summary>
     public bool CanSelectDatabaseOf(ReadOnlySpan<byte> key)

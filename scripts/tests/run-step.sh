@@ -48,7 +48,7 @@ interrupt() {
 
 run() {
     tune_jit "${jit_of[$step]}"
-    [ "${tier_of[$step]}" != soak ] || find_libraries
+    [[ ${tier_of[$step]} != soak && ${tools_of[$step]} != *-libraries* ]] || find_libraries
     TEST_STEP=$step item=${item_of[$step]} timeout --kill-after=10 "$limit_s" bash -c "${command_of[$step]}" < /dev/null > "$log" 2>&1 &
     command=$!
     trap interrupt INT TERM HUP

@@ -24,7 +24,7 @@ public sealed class ContendedTransactionTests
     [SimulatedFact(Seeds = "1"), Slow]
     public Task Overlapping_keys_meet_few_conflicts_through_several_gateways() => CountAsync(gateways: 3, keysOfEach: 3, mostConflicts: 30);
 
-    [SimulatedFact(Seeds = "1"), Slow]
+    [SimulatedFact(Seeds = "1..10"), Slow]
     public async Task Redis_commands_of_all_kinds_take_turns()
     {
         var cluster = await StartAsync();

@@ -20,7 +20,8 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// <remarks>
 /// <list type="number">
 /// <item>While a slot has a queue, all its writes join it. Writes without scripts keep their order. The step of a transaction waits for
-/// the queues of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation.</item>
+/// the queues of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation. A step whose attempt may hold locks
+/// at higher shards gets a conflict instead if those queues wait for other transactions, since that could be a deadlock.</item>
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
 /// <item>If only scripts follow, they continue the round while its batches are in the log (<see cref="OpenRounds"/>).</item>
@@ -95,6 +96,13 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         if (path.CountIn(this) > Options.MaxWaiting / 2)
         {
             return Verdict.QueueFull;
+        }
+
+        // A conflict is the final result of a write in its session. So if an earlier attempt may have run, only the log may report one.
+        var isRetry = command.Command.WriteIdentity is WriteIdentity.InSession { IsRetry: true };
+        if (command.Step is { IsOneOfSeveral: true } && !isRetry && Array.Exists(slots, MayWaitForTransaction))
+        {
+            return new Verdict.Refuse(CommandResult.Of(new Reason.Conflict()));
         }
 
         var held = new HeldWrite(write, write.Deadline);
@@ -237,6 +245,9 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
             queue.Awaited = path.HasUnproposed(queue.Slot) ? null : Raft.Log.LastIndex;
         }
     }
+
+    // Whether the next round of a slot may have to wait for a transaction: for its locks, or for a step that waits for another round.
+    private bool MayWaitForTransaction(Slot slot) => _queues.ContainsKey(slot) && (path.IsLocked(slot) || _spanning.HoldsUp(slot));
 
     private SlotQueue QueueOf(Slot slot)
     {

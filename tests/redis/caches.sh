@@ -121,3 +121,4 @@ unset "nodes[$leader]"
 echo "n$leader, the leader, is killed"
 write_and_check blue
 write_and_check yellow
+echo accepted

@@ -58,6 +58,15 @@ public sealed partial class Raft
         && IsGrantedBy(Configuration.Voters, now)
         && (!Configuration.IsJoint || IsGrantedBy(Configuration.OldVoters, now));
 
+    /// <summary>
+    /// The read index that the lease gives without any message or effect. Null if the host must call <see cref="RequestRead"/>, because
+    /// there is no lease, or because that request must renew it.
+    /// </summary>
+    /// <param name="now">A time that the host has read after the read arrived.</param>
+    public LogIndex? ReadIndexByLease(Instant now) => !IsRenewalDue(now) && HoldsLease(now) ? CommitIndex : null;
+
+    private bool IsRenewalDue(Instant now) => now.MsSince(_leaseRequested) >= LeaseMs / 2.0;
+
     private bool IsGrantedBy(IReadOnlyList<NodeId> voters, Instant now)
     {
         // A lease is named by the time of its request. Leases up to this one have expired, or were ended by a transfer.
@@ -89,7 +98,7 @@ public sealed partial class Raft
             Complete(_waitingReads, CommitIndex);
         }
 
-        if (_transfer is null && _now.MsSince(_leaseRequested) >= LeaseMs / 2.0)
+        if (_transfer is null && IsRenewalDue(_now))
         {
             RequestLease();
         }

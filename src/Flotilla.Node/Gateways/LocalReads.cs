@@ -13,8 +13,8 @@ namespace Flotilla.Node.Gateways;
 
 /// <summary>
 /// The fast path for read-only Redis commands (<see cref="ILocalReads"/>). It groups the commands by shard, and gives each group directly
-/// to the local replica, without retries or forwarding. A group that no local replica can serve gets no replies. Instances are pooled, with
-/// their buffers.
+/// to the local replica, without retries or forwarding. A leader with a lease on the caller's event loop answers at once. A group that no
+/// local replica can serve gets no replies. Instances are pooled, with their buffers.
 /// </summary>
 internal sealed class LocalReads : ILocalReads
 {
@@ -71,7 +71,9 @@ internal sealed class LocalReads : ILocalReads
 
             // The caller's size limit is the average for one reply. A group's limit is for all its replies together.
             read.Commands!.Head = head with { ReplyBytes = read.Commands.Count * head.ReplyBytes };
-            if (read.Route?.CaughtUp is not { } local || local.Loop.TrySubmit(local, read) != Posted.Taken)
+            var isTaken = read.Route?.CaughtUp is { } local
+                && (local.Loop.TryReadAtOnce(local, read) || local.Loop.TrySubmit(local, read) == Posted.Taken);
+            if (!isTaken)
             {
                 read.Fail(ResultCode.NotLeader);
             }

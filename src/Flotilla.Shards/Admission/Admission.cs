@@ -232,6 +232,23 @@ public sealed class Admission : ReplicaPart
         }
     }
 
+    /// <summary>
+    /// Runs Redis reads between two flushes, if this replica holds a lease and nothing makes them wait. After false, the caller must pass
+    /// them to <see cref="Read(RequestId, RedisRead, Instant, ClockReading)"/>, which continues with the first command without a reply.
+    /// </summary>
+    /// <param name="commands">The commands.</param>
+    /// <param name="deadline">The deadline with which they would wait.</param>
+    /// <param name="clock">A time that was read after the commands had arrived.</param>
+    /// <param name="result">The answer, whose value points into the memory of the commands.</param>
+    public bool TryReadAtOnce(RedisRead commands, Instant deadline, ClockReading clock, out CommandResult result)
+    {
+        result = default;
+        return _barrier.IsPassedByLease(clock.Now)
+            && !Context.AwaitsRecovery
+            && RefusalOfRedisRead(clock.Now) is null
+            && _reads.TryServeAtOnce(commands, LimitDeadline(deadline, clock.Now), Context.LogClock.Estimate(clock), out result);
+    }
+
     /// <summary>Takes the request of a blocked Redis client (<see cref="CommandKind.RedisWait"/>). Answered like a write.</summary>
     public void Wait(RequestId id, in Command request, Instant deadline, ClockReading clock)
     {

@@ -72,11 +72,14 @@ internal sealed class CallTable
         }
         else
         {
-            Volatile.Write(ref _reads, _reads + 1);
+            CountRead();
         }
 
         return call;
     }
+
+    /// <summary>Counts an answered read, which need not have been in this table.</summary>
+    public void CountRead() => Volatile.Write(ref _reads, _reads + 1);
 
     /// <summary>Removes all requests, and returns the attempt of each.</summary>
     public List<Attempt> RemoveAll()

@@ -37,6 +37,9 @@ internal sealed partial class HostedReplica
     /// <summary>The replica was deleted. Any thread.</summary>
     public bool IsGone => _life == Life.Gone;
 
+    /// <summary>The loop steps the replica, and has begun to flush it since its last input.</summary>
+    public bool IsIdle => _life == Life.Idle;
+
     /// <summary>
     /// The replica's <see cref="Shards.Replica.NextDeadline"/> after its last flush. Only inputs change it, and a flush follows each.
     /// </summary>

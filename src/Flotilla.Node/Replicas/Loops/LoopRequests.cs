@@ -13,8 +13,8 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <summary>Passes the requests of clients to the replicas of one loop, and delivers the answers. Only the loop's thread uses it.</summary>
 internal sealed class LoopRequests(LoopServices services)
 {
-    /// <summary>The number of requests that have been passed to replicas so far.</summary>
-    public long Begun { get; private set; }
+    /// <summary>The number of requests that have been passed to replicas since the loop's last step, which resets it.</summary>
+    public int Begun { get; set; }
 
     /// <summary>Passes a request to its replica, unless the state of this node's disk or memory refuses it.</summary>
     public void Begin(HostedReplica target, Attempt call, ClockReading clock)
@@ -38,6 +38,22 @@ internal sealed class LoopRequests(LoopServices services)
         {
             BeginRead(target, call, clock);
         }
+    }
+
+    /// <summary>Answers read-only Redis commands without a flush, if the replica holds a lease and nothing makes them wait.</summary>
+    public bool TryReadAtOnce(HostedReplica target, Attempt call, ClockReading clock)
+    {
+        if (!target.Replica.Admission.TryReadAtOnce(call.Commands!, call.Deadline, clock, out var result))
+        {
+            return false;
+        }
+
+        Begun++;
+        target.Calls.CountRead();
+        NodeMetrics.LeaseReads.Add(1);
+        services.Throttle.Note(default(Latencies).With(clock.Now, NodeClock.Now));
+        call.Complete(default(Outcome) with { Result = result });
+        return true;
     }
 
     /// <summary>Completes the requests that a replica has answered in its last flush, and explains refusals.</summary>

@@ -50,6 +50,7 @@ internal sealed class ShardLoop : ILoopWork
     private Instant _plannedWakeAt = Instant.Never;
     private Instant _dueAt;
     private volatile bool _isStarted;
+    private bool _isStepping;
     private bool _hasEnded;
 
     public ShardLoop(EventLoop loop, LoopLimits limits, LoopServices services, QuietShards quiet)
@@ -133,6 +134,28 @@ internal sealed class ShardLoop : ILoopWork
         return posted;
     }
 
+    /// <summary>
+    /// Answers a call with <see cref="Attempt.Commands"/> at once, if the caller runs on this loop between two steps, and the replica holds
+    /// a lease. After false, the caller must submit the call, because the replica may have requested records from the disk. Any thread.
+    /// </summary>
+    public bool TryReadAtOnce(HostedReplica target, Attempt call)
+    {
+        if (EventLoop.Current != _loop || _isStepping || _hasEnded || !target.IsIdle || !target.Replica.Options.Raft.ReadsByLease)
+        {
+            return false;
+        }
+
+        try
+        {
+            return _requests.TryReadAtOnce(target, call, NodeClock.Read());
+        }
+        catch (Exception e)
+        {
+            FailNode(e);
+            return false;
+        }
+    }
+
     /// <summary>The number of requests that wait for an answer; 0 once the loop has ended.</summary>
     public Task<int> CountWaitingAsync()
     {
@@ -163,26 +186,19 @@ internal sealed class ShardLoop : ILoopWork
             return;
         }
 
+        _isStepping = true;
         try
         {
             // Read the clock after taking the inputs. Otherwise a lease could be checked at a time before the read request arrived.
             Step(_inbox.Take(), NodeClock.Read());
             _inbox.Release();
         }
-        catch (OutOfMemoryException e)
-        {
-            _services.Host.Fail(new NodeFailedException(MemoryBudget.OfProcess.Exhausted, e));
-            AbandonAll();
-        }
         catch (Exception e)
         {
-            _services.Host.Fail(new NodeFailedException(
-                $"A shard loop has found a defect ({e.GetType().Name}: {e.Message}). "
-                    + "The node stops, since what it has in memory may be wrong. Its data on the disk is safe. "
-                    + "Start it again, and report this with the log.",
-                e));
-            AbandonAll();
+            FailNode(e);
         }
+
+        _isStepping = false;
     }
 
     /// <inheritdoc/>
@@ -202,11 +218,11 @@ internal sealed class ShardLoop : ILoopWork
     private void Step(ReadOnlySpan<LoopInput> inputs, ClockReading clock)
     {
         NodeMetrics.LoopBatch.Record(inputs.Length);
-        var begunBefore = _requests.Begun;
         UpdateConditions();
         DispatchAll(inputs, clock);
         TouchDue(clock);
-        FlushTouched(clock, hasFewCalls: _requests.Begun - begunBefore <= FewCalls);
+        FlushTouched(clock, hasFewCalls: _requests.Begun <= FewCalls);
+        _requests.Begun = 0;
         _dueAt = Instant.Min(Instant.Min(_quiet.NextDeadline, _deadlines.Next), clock.Now.PlusMs(LongestRestMs));
     }
 
@@ -441,6 +457,17 @@ internal sealed class ShardLoop : ILoopWork
             hosted.Replica.Saves.Lag = _unwritten.LagOf(hosted);
             hosted.Cache.Limit(hosted.Replica.Cache!);
         }
+    }
+
+    private void FailNode(Exception cause)
+    {
+        var message = cause is OutOfMemoryException
+            ? MemoryBudget.OfProcess.Exhausted
+            : $"A shard loop has found a defect ({cause.GetType().Name}: {cause.Message}). "
+                + "The node stops, since what it has in memory may be wrong. Its data on the disk is safe. "
+                + "Start it again, and report this with the log.";
+        _services.Host.Fail(new NodeFailedException(message, cause));
+        AbandonAll();
     }
 
     private void AbandonAll()

@@ -1,4 +1,5 @@
 using Flotilla.Primitives;
+using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Records;
@@ -44,6 +45,19 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
         return outcome;
     }
 
+    /// <summary>Tries Redis commands, and returns their result instead of putting it into the replica's output.</summary>
+    public ReadOutcome Run(RedisRead commands, Instant deadline, long atMs, out CommandResult result)
+    {
+        commands.LacksTurn = LongReads.IsTakenByOther(commands, Now);
+        var outcome = commands.Run(Machine, atMs, ref _budget, out result);
+        if (!commands.LacksTurn)
+        {
+            LongReads.Ran(commands, deadline, waits: outcome.State == ReadState.AwaitsDisk);
+        }
+
+        return outcome;
+    }
+
     private ReadOutcome TryGet(in PendingRead read, bool stale, long atMs)
     {
         if (!stale && Machine.HoldsUp(read.Key, read.FirstBlockedAt ?? LastApplied))
@@ -84,13 +98,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
     private ReadOutcome TryRun(in PendingRead read, RedisRead commands, long atMs)
     {
-        commands.LacksTurn = LongReads.IsTakenByOther(commands, Now);
-        var outcome = commands.Run(Machine, atMs, ref _budget, out var result);
-        if (!commands.LacksTurn)
-        {
-            LongReads.Ran(commands, read.Deadline, waits: outcome.State == ReadState.AwaitsDisk);
-        }
-
+        var outcome = Run(commands, read.Deadline, atMs, out var result);
         if (outcome.State == ReadState.Answered)
         {
             Output.Replies.Add((read.Id, result));

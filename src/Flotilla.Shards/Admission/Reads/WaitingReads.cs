@@ -193,6 +193,21 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         _hasPostponedWork = hasRunOutOfBudget || hasNewLateReads;
     }
 
+    /// <summary>
+    /// Runs commands whose read index is applied, without keeping them. False if one must wait. They use what the last flush has left of
+    /// its budget, so these reads can't hold up the event loop for longer than those of a flush.
+    /// </summary>
+    public bool TryServeAtOnce(RedisRead commands, Instant deadline, long nowMs, out CommandResult result)
+    {
+        if (Reader.Run(commands, deadline, nowMs, out result).State != ReadState.Answered)
+        {
+            return false;
+        }
+
+        Lookups = (Lookups.Hits + 1, Lookups.Misses);
+        return true;
+    }
+
     /// <summary>Answers reads whose deadline has passed.</summary>
     public void Expire()
     {

@@ -29,6 +29,7 @@ internal sealed class LocalReads : ILocalReads
     private Instant _began;
     private int _shardsInUse; // The later entries of _shards are left from earlier uses of this instance.
     private int _unansweredShards;
+    private int _retainedBytes;
 
     private LocalReads(Source source) => _source = source;
 
@@ -89,19 +90,22 @@ internal sealed class LocalReads : ILocalReads
     /// <inheritdoc/>
     public void Return()
     {
-        var bytes = 0;
-        foreach (var read in _shards)
+        // Entries that were not used are left alone, because their memory is seldom in the CPU's cache.
+        for (var i = 0; i < _shardsInUse; i++)
         {
+            var read = _shards[i];
+            var bytes = OverheadBytesPerShard + read.Commands!.Bytes;
+            _retainedBytes += bytes - read.RetainedBytes;
+            read.RetainedBytes = bytes;
             read.Route = null;
             read.Replies = default;
-            bytes += OverheadBytesPerShard + read.Commands!.Bytes;
             read.Commands.Clear();
         }
 
         _shardsInUse = 0;
         _table = RoutingTable.Empty;
         _ended.Reset();
-        if (bytes <= MaxPooledBytes)
+        if (_retainedBytes <= MaxPooledBytes)
         {
             _source.Pool.Return(this);
         }
@@ -134,6 +138,9 @@ internal sealed class LocalReads : ILocalReads
         public ReadOnlyMemory<byte> Replies;
 
         public ShardRoute? Route { get; set; }
+
+        /// <summary>The memory that this group kept after its last use.</summary>
+        public int RetainedBytes { get; set; }
 
         public override void Complete(in Outcome outcome)
         {

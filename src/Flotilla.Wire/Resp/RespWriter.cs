@@ -153,7 +153,8 @@ public sealed class RespWriter : IDisposable
             _ = OnError?.Invoke(Encoding.UTF8.GetString(error));
         }
 
-        if (Version == 3)
+        var isSameInBothVersions = reply is [(byte)'$' or (byte)':' or (byte)'+', ..];
+        if (Version == 3 || isSameInBothVersions)
         {
             WriteRaw(reply);
             return;

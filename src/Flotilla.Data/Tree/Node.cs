@@ -15,8 +15,8 @@ internal readonly ref struct Node
     /// <summary>The bytes of a page before its slots.</summary>
     public const int HeaderBytes = 32;
 
-    /// <summary>A search scans up to this many slots linearly, because the CPU then loads their cache lines together.</summary>
-    private const int FewSlots = 48;
+    /// <summary>The slots in one cache line of the CPU.</summary>
+    private const int SlotsPerLine = 64 / Slot.Bytes;
 
     private readonly Span<byte> _page;
     private readonly ref Header _header;
@@ -216,6 +216,25 @@ internal readonly ref struct Node
         TreeShape.Require(FreeBytes >= 0, "slots and cells overlap");
     }
 
+    // Counts the slots with a lower head: first whole cache lines, and then within one line. Unlike a binary search, this has no branches
+    // that depend on the key, which the CPU would mispredict, and it loads all cache lines together.
+    private static int CountBelow(ReadOnlySpan<Slot> slots, uint head)
+    {
+        var lines = 0;
+        for (var last = SlotsPerLine - 1; last < slots.Length; last += SlotsPerLine)
+        {
+            lines += slots[last].Head < head ? 1 : 0;
+        }
+
+        var count = lines * SlotsPerLine;
+        foreach (var slot in slots[count..Math.Min(slots.Length, count + SlotsPerLine)])
+        {
+            count += slot.Head < head ? 1 : 0;
+        }
+
+        return count;
+    }
+
     private ReadOnlySpan<byte> KeyAt(Slot slot) => _page.Slice(_page.Length - slot.Distance, slot.KeyLength);
 
     // Searches the slots by their heads: the four key bytes that follow the shared prefix. The result means nothing if the key does not
@@ -225,22 +244,10 @@ internal readonly ref struct Node
         found = false;
         var slots = Slots;
         var head = Slot.HeadOf(key, _header.Shared.Length);
-        var low = FirstSearched;
-        var high = slots.Length;
-        if (high <= FewSlots)
-        {
-            while (low < high && slots[low].Head < head)
-            {
-                low++;
-            }
+        var low = FirstSearched + CountBelow(slots[FirstSearched..], head);
 
-            // Unless several slots have this head, only the slot at low can still match.
-            if (low + 1 < high && slots[low + 1].Head > head)
-            {
-                high = low + 1;
-            }
-        }
-
+        // Unless several slots have this head, only the slot at low can still match.
+        var high = low + 1 < slots.Length && slots[low + 1].Head > head ? low + 1 : slots.Length;
         while (low < high)
         {
             var middle = (low + high) >>> 1;

@@ -184,7 +184,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         _cluster.Learn(_options.NodeId, new NodeAddresses(http.ToString(), rpc.ToString(), redis));
         _log.NodeStarts(_options.NodeId, _state.Genesis.ClusterId, _state.BootNumber, _replicas.Host.Count, _replicas.Host.Loops.Count);
         _replicas.Start();
-        _broadcast.Expect(_cluster.Nodes.Keys.Where(node => node != _options.NodeId));
+        _broadcast.Expect(_cluster.Nodes.Keys.Where(node => node != _options.NodeId), isGone: _core.Status.IsGone);
         _broadcast.Start(_state.Obstacles, Fail);
         _transport.Start(
             new Hello(

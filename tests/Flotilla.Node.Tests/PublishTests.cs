@@ -1,3 +1,6 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Node.Tests.Fleets;
+
 namespace Flotilla.Node.Tests;
 
 /// <summary>Messages between Redis clients of different nodes.</summary>
@@ -172,5 +175,22 @@ public sealed class PublishTests
         await cluster[1].KillAsync();
         await cluster[1].StartAsync();
         Assert.Null(await subscriber.ReadAsync().Within(TimeSpan.FromSeconds(0.1)));
+    }
+
+    [SimulatedFact(Seeds = "1..3"), Slow]
+    public async Task A_restarted_node_does_not_disconnect_its_subscribers_because_of_a_node_that_was_removed()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        await cluster[0].DrainAsync(cluster[2]).IsDoneAsync();
+        await cluster[2].StopAsync();
+        await cluster[0].StopAsync();
+        await cluster[0].StartAsync();
+        using var subscriber = await cluster.RedisToAsync(0);
+        await subscriber.CallAsync("SUBSCRIBE", "news");
+
+        await Claim.PassAsync(2 * Network.Publishers.TimeoutMs / 1000);
+        using var publisher = await cluster.RedisToAsync(1);
+        Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "news", "still there"));
+        Assert.Equal("*[$message $news $still there]", await subscriber.ReadAsync());
     }
 }

@@ -79,6 +79,9 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
         }
     }
 
+    /// <summary>Whether a node was removed and is down. The status does not list such a node.</summary>
+    public bool IsGone(NodeId node) => IsGone(cluster.Table, node);
+
     private bool LacksReplica(ShardRoute route) => route.Local is null && route.Voters.Contains(cluster.Self);
 
     private List<NodeStatus> Nodes(RoutingTable table, IReadOnlyList<Hello> processes)

@@ -61,11 +61,12 @@ internal sealed partial class PubSubBroadcast : IPubSubBroadcast, IAsyncDisposab
     /// <summary>Names the nodes that should connect after the start. Clients may have come before them.</summary>
     /// <param name="nodes">The other nodes of the cluster.</param>
     /// <param name="timeout">Completes when publishers should stop waiting for these nodes; null for the timeout of a silent node.</param>
-    public void Expect(IEnumerable<NodeId> nodes, Task? timeout = null)
+    /// <param name="isGone">See <see cref="Publishers.Expect"/>.</param>
+    public void Expect(IEnumerable<NodeId> nodes, Task? timeout = null, Func<NodeId, bool>? isGone = null)
     {
         lock (_receiving)
         {
-            _publishers.Expect(nodes, NodeClock.Now);
+            _publishers.Expect(nodes, NodeClock.Now, isGone);
             if (_publishers.ExpectsAny)
             {
                 timeout ??= Machine.Current.Delay(TimeSpan.FromMilliseconds(PubSubQuestions.SilenceMs));

@@ -24,7 +24,8 @@ namespace Flotilla.Node.Network;
 /// <para>4. a new process has replaced a node's previous one, even one that was never connected here (the boot number shows that),
 /// or</para>
 /// <para>5. a node has had no stream for some seconds. It is reported again if the node then returns with a higher number or a new process,
-/// because clients may have subscribed meanwhile. A node that was expected at startup counts as absent since then.</para>
+/// because clients may have subscribed meanwhile. A node that was expected at startup counts as absent since then, unless it has been
+/// removed.</para>
 /// <para>6. A process that has lost all its streams was probably partitioned or frozen. It makes the report of rule 5 early, before it
 /// delivers its next message.</para>
 /// <para>Nothing is missing if a stream ends and the next one begins with the expected number; after a graceful shutdown, if the process's
@@ -39,6 +40,7 @@ internal sealed class Publishers
 
     private readonly Dictionary<NodeId, Publisher> _known = [];
     private readonly Dictionary<NodeId, Instant> _expected = [];
+    private Func<NodeId, bool>? _isGone;
 
     /// <summary>Whether a process sends and wants published messages.</summary>
     public static bool TakesPart(Hello process) => !process.IsRouter && process.Release.Reads(FormatLevel.RedisCommands);
@@ -47,8 +49,15 @@ internal sealed class Publishers
     public bool ExpectsAny => _expected.Count > 0;
 
     /// <summary>Registers the nodes that are expected to connect from now on.</summary>
-    public void Expect(IEnumerable<NodeId> nodes, Instant now)
+    /// <param name="nodes">The nodes.</param>
+    /// <param name="now">The time.</param>
+    /// <param name="isGone">
+    /// Whether a node has left the cluster, so that its absence is no loss. This is asked only at the timeout, because a node that starts
+    /// may learn of a removal only from its log.
+    /// </param>
+    public void Expect(IEnumerable<NodeId> nodes, Instant now, Func<NodeId, bool>? isGone = null)
     {
+        _isGone = isGone;
         foreach (var node in nodes.Where(node => !_known.ContainsKey(node)))
         {
             _expected[node] = now;
@@ -152,7 +161,10 @@ internal sealed class Publishers
             if (now.MsSince(since) >= TimeoutMs)
             {
                 _expected.Remove(node);
-                return $"node {node} is not connected";
+                if (_isGone?.Invoke(node) != true)
+                {
+                    return $"node {node} is not connected";
+                }
             }
         }
 

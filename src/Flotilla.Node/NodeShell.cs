@@ -102,11 +102,13 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
         var gossipOptions = new GossipOptions(state.Genesis.ClusterId, options.NodeId.Value, state.Incarnation.Value, state.BootNumber);
         _gossip = new Gossip(_cluster, _transport, gossipOptions, KeptTopology.Read(state, _log), _saver, _log);
 
-        _replicas = new LocalReplicas(options, state, loops, _transport, _cluster, _gossip, Fail, _log);
+        var rescued = new RescuedValues(WatchLimits.For(MemoryBudget.OfProcess.HeapBytes, Machine.Current.MaxOpenFiles).MaxQueuedBytes);
+        var replicaOptions = options with { Replica = options.Replica with { ValueRescuer = rescued } };
+        _replicas = new LocalReplicas(replicaOptions, state, loops, _transport, _cluster, _gossip, Fail, _log);
 
         _joinResponder = new JoinResponder(options, state, _cluster, _transport);
         var adoption = new NodeAdoption(_transport, new Inviter(options.NodeId, () => _joinResponder.Introduction, options.Credentials));
-        var parts = new NodeParts(options, state, _replicas, new WatchServer(), adoption);
+        var parts = new NodeParts(options, state, _replicas, new WatchServer(), rescued, adoption);
         _core = new ShellCore(options, _network, _gossip, state.Problems, parts, _log);
         _requests = new RequestServer(_cluster, _transport, parts.Watches);
         _bulkReads = new BulkReads(_cluster, _replicas.Records.Writer, Fail);

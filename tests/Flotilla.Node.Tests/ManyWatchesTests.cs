@@ -54,8 +54,7 @@ public sealed class ManyWatchesTests
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task Large_values_reach_their_watcher_at_a_router_and_end_no_other_watch()
     {
-        var cluster = await SimulatedCluster.StartAsync(
-            1, shards: 1, replicas: 1, change: o => o with { Replica = o.Replica with { EventBytes = 256 << 10 } });
+        var cluster = await StartWithSmallHistoryAsync();
         var (process, router) = await cluster.StartRouterAsync();
         await using var watcher = await WatchLog.StartAsync(WholeNode.In(process, router.Watches), "watched/");
         await Claim.PassAsync(0.1);
@@ -68,23 +67,42 @@ public sealed class ManyWatchesTests
         Assert.Equal(large[..20_000], Text(Assert.Single(watcher.Events).Value));
     }
 
-    [SimulatedFact, Slow]
-    public async Task A_value_larger_than_the_history_does_not_push_out_the_watched_value_just_before_it()
+    [SimulatedTheory, Slow, InlineData(60_000), InlineData(300_000)]
+    public async Task Bursts_larger_than_the_history_end_no_watch_at_a_node_however_often_its_key_changes(int otherBytes)
     {
-        var cluster = await SimulatedCluster.StartAsync(
-            1, shards: 1, replicas: 1, change: o => o with { Replica = o.Replica with { EventBytes = 256 << 10 } });
-        var gateway = cluster[0].Gateway;
+        var cluster = await StartWithSmallHistoryAsync();
         await using var watcher = await WatchLog.StartAsync(cluster[0].Watches, "watched/");
-        var large = new string('x', 300_000);
-        for (var round = 1; round <= 5; round++)
+        var written = new List<string>();
+        foreach (var bytes in new[] { 200, 20_000, 300_000 })
         {
-            // The feed is idle by now, so it pauses after the first write.
-            await Claim.PassAsync(0.2);
-            await gateway.WriteAsync("other/small", "1");
-            await Task.WhenAll(gateway.WriteAsync("watched/k", large[..20_000]), gateway.WriteAsync("other/large", large));
-            await Claim.WithinAsync(0.1, () => watcher.Events.Count == round, "the event comes");
-            Assert.Equal(large[..20_000], Text(watcher.Events[^1].Value));
+            string[] values = [new('a', bytes), new('b', bytes), "last"];
+            written.AddRange(values);
+            await WriteAmongBurstsAsync(cluster[0].Gateway, otherBytes, values.Select(static value => ("watched/k", value)));
+            await HasValuesAsync(watcher, written);
         }
+    }
+
+    [SimulatedTheory, Slow, InlineData(200), InlineData(20_000), InlineData(1_000_000)]
+    public async Task A_router_reads_values_from_their_records_if_a_burst_has_pushed_them_out_of_the_history(int bytes)
+    {
+        var cluster = await StartWithSmallHistoryAsync();
+        var (process, router) = await cluster.StartRouterAsync();
+        await using var watcher = await WatchLog.StartAsync(WholeNode.In(process, router.Watches), "watched/");
+        var writes = Enumerable.Range(0, 7).Select(i => (Key: $"watched/{i}", Value: new string((char)('a' + i), bytes))).ToList();
+        await WriteAmongBurstsAsync(cluster[0].Gateway, otherBytes: 60_000, writes);
+        await HasValuesAsync(watcher, writes.ConvertAll(static write => write.Value));
+    }
+
+    [SimulatedFact, Slow]
+    public async Task A_router_never_gives_an_event_the_value_of_a_later_write()
+    {
+        var cluster = await StartWithSmallHistoryAsync();
+        var (process, router) = await cluster.StartRouterAsync();
+        await using var stream = await WatchLog.OpenAsync(WholeNode.In(process, router.Watches), "watched/");
+        (string, string)[] writes = [("watched/k", new string('a', 20_000)), ("watched/k", "last")];
+        await WriteAmongBurstsAsync(cluster[0].Gateway, otherBytes: 60_000, writes);
+        await Claim.PassAsync(0.1);
+        Assert.NotEqual("last", stream.TryTake() is { } first ? Text(first.Value) : "", StringComparer.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -118,4 +136,26 @@ public sealed class ManyWatchesTests
     [InlineData(100_000, 1_000_000, 100_000)]
     public void The_limit_on_watches_follows_the_memory_and_the_open_files(long heapMiB, long openFiles, int watches) =>
         Assert.Equal(watches, WatchLimits.For(heapMiB << 20, openFiles).MaxWatches);
+
+    // Sends all writes at once, each followed by more than the history in other keys.
+    private static async Task WriteAmongBurstsAsync(IGateway gateway, int otherBytes, IEnumerable<(string Key, string Value)> watched)
+    {
+        // The feed is idle by now, so it pauses after the first write.
+        await Claim.PassAsync(0.2);
+        await gateway.WriteAsync("other/small", "1");
+        var burst = Enumerable.Range(0, 6).Select(i => (Key: $"other/{i}", Value: new string('x', otherBytes))).ToList();
+        await Task.WhenAll(watched.SelectMany(burst.Prepend).Select(write => gateway.WriteAsync(write.Key, write.Value)));
+    }
+
+    private static async Task HasValuesAsync(WatchLog watcher, List<string> values)
+    {
+        await Claim.WithinAsync(0.2, () => watcher.Events.Count == values.Count, "the events come");
+
+        // Concurrent writes commit in any order. WatchLog checks that the events follow the versions.
+        var received = watcher.Events.Select(static change => Text(change.Value));
+        Assert.Equal(values.Order(StringComparer.Ordinal), received.Order(StringComparer.Ordinal), StringComparer.Ordinal);
+    }
+
+    private static Task<SimulatedCluster> StartWithSmallHistoryAsync() => SimulatedCluster.StartAsync(
+        1, shards: 1, replicas: 1, change: static o => o with { Replica = o.Replica with { EventBytes = 256 << 10 } });
 }

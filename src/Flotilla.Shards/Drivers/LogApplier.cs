@@ -76,6 +76,7 @@ internal sealed class LogApplier(
             }
 
             Machine.Events!.Now = Now;
+            Machine.Events.Rescuer = Options.ValueRescuer;
             var epochBefore = Machine.Epochs.State;
             _bytesBeforeEntry = Machine.Records.Bytes;
             _wantsResults = writes.Applying(entry.Index, entry.Term, Output);

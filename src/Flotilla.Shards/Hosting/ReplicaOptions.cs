@@ -32,6 +32,9 @@ public sealed record ReplicaOptions
     /// <summary>Access to the subscribers of Redis pub/sub; null if there are none.</summary>
     public IChannels? Channels { get; init; }
 
+    /// <summary>Keeps watched values that the history of events drops early; null if nothing does.</summary>
+    public State.Watching.IValueRescuer? ValueRescuer { get; init; }
+
     /// <summary>
     /// For the simulator: a script's reads and a digest of their replies are logged too. A replica then throws if it accepts a script whose
     /// replies differ from those at the leader.

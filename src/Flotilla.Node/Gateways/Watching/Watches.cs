@@ -16,6 +16,7 @@ internal sealed class Watches : IWatches
     private readonly int _maxWatches;
     private readonly WatchStarts _starts;
     private readonly WatchServices _services;
+    private readonly RescuedValues? _rescued;
     private int _open; // Includes the watches that are being opened.
 
     /// <summary>Creates the watches of one process.</summary>
@@ -24,11 +25,16 @@ internal sealed class Watches : IWatches
     /// <param name="limits">The limits of the process.</param>
     /// <param name="timeout">How long opening a watch may take.</param>
     /// <param name="log">Gets internal errors.</param>
-    public Watches(ClusterState cluster, IWatchSources sources, WatchLimits limits, TimeSpan timeout, ILogger log)
+    /// <param name="lostValues">Has the values that replicas have dropped.</param>
+    public Watches(
+        ClusterState cluster, IWatchSources sources, WatchLimits limits, TimeSpan timeout, ILogger log,
+        LostValueSources lostValues = default)
     {
         _maxWatches = limits.MaxWatches;
         _starts = new WatchStarts(cluster, sources, timeout);
-        _services = new WatchServices(cluster, sources, new CurrentFeed(cluster, sources, _starts, limits.MaxQueuedBytes, log), log);
+        _rescued = lostValues.Rescued;
+        var feed = new CurrentFeed(cluster, sources, _starts, limits.MaxQueuedBytes, log) { LostValues = lostValues };
+        _services = new WatchServices(cluster, sources, feed, log);
     }
 
     /// <inheritdoc/>
@@ -49,6 +55,12 @@ internal sealed class Watches : IWatches
             Interlocked.Decrement(ref _open);
             var advice = "Try another node, or try again later.";
             return new WatchOpening(WatchOutcome.Overloaded, null, $"This node has reached its limit of {_maxWatches} watches. {advice}");
+        }
+
+        var token = new object();
+        if (request.Filter.NeedsAllValues)
+        {
+            _rescued?.AddWatch(token, request.Filter);
         }
 
         // The subscription comes first. Then the present end of the events is not before its start, and a new watch need not catch up.
@@ -78,6 +90,19 @@ internal sealed class Watches : IWatches
                 subscription?.Dispose();
                 await ReleaseAsync();
             }
+        }
+
+        ValueTask CloseWatchAsync()
+        {
+            NodeMetrics.Watches.Add(-1);
+            return ReleaseAsync();
+        }
+
+        ValueTask ReleaseAsync()
+        {
+            Interlocked.Decrement(ref _open);
+            _rescued?.RemoveWatch(token, request.Filter);
+            return _services.Feed.RemoveUserAsync();
         }
     }
 
@@ -122,17 +147,5 @@ internal sealed class Watches : IWatches
         }
 
         return start;
-    }
-
-    private ValueTask CloseWatchAsync()
-    {
-        NodeMetrics.Watches.Add(-1);
-        return ReleaseAsync();
-    }
-
-    private ValueTask ReleaseAsync()
-    {
-        Interlocked.Decrement(ref _open);
-        return _services.Feed.RemoveUserAsync();
     }
 }

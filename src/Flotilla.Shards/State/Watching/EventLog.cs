@@ -38,11 +38,11 @@ public sealed class EventLog
     /// <summary>Most readers are within this many segments of the end, so the search for their position begins there.</summary>
     private const int RecentSegments = 32;
 
-    /// <summary>The longest value among the older events, apart from those of <see cref="IsPushedOutEarly"/>.</summary>
+    /// <summary>The longest value among the older events.</summary>
     private const int SmallValueBytes = 128;
 
     /// <summary>A reader that keeps up has read an event within this time.</summary>
-    private const double ReadWithinMs = 100;
+    private const double ReadWithinMs = 1000;
 
     /// <summary>A log that shrinks by more than this gives up its older events, because copying so many could stall the replica.</summary>
     private const int MaxBytesCopiedAtOnce = 64 << 20;
@@ -55,7 +55,6 @@ public sealed class EventLog
     private int _segmentsAfterRecent;
     private EventSegment _tail;
     private long _bytes;
-    private long _longValueBytes; // a part of _bytes
     private int _nextSegmentBytes = FirstSegmentBytes;
     private LogIndex _entry;
     private uint _ordinal; // the number of events of the current entry so far
@@ -103,6 +102,9 @@ public sealed class EventLog
 
     /// <summary>The time of the events that are added next.</summary>
     internal Instant? Now { get; set; }
+
+    /// <summary>Gets the values that the log drops before its readers have had the time to see them; null if nobody wants them.</summary>
+    internal IValueRescuer? Rescuer { get; set; }
 
     /// <summary>Lowers the limit, and frees the memory beyond it at once. Only for the writer's thread.</summary>
     public void ShrinkTo(long maxBytes)
@@ -154,7 +156,6 @@ public sealed class EventLog
         _recent = _tail = segment;
         _afterNewest = saved.Before;
         _bytes += saved.Segment.Length + saved.LongValue.Length;
-        _longValueBytes += saved.LongValue.Length;
         ExtendOlderLog(); // The segment may contain a large value.
     }
 
@@ -198,7 +199,6 @@ public sealed class EventLog
         segment.LongValue = value;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, key);
         _bytes += value.Length;
-        _longValueBytes += value.Length;
         DropOldest();
     }
 
@@ -359,7 +359,6 @@ public sealed class EventLog
             }
 
             _bytes -= dropped.MemoryBytes;
-            _longValueBytes -= dropped.LongValue.Length;
             _head = _head.Next!;
         }
 
@@ -380,20 +379,22 @@ public sealed class EventLog
 
         var older = _olderLog ??= new EventLog(MaxBytes / 2, segment.Before);
         older.MaxBytes = MaxBytes / 2;
-        var maxValueBytes = IsPushedOutEarly(segment) ? MaxSegmentBytes : SmallValueBytes;
+        var rescuer = IsPushedOutEarly(segment) ? Rescuer : null;
         var reader = new EventSegmentReader(segment);
         while (reader.TryRead(out var read))
         {
-            older.AddOlder(in read, maxValueBytes);
+            older.AddOlder(in read);
+            if (read.Value.Length > SmallValueBytes)
+            {
+                rescuer?.Offer(in read);
+            }
         }
     }
 
-    /// <summary>A few long values can push out events before any reader has had the time to see them. These keep their values.</summary>
     private bool IsPushedOutEarly(EventSegment segment) =>
-        segment.LongValue.IsEmpty && _longValueBytes > MaxBytes / 2
-        && Now is { } now && segment.Next!.CreatedAt is { } endedAt && now.MsSince(endedAt) < ReadWithinMs;
+        Now is { } now && segment.Next!.CreatedAt is { } endedAt && now.MsSince(endedAt) < ReadWithinMs;
 
-    private void AddOlder(in ShardEvent read, int maxValueBytes)
+    private void AddOlder(in ShardEvent read)
     {
         _entry = read.After.Through.Next;
         _ordinal = read.Before.Next;
@@ -401,7 +402,7 @@ public sealed class EventLog
         {
             AddNotice(read.Kind, read.Source, read.Move, read.SourceGroup);
         }
-        else if (read.Value.Length > maxValueBytes)
+        else if (read.Value.Length > SmallValueBytes)
         {
             Append(EventSegmentReader.LostPut, read.Key.Span, [], read.Version);
         }

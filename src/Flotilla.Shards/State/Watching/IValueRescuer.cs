@@ -1,0 +1,11 @@
+namespace Flotilla.Shards.State.Watching;
+
+/// <summary>Keeps the values that a burst of writes pushes out of an <see cref="EventLog"/> before the watches have read them.</summary>
+public interface IValueRescuer
+{
+    /// <summary>
+    /// The log is about to drop the value of a recent put. A value below <see cref="Data.Record.LongBytes"/> and the key are valid only
+    /// during this call. Must not block.
+    /// </summary>
+    void Offer(in ShardEvent put);
+}

@@ -84,6 +84,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <inheritdoc/>
     public long LastSteps => _work + (Listing?.Work ?? 0);
 
+    /// <summary>The <see cref="Work"/> of the commands in the trace, which each replica will repeat.</summary>
+    public long TracedWork { get; private set; }
+
     /// <summary>The approximate memory of the uncommitted changes and of the trace.</summary>
     public long HeldBytes => MemoryOf(changes) + (2L * TraceBytes);
 
@@ -236,6 +239,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         {
             ScriptTrace.AddCall(_tracedCalls, call with { Picks = randomsDrawnBefore });
             _digest.Add(records.Reply.Last.Span);
+            TracedWork += records.LastWork;
         }
 
         return true;

@@ -378,6 +378,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
                 // If the trace has a guard, the guard may fail. So the original request is kept, to run its scripts again.
                 next.Script = traced.Redis!.Head.Guard is null ? null : next.Script ?? new ScriptRequest(next.Command);
+                next.Script?.TracedWork = round.TracedWork;
                 next.Parsed = traced;
                 queue.Traced.Enqueue(next);
             }

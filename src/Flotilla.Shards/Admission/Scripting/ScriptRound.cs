@@ -92,6 +92,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>What goes into the log for the last batch.</summary>
     public Command Result { get; private set; }
 
+    /// <summary>The <see cref="Work"/> of replaying the traces in <see cref="Result"/>.</summary>
+    public long TracedWork { get; private set; }
+
     /// <summary>The answer for the last batch if it stays out of the log; otherwise null.</summary>
     public CommandResult? Refusal { get; private set; }
 
@@ -123,6 +126,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         var slot = parsed.Slot;
         Result = command;
         Refusal = null;
+        TracedWork = 0;
         if (machine.SlotRefusal(slot, stale: false) is not null || machine.TryRecall(in command, outlived: false, out _))
         {
             yield break; // Applying the entry yields the refusal or the stored result.
@@ -344,6 +348,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         }
 
         Refusal = host.Growth?.Refusal;
+        TracedWork += host.TracedWork;
         _uncountedBytes = Math.Max(_uncountedBytes, host.UncountedBytes);
         _isAborted = _lastTrace!.IsStopped || _lastTrace.Reply.Length > head.ReplyBytes;
         if (_lastTrace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)

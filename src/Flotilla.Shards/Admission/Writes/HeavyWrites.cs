@@ -102,7 +102,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             }
         }
 
-        var work = WorkOf(in command);
+        var work = WorkOf(in command, write.Script);
         var mayBeTruncated = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
             && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
         var watchesMissing = command.Redis is { Watched.Count: > 0 } && WatchedMissingKeysOf(command.Redis).Any();
@@ -149,7 +149,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             LeaveSlots(_queue.Dequeue());
 
             // Each write counts as heavy at least, and with the larger of its estimated work and the work of reading its records.
-            var estimatedWork = WorkOf(next.Parsed);
+            var estimatedWork = WorkOf(next.Parsed, next.Script);
             var readingWork = Work.OfRecords(next.NamedBytes, TypicalArguments);
             _roundWork += Math.Max(HeavyWork, Math.Max(estimatedWork, readingWork));
             if (RefusalOf(next) is { } refusal)
@@ -265,11 +265,11 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         return isTruncated ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
     }
 
-    private long WorkOf(in ParsedCommand command)
+    private long WorkOf(in ParsedCommand command, ScriptRequest? script)
     {
         if (command.Redis is { } batch)
         {
-            return RedisBatchCost.WorkOf(batch, Machine.Records);
+            return RedisBatchCost.WorkOf(batch, Machine.Records, script?.TracedWork);
         }
 
         return command.Kind == CommandKind.Expire && Leads ? Work.OfExpire(Machine.Records, command.Command.Key) : 0;

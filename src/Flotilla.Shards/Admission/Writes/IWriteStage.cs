@@ -21,6 +21,9 @@ internal sealed class ScriptRequest(Command command)
 
     /// <summary>Whether the slot's time must be held for the next run, because a record that was read expired before the commit.</summary>
     public bool NeedsHold { get; set; }
+
+    /// <summary>The work of replaying the traces of the last run, as the leader has measured it.</summary>
+    public long TracedWork { get; set; }
 }
 
 /// <summary>What a stage says about a write that arrives.</summary>

@@ -25,12 +25,19 @@ internal static class RedisBatchCost
     public static bool Copies(DecodedBatch batch) => batch.Expanded.Any(static call => call.Command.Copies);
 
     /// <summary>Estimates the <see cref="Work"/> of a batch, in addition to its bytes in the log.</summary>
-    public static long WorkOf(DecodedBatch batch, IRecordView records)
+    /// <param name="batch">The batch.</param>
+    /// <param name="records">The records.</param>
+    /// <param name="tracedWork">The work of its scripts' traces if the leader has measured it; otherwise null.</param>
+    public static long WorkOf(DecodedBatch batch, IRecordView records, long? tracedWork)
     {
+        var unmeasured = tracedWork is null
+            ? batch.Expanded
+            : batch.Commands.Where(static call => call.Command.Name != DataCommands.TraceName);
+
         // The longest value so far counts for all later commands, since a command may work on a value that an earlier one has made.
         var longest = 0L;
-        var work = 0L;
-        foreach (var (command, arguments) in batch.Expanded)
+        var work = tracedWork ?? 0;
+        foreach (var (command, arguments) in unmeasured)
         {
             longest = Math.Max(longest, OffsetOf(command, arguments));
             var keys = command.KeysAmong(arguments);

@@ -40,6 +40,19 @@ public sealed class TrackingRaceTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task With_REDIRECT_the_reads_of_a_transaction_that_turns_tracking_on_are_followed_by_a_later_flush()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        using var target = await cluster.RedisToAsync(0, protocol: 3);
+        using var client = await cluster.RedisToAsync(0);
+        var id = (await target.CallAsync("CLIENT", "ID"))![1..];
+        _ = await client.ExchangeAsync($"MULTI, CLIENT TRACKING ON REDIRECT {id}, GET a, EXEC");
+        Assert.Contains(Flush, await target.InvalidatedAsync(seconds: 0.9), StringComparison.Ordinal);
+        Assert.Contains(Flush, await target.InvalidatedAsync(seconds: 1.2), StringComparison.Ordinal);
+        Assert.Equal("", await target.InvalidatedAsync(seconds: 5));
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task A_script_whose_keys_are_unknown_flushes_its_clients_cache_before_the_next_reply()
     {
         var cluster = await SimulatedCluster.StartAsync(3);

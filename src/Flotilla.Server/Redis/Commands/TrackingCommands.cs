@@ -112,7 +112,7 @@ internal static class TrackingCommands
         {
             // The reads of this transaction have run already, and were not registered with these options.
             client.Tracking.Hold();
-            client.Server.Tracker.FlushAll(client.Tracking.Session!);
+            client.Server.Tracker.InvalidateUnknownReads(client.Tracking.Session!);
         }
 
         return error;

@@ -193,7 +193,7 @@ internal sealed class ClientTracking(RedisClient client)
 
         if (names.Count == 0)
         {
-            Tracker.FlushAll(session); // No key identifies the result in the client's cache.
+            Tracker.InvalidateUnknownReads(session); // No key identifies the result in the client's cache.
         }
     }
 

@@ -38,6 +38,9 @@ internal sealed class Tracker(long maxBytes, ILogger log)
     /// <summary>How long after a read the client may still be putting the reply into its cache.</summary>
     private const int RecentReadMs = 1000;
 
+    /// <summary>As <see cref="TrackingSession.FlushesUntilMs"/>: the time is counted only from the replies that are still due.</summary>
+    private const long AfterReplies = long.MaxValue;
+
     /// <summary>How long a new session waits for the watch. Libraries turn tracking on while they connect, so this must be short.</summary>
     private static readonly TimeSpan MaxOpeningWait = TimeSpan.FromSeconds(1);
 
@@ -167,6 +170,11 @@ internal sealed class Tracker(long maxBytes, ILogger log)
         lock (_gate)
         {
             var held = session.EndHolding();
+            if (session.FlushesUntilMs == AfterReplies)
+            {
+                FlushAgainIfRedirected(session);
+            }
+
             if (held.FlushesAll)
             {
                 session.FlushAll();
@@ -215,6 +223,16 @@ internal sealed class Tracker(long maxBytes, ILogger log)
         lock (_gate)
         {
             InvalidateUnregisteredRead(session, in invalidation);
+        }
+    }
+
+    /// <summary>Keeps the results of reads out of a client's cache, because their keys are unknown.</summary>
+    public void InvalidateUnknownReads(TrackingSession session)
+    {
+        lock (_gate)
+        {
+            session.FlushAll();
+            FlushAgainIfRedirected(session);
         }
     }
 
@@ -355,7 +373,7 @@ internal sealed class Tracker(long maxBytes, ILogger log)
     {
         if (session.Options.Redirect is not null)
         {
-            session.FlushesUntilMs = Machine.Current.NowMs + RecentReadMs;
+            session.FlushesUntilMs = session.IsHolding ? AfterReplies : Machine.Current.NowMs + RecentReadMs;
         }
     }
 

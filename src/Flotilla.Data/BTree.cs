@@ -43,7 +43,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public long Bytes { get; private set; }
 
-    private TreeReader Reader => new(_pages, _path.Root);
+    internal TreeReader Reader => new(_pages, _path.Root);
 
     /// <inheritdoc/>
     /// <exception cref="ArgumentException">The key is longer than <see cref="MaxKeyBytes"/>.</exception>

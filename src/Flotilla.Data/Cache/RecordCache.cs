@@ -56,6 +56,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _known = new RangeSet(_rangeTree);
         _eviction = new Eviction(this, _tree, _known, _pinned);
         _rewritten = new RewrittenRecords(_tree, _recordPages);
+        Leaves = new LeafIndex(this, _tree, _recordPages, _rewritten, slabs);
         Unwritten = _newest = new ChangeLog();
         Reads = new PendingReads(this, Unwritten);
         if (count == 0)
@@ -91,14 +92,17 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>The limit of <see cref="LongBytes"/>. Only what waiting callers need may exceed it.</summary>
     public long MaxLongBytes { get; set; } = long.MaxValue;
 
-    /// <summary>The memory of the cached records and the known ranges.</summary>
-    public long CachedBytes => _recordPages.PageBytes + _rangePages.PageBytes;
+    /// <summary>A faster way to read records, while it is in use.</summary>
+    public LeafIndex Leaves { get; }
+
+    /// <summary>The memory of the cached records, the known ranges and the <see cref="Leaves"/>.</summary>
+    public long CachedBytes => _recordPages.PageBytes + _rangePages.PageBytes + Leaves.Pages.PageBytes;
 
     /// <summary>The part of <see cref="CachedBytes"/> that lies on the heap: values of <see cref="Record.LongBytes"/> or more.</summary>
     public long LongBytes => _recordPages.LongValues.Bytes;
 
     /// <summary>The RAM that the cache takes outside the heap, including the holes between its pages.</summary>
-    public long SlabBytes => _recordPages.SlabBytes + _rangePages.SlabBytes;
+    public long SlabBytes => _recordPages.SlabBytes + _rangePages.SlabBytes + Leaves.Pages.SlabBytes;
 
     /// <summary>An estimate of the memory that the cache would need to hold all records.</summary>
     public long WholeBytes => RecordMemory.Of(Bytes, Count);
@@ -225,6 +229,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public bool Evict()
     {
         var isDone = _rewritten.WriteBack();
+        Leaves.FitToCache();
         if (CachedBytes > MaxBytes || LongBytes > MaxLongBytes)
         {
             _capacityRatioAtEviction = CapacityRatio;
@@ -248,6 +253,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _tree.Clear();
         _known.Clear();
         _rangeTree.Clear();
+        Leaves.Clear();
         _pinned.Clear();
     }
 

@@ -1,3 +1,4 @@
+using System.Collections;
 using System.Runtime.InteropServices;
 
 namespace Flotilla.Data.Pages;
@@ -27,6 +28,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
 
     private const int MaxSlabsPerCompaction = 32;
 
+    private readonly BitArray _leaves = new(0); // by page number
     private BlockAllocator _blocks = new(pool);
     private PageTable _table = new();
     private long _bytesAfterCompaction;
@@ -67,6 +69,11 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
             return;
         }
 
+        if (IsNotedLeaf(page))
+        {
+            _leaves[page.Number] = false;
+        }
+
         _blocks.Free(_table[page]);
         _table.Remove(page);
     }
@@ -75,6 +82,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     {
         LoanPeriod++;
         Count = 0;
+        _leaves.Length = 0;
         _blocks.ReleaseAll();
         _blocks = new BlockAllocator(pool);
         _table = new PageTable();
@@ -97,6 +105,23 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     public ReadOnlyMemory<byte> Lend(Memory<byte> bytes) => pool.Lend(bytes, this);
 
     public void EndLoans() => LoanPeriod++;
+
+    /// <summary>Remembers that a page is a leaf of the tree, until the page is freed.</summary>
+    public void NoteLeaf(PageId page)
+    {
+        if (page.Number >= _leaves.Length)
+        {
+            _leaves.Length = 2 * page.Number;
+        }
+
+        _leaves[page.Number] = true;
+    }
+
+    /// <summary>Whether <see cref="NoteLeaf"/> was called for a page, and the page has not been freed since.</summary>
+    public bool IsNotedLeaf(PageId page) => page.Number < _leaves.Length && _leaves[page.Number];
+
+    /// <summary>Tells the CPU that about these bytes of a page will soon be read. They may lie beyond its end.</summary>
+    public void LoadIntoCpuCache(PageId page, int offset, int bytes) => _blocks.LoadIntoCpuCache(_table[page], offset, bytes);
 
     public override int RoundUp(int bytes) => BlockAllocator.RoundUp(bytes);
 

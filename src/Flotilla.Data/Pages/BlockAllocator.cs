@@ -42,6 +42,14 @@ internal sealed class BlockAllocator(SlabPool pool)
 
     public Memory<byte> MemoryAt(Address block) => _slabs[block.Slab]!.Bytes.Slice(block.Offset + HeaderBytes, HeaderAt(block).PageBytes);
 
+    /// <summary>Loads bytes that may reach beyond the block, because reading the block's length would wait for RAM.</summary>
+    public void LoadIntoCpuCache(Address block, int offset, int bytes)
+    {
+        var rest = BytesFrom(block);
+        var end = Math.Min(rest.Length, offset + bytes);
+        pool.LoadIntoCpuCache(rest[Math.Min(offset, end)..end]);
+    }
+
     public Address Allocate(PageId page, int pageBytes)
     {
         var size = SizeOf(pageBytes);

@@ -18,6 +18,11 @@ public abstract class SlabPool
     /// <summary>Returns the memory through which a borrower reads a page. The simulator's throws once the loan has ended.</summary>
     public virtual ReadOnlyMemory<byte> Lend(Memory<byte> page, ILender lender) => page;
 
+    /// <summary>Tells the CPU to load bytes of a slab into its cache, without waiting for them.</summary>
+    public virtual void LoadIntoCpuCache(ReadOnlySpan<byte> bytes)
+    {
+    }
+
     /// <summary>A page was freed, or has moved away. The simulator overwrites its bytes, so that a late reader notices.</summary>
     public virtual void NoteFreed(Span<byte> page)
     {

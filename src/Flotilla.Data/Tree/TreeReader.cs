@@ -15,11 +15,17 @@ internal readonly struct TreeReader(PageStore pages, PageId root)
             return false;
         }
 
+        record = RecordAt(page, leaf, index);
+        return true;
+    }
+
+    /// <summary>The record at an index of a leaf.</summary>
+    public Record RecordAt(PageId page, Node leaf, int index)
+    {
         var cell = leaf.CellAt(index);
         var bytes = pages.Lend(page)[leaf.OffsetOf(index)..];
         var value = cell.IsOutside ? pages.Lend(cell.Page) : bytes[cell.ValueStart..cell.Length];
-        record = new Record(bytes[..key.Length], value, cell.Version, cell.ExpiresAtMs);
-        return true;
+        return new Record(bytes[..cell.Key.Length], value, cell.Version, cell.ExpiresAtMs);
     }
 
     /// <summary>Finds the leaf with a key, and the key's index there.</summary>

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Runtime.InteropServices;
+using System.Runtime.Intrinsics.X86;
 using Flotilla.Data.Pages;
 using Flotilla.Machines.Linux;
 
@@ -12,6 +13,7 @@ namespace Flotilla.Machines.Real;
 internal sealed unsafe class NativeSlabs : SlabPool
 {
     private const int SlabBytes = 1 << 20;
+    private const int CacheLineBytes = 64;
 
     /// <summary>Address space is reserved in larger regions, since the kernel allows a process only about 65,000 mappings.</summary>
     private const int RegionBytes = 64 * SlabBytes;
@@ -43,6 +45,21 @@ internal sealed unsafe class NativeSlabs : SlabPool
         {
             // Discarding a whole cache takes the kernel too long, so it runs off the caller's event loop.
             ThreadPool.QueueUserWorkItem(Discard, slabs, preferLocal: false);
+        }
+    }
+
+    public override void LoadIntoCpuCache(ReadOnlySpan<byte> bytes)
+    {
+        // .NET has no such instruction for other CPUs.
+        if (Sse.IsSupported)
+        {
+            fixed (byte* start = bytes)
+            {
+                for (var line = start - ((nuint)start % CacheLineBytes); line < start + bytes.Length; line += CacheLineBytes)
+                {
+                    Sse.Prefetch0(line);
+                }
+            }
         }
     }
 

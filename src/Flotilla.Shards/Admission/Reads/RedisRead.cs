@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis;
@@ -120,6 +121,19 @@ public sealed class RedisRead : IDataRecords
         IsLong = false;
     }
 
+    /// <summary>Announces the first key of each remaining command.</summary>
+    internal void AnnounceKeys(LeafIndex leaves)
+    {
+        for (var index = Answered; index < Count; index++)
+        {
+            var (command, _, first, count) = _commands[index];
+            if (command.FirstKey > 0 && command.FirstKey < count)
+            {
+                leaves.Announce(KeyOf(_arguments[first + command.FirstKey].Span));
+            }
+        }
+    }
+
     /// <summary>Runs the remaining commands. The result is set once the read is <see cref="ReadState.Answered"/>.</summary>
     internal ReadOutcome Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
     {
@@ -220,7 +234,7 @@ public sealed class RedisRead : IDataRecords
         var lockKey = Head.Prefix.IsEmpty ? key : Head.Prefix;
         _hasMetLock |= _machine!.HoldsUp(lockKey, FirstBlockedAt);
         _hasMetLock |= _machine.Guards.Holds.Any && _machine.Guards.Holds.Keeps(KeyOf(key.Span));
-        if (!_machine.Store.TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
+        if (!TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {
             return false;
         }
@@ -239,6 +253,9 @@ public sealed class RedisRead : IDataRecords
 
         return true;
     }
+
+    private bool TryGet(ReadOnlySpan<byte> key, out Record record) =>
+        _machine!.Store.Cache?.Leaves is { IsInUse: true } leaves ? leaves.TryGet(key, out record) : _machine.Store.TryGet(key, out record);
 
     // Runs the next command, unless its records don't fit into memory together, and charges its work to the budget.
     private RunOutcome RunNextCommand(bool recordsFit, ref int budget)

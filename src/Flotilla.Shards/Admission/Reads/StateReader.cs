@@ -18,6 +18,9 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 {
     private const int ReplyOverheadBytes = 128;
 
+    /// <summary>The waits for RAM of about this many lookups can overlap.</summary>
+    private const int KeysLoadedTogether = 16;
+
     private int _budget;
 
     /// <summary>Decides which read may keep many pages in memory.</summary>
@@ -27,6 +30,24 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
     public bool HasBudget => _budget > 0;
 
     public void BeginFlush() => _budget = Options.ReadBytesPerFlush;
+
+    /// <summary>Has the CPU load the records of the first few Redis reads together. Returns how many reads this covers.</summary>
+    public int LoadIntoCpuCache(ReadOnlySpan<PendingRead> reads)
+    {
+        if (Machine.Store.Cache?.Leaves is not { IsInUse: true } leaves)
+        {
+            return reads.Length;
+        }
+
+        var covered = 0;
+        for (; covered < reads.Length && leaves.Announced < KeysLoadedTogether; covered++)
+        {
+            reads[covered].Commands?.AnnounceKeys(leaves);
+        }
+
+        leaves.LoadAnnounced();
+        return covered;
+    }
 
     /// <summary>Tries a read.</summary>
     /// <param name="read">The read.</param>

@@ -199,6 +199,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// </summary>
     public bool TryServeAtOnce(RedisRead commands, Instant deadline, long nowMs, out CommandResult result)
     {
+        _ = Reader.LoadIntoCpuCache([new PendingRead(default, deadline, default, null) { Commands = commands }]);
         if (Reader.Run(commands, deadline, nowMs, out result).State != ReadState.Answered)
         {
             return false;
@@ -285,8 +286,14 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     private bool TryServeAll(Batch batch, long nowMs)
     {
         var stale = batch == _stale;
+        var firstNotLoaded = batch.Next;
         for (; batch.Next < batch.Reads.Count && Reader.HasBudget; batch.Next++)
         {
+            if (batch.Next == firstNotLoaded)
+            {
+                firstNotLoaded += Reader.LoadIntoCpuCache(batch.Unanswered);
+            }
+
             ref readonly var read = ref batch.Unanswered[0];
             var atMs = Math.Min(read.FirstTryMs, nowMs);
             var empty = read.Empty;

@@ -19,6 +19,22 @@ public sealed class InboxTests
     }
 
     [Fact]
+    public void A_deferred_input_causes_no_step_and_comes_before_later_inputs()
+    {
+        var wakes = 0;
+        var inbox = new Inbox(new InboxBound(2, 100), new InboxBound(2, 100), new InboxBound(2, 100), () => wakes++);
+
+        inbox.PostDeferred([Input(1)]);
+        Assert.Equal((true, 0), (inbox.IsEmpty, wakes));
+
+        Assert.Equal(Posted.Taken, inbox.TryPostMessage(Input(2), 10));
+        inbox.PostDeferred([Input(3)]);
+        Assert.False(inbox.IsEmpty);
+        Assert.Equal([1UL, 2, 3], Numbers(inbox.Take()));
+        Assert.True(inbox.IsEmpty);
+    }
+
+    [Fact]
     public void Over_the_bounds_calls_are_refused_and_reports_are_not()
     {
         var few = Make(2, 1 << 20);

@@ -53,6 +53,12 @@ internal sealed class WalJob
     /// <summary>The batch needs a sync now. Otherwise the next sync is enough.</summary>
     public bool MustSync { get; private set; }
 
+    /// <summary>
+    /// Whether a replica must learn at once that its writes are durable. A follower need not: its acknowledgements are among the
+    /// <see cref="Sends"/>, so it has nothing to do until its next message or timer.
+    /// </summary>
+    public bool IsReportAwaited { get; private set; }
+
     /// <summary>The batch has no work.</summary>
     public bool IsEmpty => Persists.Count == 0 && Sends.Count == 0 && Releases.Count == 0 && Forgets.Count == 0
         && RegisterPersists.Count == 0 && Checkpoints.Count == 0 && CheckpointsEnded.Count == 0
@@ -61,11 +67,12 @@ internal sealed class WalJob
     /// <summary>Takes an empty job from the pool.</summary>
     public static WalJob Rent() => Pool.Rent();
 
-    /// <summary>Adds a write of Raft.</summary>
+    /// <summary>Adds a write of Raft. Only for the replica's loop.</summary>
     public void Add(HostedReplica hosted, Effect.Persist persist)
     {
         Persists.Add((hosted, persist));
         MustSync |= persist.MustSync;
+        IsReportAwaited |= hosted.Replica.Raft.Role != Role.Follower || persist.Identity is not null || persist.ResetTo is not null;
     }
 
     /// <summary>Adds a write of registers, after Raft's writes.</summary>
@@ -73,6 +80,7 @@ internal sealed class WalJob
     {
         RegisterPersists.Add((hosted, persist));
         MustSync = true;
+        IsReportAwaited = true;
     }
 
     /// <summary>Adds a message that waits for the disk.</summary>
@@ -95,6 +103,7 @@ internal sealed class WalJob
         Forgets.Clear();
         Sends.Clear();
         MustSync = false;
+        IsReportAwaited = false;
         Shortens = false;
         Loop = null;
         Pool.Return(this);

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
@@ -42,6 +43,7 @@ internal sealed partial class WalWriter
     private Writer _writer;
     private bool _mustSync;
     private bool _shortens;
+    private bool _isReportAwaited;
     private bool _awaitsSpace;
     private volatile IOException? _noSpace; // why the present batch waits
     private volatile bool _stopping;
@@ -304,6 +306,7 @@ internal sealed partial class WalWriter
             // A deleted group needs a sync, and so may the reuse of old segments.
             _mustSync |= job.MustSync || job.Forgets.Count > 0 || (job.Shortens && _wal.PrepareRecycling());
             _shortens |= job.Shortens;
+            _isReportAwaited |= job.IsReportAwaited;
         }
     }
 
@@ -392,8 +395,17 @@ internal sealed partial class WalWriter
                 }
             }
 
-            loop.Inbox.Post(System.Runtime.InteropServices.CollectionsMarshal.AsSpan(_reports));
+            if (_isReportAwaited)
+            {
+                loop.Inbox.Post(CollectionsMarshal.AsSpan(_reports));
+            }
+            else
+            {
+                loop.Inbox.PostDeferred(CollectionsMarshal.AsSpan(_reports));
+            }
         }
+
+        _isReportAwaited = false;
     }
 
     /// <summary>

@@ -22,10 +22,11 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     private Waiting _messages;
     private Waiting _registers;
     private int _count;
+    private volatile bool _needsStep;
     private bool _closed;
 
-    /// <summary>No input waits. An input that another thread adds meanwhile is followed by a wake.</summary>
-    public bool IsEmpty => Volatile.Read(ref _count) == 0;
+    /// <summary>No input waits, except deferred ones. An input that another thread adds meanwhile is followed by a wake.</summary>
+    public bool IsEmpty => !_needsStep;
 
     /// <summary>Adds client requests, unless too many wait or the loop has ended. The caller wakes the reader.</summary>
     public Posted TryPostCall(in LoopInput input, long bytes, int requests = 1) => TryPost(input, ref _calls, calls, bytes, requests);
@@ -57,6 +58,20 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
 
         wake();
         return true;
+    }
+
+    /// <summary>
+    /// Adds inputs that are not worth a step of their own. The reader takes them in its next step, before all later inputs and timers.
+    /// </summary>
+    public void PostDeferred(ReadOnlySpan<LoopInput> inputs)
+    {
+        lock (_gate)
+        {
+            foreach (ref readonly var input in _closed ? [] : inputs)
+            {
+                Append(input);
+            }
+        }
     }
 
     /// <summary>Returns all inputs in order. Only for the reader; the span is valid until <see cref="Release"/>.</summary>
@@ -116,12 +131,19 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     private void ResetCounts()
     {
         _count = 0;
+        _needsStep = false;
         _calls = default;
         _messages = default;
         _registers = default;
     }
 
     private void Add(in LoopInput input)
+    {
+        Append(input);
+        _needsStep = true;
+    }
+
+    private void Append(in LoopInput input)
     {
         if (_count == _filling.Length)
         {

@@ -13,7 +13,7 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Tests.Redis.Comparison;
 
 /// <summary>
-/// A replica whose checkpoints, backups and scans for a slot move last for many entries, while its cache changes pages in place. Each of
+/// A replica whose checkpoints, backups, scans and slot moves last for many entries, while its cache changes pages in place. Each of
 /// them must see the same records as a replica that has all records in a plain tree.
 /// </summary>
 internal sealed class BusyReplica
@@ -36,7 +36,10 @@ internal sealed class BusyReplica
         _disk = new CachedRecords(cacheBytes);
         _run = new EntryRun(new StateMachine(_disk.Cache, Words.AllSlots, level: FormatLevel.Newest));
         _scan = _run.Machine.Store.OpenCursor(new RecordSelection(static _ => true, HasValues: true));
+        Move = new RepeatedMove(_run.Machine.Store, model.Store, EvictAndRead);
     }
+
+    public RepeatedMove Move { get; }
 
     /// <summary>Applies an entry that the model has just applied with these results, and continues the background work.</summary>
     public void Apply(Entry entry, List<CommandResult> expected)
@@ -62,6 +65,7 @@ internal sealed class BusyReplica
         }
 
         ContinueScan();
+        Move.Step();
         EvictAndRead();
     }
 

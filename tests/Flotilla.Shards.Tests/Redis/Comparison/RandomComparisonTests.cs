@@ -45,6 +45,7 @@ public sealed class RandomComparisonTests
         }
 
         Assert.NotEqual(0, both.Replicas.DiskReads);
+        Assert.All(both.Busy, static busy => Assert.NotEqual(0, busy.Move.Arrivals));
         return both.Replicas.CollectGarbage() == 0 && both.Replicas.Multi("DBSIZE") == ":0" ? null : $"Seed {seed} leaves records behind.";
     }
 

@@ -19,8 +19,8 @@ internal sealed class SideBySide : IDisposable
 
     public SideBySide(int port, int protocol)
     {
-        Replicas.Applied += new BusyReplica(Replicas.Warm, cacheBytes: long.MaxValue).Apply;
-        Replicas.Applied += new BusyReplica(Replicas.Warm, cacheBytes: 32 << 10).Apply;
+        Busy = [new BusyReplica(Replicas.Warm, cacheBytes: long.MaxValue), new BusyReplica(Replicas.Warm, cacheBytes: 32 << 10)];
+        Array.ForEach(Busy, busy => Replicas.Applied += busy.Apply);
         _client.Connect(IPAddress.Loopback, port);
         _replies = new BufferedStream(_client.GetStream());
         _isBefore72 = Theirs("HELLO", $"{protocol}").Items[3].Text.StartsWith("7.0.", StringComparison.Ordinal);
@@ -31,6 +31,9 @@ internal sealed class SideBySide : IDisposable
     }
 
     public TwoReplicas Replicas { get; } = new();
+
+    /// <summary>Two further replicas, with a warm and with a cold cache.</summary>
+    public BusyReplica[] Busy { get; }
 
     /// <summary>Both replies with their notifications, without what may differ. Null if the command was not for both.</summary>
     public (string Theirs, string Ours)? Run(string[] tags, string[] words)

@@ -25,6 +25,9 @@ public interface IRecordStore : IRecordView
     void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs, int spareBytes) =>
         Put(key, value, version, expiresAtMs);
 
+    /// <summary>As <see cref="IRecordView.TryGet"/>, for a caller that needs only the value.</summary>
+    bool TryGetValue(ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value) => this.TryGetValueOfRecord(key, out value);
+
     /// <summary>Removes a record. Returns true if the key existed.</summary>
     bool Remove(ReadOnlySpan<byte> key);
 

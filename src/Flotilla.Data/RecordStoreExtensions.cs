@@ -16,4 +16,12 @@ public static class RecordStoreExtensions
             store.PutKept(record.Key.Span, record.Value, record.Version, record.ExpiresAtMs);
         }
     }
+
+    /// <summary>Implements <see cref="IRecordStore.TryGetValue"/> by finding the whole record.</summary>
+    internal static bool TryGetValueOfRecord(this IRecordView view, ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value)
+    {
+        var exists = view.TryGet(key, out var record);
+        value = record.Value;
+        return exists;
+    }
 }

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 
 namespace Flotilla.Primitives;
 
@@ -49,36 +50,17 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
     public UInt128 UInt128() => BinaryPrimitives.ReadUInt128LittleEndian(Take(16).Span);
 
     /// <summary>Reads a varint, which must not exceed <paramref name="max"/>.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public ulong Varint(ulong max)
     {
-        var unread = _span[At..];
-        ulong value = 0;
-        for (var i = 0; i < unread.Length; i++)
+        // Most numbers are lengths of one byte.
+        if (Remaining > 0 && _span[At] is < 0x80 and var small && small <= max)
         {
-            var current = unread[i];
-            var exceeds64Bits = i == Encoded.MaxVarintBytes - 1 && current > 1;
-            var isNotShortestForm = current == 0 && i > 0;
-            if (exceeds64Bits || isNotShortestForm)
-            {
-                throw TMalformed.At("a number is too long", At);
-            }
-
-            // Each byte holds 7 bits, the lowest first. Its top bit is set if more bytes follow.
-            value |= (ulong)(current & 0x7F) << (7 * i);
-            if (current < 0x80)
-            {
-                if (value > max)
-                {
-                    throw TooLarge(value);
-                }
-
-                At += i + 1;
-                return value;
-            }
+            At++;
+            return small;
         }
 
-        At = _span.Length;
-        throw Truncated();
+        return AnyVarint(max);
     }
 
     /// <summary>Reads a varint, which must be within these bounds.</summary>
@@ -112,6 +94,38 @@ public ref struct EncodedReader<TMalformed>(ReadOnlyMemory<byte> bytes)
         {
             throw TMalformed.At(otherwise, At);
         }
+    }
+
+    private ulong AnyVarint(ulong max)
+    {
+        var unread = _span[At..];
+        ulong value = 0;
+        for (var i = 0; i < unread.Length; i++)
+        {
+            var current = unread[i];
+            var exceeds64Bits = i == Encoded.MaxVarintBytes - 1 && current > 1;
+            var isNotShortestForm = current == 0 && i > 0;
+            if (exceeds64Bits || isNotShortestForm)
+            {
+                throw TMalformed.At("a number is too long", At);
+            }
+
+            // Each byte holds 7 bits, the lowest first. Its top bit is set if more bytes follow.
+            value |= (ulong)(current & 0x7F) << (7 * i);
+            if (current < 0x80)
+            {
+                if (value > max)
+                {
+                    throw TooLarge(value);
+                }
+
+                At += i + 1;
+                return value;
+            }
+        }
+
+        At = _span.Length;
+        throw Truncated();
     }
 
     private readonly Exception Truncated() => TMalformed.At("it ends too early", At);

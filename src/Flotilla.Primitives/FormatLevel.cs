@@ -161,6 +161,9 @@ public static class FormatLevel
     /// <summary>From this level on, a Redis batch can say that its client has set <c>CLIENT NO-TOUCH</c>.</summary>
     public const int NoTouch = 10;
 
+    /// <summary>From this level on, the checksum takes the edits of a collection's elements, and not the whole pages.</summary>
+    public const int EditChecksums = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

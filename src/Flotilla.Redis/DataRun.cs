@@ -3,6 +3,7 @@ using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis.Collections;
 using Flotilla.Redis.Notifications;
+using Flotilla.Topology;
 
 namespace Flotilla.Redis;
 
@@ -98,6 +99,9 @@ internal sealed class DataRun
     /// <summary>The bytes of the pages that the last command has read.</summary>
     public long ReadBytes { get; private set; }
 
+    /// <summary>A hash of the edits that the last command has made in the leaves of collections. Part of the format.</summary>
+    public ulong EditsHash { get; private set; }
+
     /// <summary>The bytes of the pages that the last command has tried to prefetch. This differs between replicas.</summary>
     public long WantedBytes { get; set; }
 
@@ -137,6 +141,7 @@ internal sealed class DataRun
         ReadBytes = 0;
         WantedBytes = 0;
         _writtenBytes = 0;
+        EditsHash = 0;
         Limits = Records.Limits;
         Exceeded = null;
         HasTrimmed = false;
@@ -152,6 +157,7 @@ internal sealed class DataRun
         catch (CommandInterruptedException interrupted)
         {
             Writable?.Undo();
+            EditsHash = 0;
             Reply.Begin(maxReplyBytes);
             if (interrupted.Error is null)
             {
@@ -186,6 +192,10 @@ internal sealed class DataRun
         _writtenBytes += bytes;
         RequireWithinLimit(_writtenBytes <= Limits.Bytes);
     }
+
+    /// <summary>Adds an edit to <see cref="EditsHash"/>: the cells that replace some bytes of a leaf, from an offset on.</summary>
+    public void NoteEdit(long pageNumber, int offset, ReadOnlySpan<byte> cells) =>
+        EditsHash = StableHash.Mix(EditsHash + (ulong)pageNumber) + (((ulong)offset << 32) | Crc32C.Compute(0, cells));
 
     /// <summary>Opens the collection under an argument; an empty one if there is none. Its changes are saved after the command.</summary>
     public bool TryOpen(int at, RecordType type, out Collection collection)

@@ -158,6 +158,12 @@ internal sealed class ReplyWriter
 
     private void AppendNumberLine(byte type, long number)
     {
+        if (number is >= 0 and <= 9)
+        {
+            Append([type, (byte)('0' + number), (byte)'\r', (byte)'\n']);
+            return;
+        }
+
         Span<byte> line = stackalloc byte[24];
         line[0] = type;
         Utf8Formatter.TryFormat(number, line[1..], out var digits);

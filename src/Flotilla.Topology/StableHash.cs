@@ -29,10 +29,14 @@ public struct StableHash(ulong seed)
 
         if (!bytes.IsEmpty)
         {
-            Span<byte> last = stackalloc byte[sizeof(ulong)];
-            last.Clear();
-            bytes.CopyTo(last);
-            Add(BinaryPrimitives.ReadUInt64LittleEndian(last));
+            // The last word is little-endian too, and padded with zeros.
+            var last = 0UL;
+            for (var i = 0; i < bytes.Length; i++)
+            {
+                last |= (ulong)bytes[i] << (8 * i);
+            }
+
+            Add(last);
         }
     }
 

@@ -157,8 +157,8 @@ public sealed class RecordCacheTests
     public void A_hanging_disk_gets_a_limited_number_of_reads()
     {
         var cache = new RecordCache(new CheckedSlabs(), count: 1, bytes: 2);
-        Assert.DoesNotContain(Enumerable.Range(0, 2 * RecordCache.MaxReads), i => cache.Fetch(Key(i)));
-        Assert.Equal(RecordCache.MaxReads, ReadsOf(cache).Count);
+        Assert.DoesNotContain(Enumerable.Range(0, 2 * PendingReads.MaxReads), i => cache.Fetch(Key(i)));
+        Assert.Equal(PendingReads.MaxReads, ReadsOf(cache).Count);
     }
 
     [Fact]

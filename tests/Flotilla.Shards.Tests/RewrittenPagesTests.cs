@@ -1,9 +1,11 @@
 using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Primitives;
+using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.Tests.Harness;
@@ -105,10 +107,52 @@ public sealed class RewrittenPagesTests
         Assert.Equal(":1", replicas.Run("ZADD scores 0 new-0"));
     }
 
+    [Theory]
+    [InlineData(FormatLevel.EditChecksums - 1)]
+    [InlineData(FormatLevel.EditChecksums)]
+    public void Replicas_that_compute_different_elements_of_the_same_length_get_different_checksums(int level)
+    {
+        Assert.Equal(ChecksumAfterIncrement(storedDigit: '5'), ChecksumAfterIncrement(storedDigit: '5'));
+        Assert.NotEqual(ChecksumAfterIncrement(storedDigit: '5'), ChecksumAfterIncrement(storedDigit: '6'));
+
+        ulong ChecksumAfterIncrement(char storedDigit)
+        {
+            var replicas = new TwoReplicas(level: level) { MaxValueBytes = 2000 };
+            replicas.Run("HSET hash" + string.Concat(Enumerable.Range(0, 300).Select(static i => $" field-{i} some-text")));
+            replicas.Run("HSET hash counter 55555");
+
+            // The page changes behind the checksum's back, as it would through a fault of the memory.
+            var tree = new BTree();
+            var copier = new Copier(tree, (byte)storedDigit);
+            replicas.Warm.Store.Visit([], ref copier);
+            var machine = new StateMachine(tree, Words.AllSlots, level: level);
+            var increment = RedisBatch.Of([Batches.ArgumentsOf("HINCRBY hash counter 1")], [], replicas.Head);
+            var payload = CommandCodec.Encode(replicas.NowMs, [increment with { MaxValueBytes = replicas.MaxValueBytes }]);
+            new EntryRun(machine).Begin(new Entry(machine.LastApplied.Next, new Term(1), EntryKind.Command, payload), results: null);
+            return machine.Store.Checksum;
+        }
+    }
+
     private static object EndEntry(ChecksummedStore store)
     {
         store.EndEntry(default, 0, counts: true);
         var records = string.Join('\n', RecordLines.Of(store)!);
         return (records, store.Checksum, store.Counts.Hidden, store.Counts.Databases.Total, store.Counts.BytesOf(Slot.Of("{redis:1}"u8)));
+    }
+
+    // Copies records, and replaces the first digit of the number 55555 in pages.
+    private readonly struct Copier(BTree to, byte digit) : IRecordVisitor
+    {
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            var copy = value.ToArray();
+            if (HiddenRange.Contains(key) && value.IndexOf("55555"u8) is >= 0 and var at)
+            {
+                copy[at] = digit;
+            }
+
+            to.Put(key, copy, version, expiresAtMs);
+            return true;
+        }
     }
 }

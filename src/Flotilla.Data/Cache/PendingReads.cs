@@ -13,6 +13,9 @@ namespace Flotilla.Data.Cache;
 /// <param name="unwritten">The cache's first change log.</param>
 internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
 {
+    /// <summary>The most pending disk reads. Further callers wait without a read, so that a hung disk cannot fill the memory.</summary>
+    public const int MaxReads = 4096;
+
     private readonly HashSet<RecordRead> _underWay = [];
 
     // The start keys of pending reads. Point reads and range reads are tracked separately, or point reads could starve a scan.
@@ -26,7 +29,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     /// <summary>The box of the reads that started before the last checkpoint became durable.</summary>
     private StrongBox<ChangeLog?> _earlierReplayFrom = new();
 
-    private bool HasCapacity => _underWay.Count < RecordCache.MaxReads;
+    private bool HasCapacity => _underWay.Count < MaxReads;
 
     /// <summary>Requests one key, unless that read is under way. That case must be cheap: callers ask again after each answer.</summary>
     public void Request(ReadOnlySpan<byte> key)

@@ -46,6 +46,11 @@ internal sealed class RangeSet(BTree ranges)
         return range.Before(lastCovered?.To);
     }
 
+    /// <summary>The keys with a prefix from a start on, as a range whose bounds fit into a set.</summary>
+    /// <remarks>Truncating a very long start is safe: no key is long enough to lie between the truncated start and the full one.</remarks>
+    public static KeyRange RangeOf(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from) =>
+        KeyRange.Of(prefix, from[..Math.Min(from.Length, RecordCache.MaxKeyBytes + 1)]);
+
     public void Add(KeyRange range) => Insert(TakeTouching(range));
 
     public void Remove(KeyRange range)

@@ -24,9 +24,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>The longest key, in bytes. Ends of ranges and keys on disk have a few more.</summary>
     public const int MaxKeyBytes = BTree.MaxKeyBytes - 8;
 
-    /// <summary>The most pending disk reads. Further callers wait without a read, so that a hung disk cannot fill the memory.</summary>
-    internal const int MaxReads = 4096;
-
     private const int MaxReadBytes = 256 << 10;
     private const int ReadSizeDivisor = 8; // One read fills at most this fraction of the cache.
     private const int MaxJoinedRanges = 4096; // The most known ranges that one read merges, because merging blocks the event loop.
@@ -140,8 +137,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             areAllKnown &= Fetch(keys[i].Span);
         }
 
-        var needsPins = !areAllKnown && keys.Count > 1; // A single key needs no pin, because it is used as soon as it arrives.
-        Keep(needsPins ? keys : []);
+        Keep(!areAllKnown && keys.Count > 1 ? keys : []); // A single key needs no pin, because it is used as soon as it arrives.
         return areAllKnown;
     }
 
@@ -166,7 +162,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return null;
         }
 
-        var range = RangeOf(prefix, from);
+        var range = RangeSet.RangeOf(prefix, from);
         var knownUntil = _known.Around(range.From) is { } around ? around.To : range.From;
         var knownPart = range.Before(knownUntil);
         var visitorWantsMore = knownPart.Visit(_tree, ref updating);
@@ -183,7 +179,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     /// <inheritdoc/>
     public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) =>
-        _pinned.Add(RangeOf(prefix, from).Before(before));
+        _pinned.Add(RangeSet.RangeOf(prefix, from).Before(before));
 
     /// <summary>Requests at most the given number of bytes of the records with a prefix, starting at a key.</summary>
     public void ReadAhead(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, int maxBytes) =>
@@ -351,6 +347,10 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     }
 
     /// <inheritdoc/>
+    public bool TryGetValue(ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value) =>
+        _rewritten.TryGetValue(key, out value) || this.TryGetValueOfRecord(key, out value);
+
+    /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => VisitPrefix([], from, ref visitor);
 
@@ -399,8 +399,15 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return;
         }
 
+        if (TryGet(key, out var old))
+        {
+            Bytes += value.Length - old.Value.Length;
+            _rewritten.Add(_newest.PutInBuffer(draft, spareBytes), draft, value.Length, isTreeOutdated: true);
+            return;
+        }
+
         var before = BeginChange(key);
-        _rewritten.Add(_newest.PutInBuffer(draft, spareBytes), key.Length, value.Length);
+        _rewritten.Add(_newest.PutInBuffer(draft, spareBytes), draft, value.Length, isTreeOutdated: false);
         _tree.Put(key, value, version, expiresAtMs);
         EndChange(before);
     }
@@ -461,10 +468,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     /// <inheritdoc/>
     public bool Knows(ReadOnlySpan<byte> key) => IsWhole || _tree.Contains(key) || KnowsWithoutRecord(key);
-
-    // Truncating a very long start is safe: no key is long enough to lie between the truncated start and the full one.
-    private static KeyRange RangeOf(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from) =>
-        KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]);
 
     private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
 

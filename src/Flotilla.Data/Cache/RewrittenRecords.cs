@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
 using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
@@ -7,8 +6,8 @@ namespace Flotilla.Data.Cache;
 
 /// <summary>
 /// A hash table of the records that a <see cref="RecordCache"/> changes in place, such as the pages of collections. The first rewrite of a
-/// record after a checkpoint is an ordinary put, whose change gets a <em>buffer</em> of its own in the change log. Later rewrites only
-/// overwrite that buffer. So they neither search the cache's tree nor lengthen the log, and the tree's copy becomes <em>outdated</em>.
+/// record after a checkpoint gets a <em>buffer</em> of its own in the change log. Later rewrites only overwrite that buffer, so they do not
+/// lengthen the log. No rewrite of an existing record changes the cache's tree, whose copy therefore becomes <em>outdated</em>.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -28,10 +27,9 @@ namespace Flotilla.Data.Cache;
 internal sealed class RewrittenRecords(BTree tree, Arena pages)
 {
     private const int WrittenBackPerCall = 256;
+    private const int CacheLineBytes = 64;
 
-    // Each key is a slice of its buffer.
-    private readonly Dictionary<ReadOnlyMemory<byte>, Buffer>.AlternateLookup<ReadOnlySpan<byte>> _buffers =
-        new Dictionary<ReadOnlyMemory<byte>, Buffer>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
+    private readonly BufferTable _buffers = new();
 
     // The key of each buffer that was added, oldest first. The first _frozenKeys of them were added before the last Freeze.
     private readonly Queue<ReadOnlyMemory<byte>> _addedKeys = new();
@@ -39,16 +37,22 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     private int _addedSinceWriteBack;
 
     // The number of calls of Freeze. Only the buffers of the present period may be overwritten.
-    private long _period;
+    private int _period;
 
-    private bool IsEmpty => _buffers.Dictionary.Count == 0;
+    private bool IsEmpty => _buffers.Count == 0;
 
-    /// <summary>Adds the buffer of a put that the tree gets too. The key must not be in the table.</summary>
-    public void Add(byte[] cell, int keyBytes, int valueBytes)
+    /// <summary>Adds the buffer of a key's last change, in place of an earlier buffer of that key.</summary>
+    /// <param name="cell">The buffer.</param>
+    /// <param name="draft">The record in the buffer.</param>
+    /// <param name="valueBytes">The length of the value, below <see cref="Record.LongBytes"/>.</param>
+    /// <param name="isTreeOutdated">False if the tree gets the change too.</param>
+    public void Add(byte[] cell, in Cell.Draft draft, int valueBytes, bool isTreeOutdated)
     {
-        var key = cell.AsMemory(0, keyBytes);
-        _buffers.Dictionary.Add(key, new Buffer(cell, _period, valueBytes, IsTreeOutdated: false));
-        _addedKeys.Enqueue(key);
+        pages.EndLoans();
+        var keyBytes = checked((ushort)draft.Key.Length);
+        var valueAt = checked((ushort)(draft.Length - valueBytes));
+        _buffers.Set(new RecordBuffer(cell, keyBytes, valueAt, checked((ushort)valueBytes), _period, isTreeOutdated));
+        _addedKeys.Enqueue(cell.AsMemory(0, keyBytes));
         _addedSinceWriteBack++;
     }
 
@@ -59,7 +63,7 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     public bool TryOverwrite(in Cell.Draft draft, ReadOnlySpan<byte> value, out int grownBytes)
     {
         grownBytes = 0;
-        ref var buffer = ref CollectionsMarshal.GetValueRefOrNullRef(_buffers, draft.Key);
+        ref var buffer = ref _buffers.Find(draft.Key);
         if (Unsafe.IsNullRef(ref buffer) || buffer.Period != _period)
         {
             return false;
@@ -72,9 +76,10 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
         }
 
         pages.EndLoans();
-        draft.WriteTo(buffer.Cell);
+        draft.WriteAfterKey(buffer.Cell);
+        buffer.ValueAt = (ushort)(draft.Length - value.Length);
         grownBytes = value.Length - buffer.ValueBytes;
-        buffer.ValueBytes = value.Length;
+        buffer.ValueBytes = checked((ushort)value.Length);
         buffer.IsTreeOutdated = true;
         return true;
     }
@@ -82,7 +87,8 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     /// <summary>Finds the current record of a key. False if the key is not in the table, so that the tree is up to date.</summary>
     public bool TryGet(ReadOnlySpan<byte> key, out Record record)
     {
-        if (IsEmpty || !_buffers.TryGetValue(key, out var buffer))
+        ref var buffer = ref _buffers.Find(key);
+        if (Unsafe.IsNullRef(ref buffer))
         {
             record = default;
             return false;
@@ -94,13 +100,37 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
         return true;
     }
 
+    /// <summary>As <see cref="TryGet"/>, for a caller that searches the value.</summary>
+    public bool TryGetValue(ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value)
+    {
+        ref var buffer = ref _buffers.Find(key);
+        if (Unsafe.IsNullRef(ref buffer))
+        {
+            value = default;
+            return false;
+        }
+
+        // A search reads one cache line after the other, and would wait for each. These loads wait for all lines at once.
+        var cell = buffer.Cell;
+        var end = buffer.ValueAt + buffer.ValueBytes;
+        for (var at = CacheLineBytes; at < end; at += CacheLineBytes)
+        {
+#pragma warning disable RS0030 // No other thread is involved. The compiler would remove a plain load whose result is unused.
+            _ = Volatile.Read(ref cell[at]);
+#pragma warning restore RS0030
+        }
+
+        value = pages.Lend(cell.AsMemory(buffer.ValueAt, buffer.ValueBytes));
+        return true;
+    }
+
     /// <summary>
     /// Drops the buffer of a key whose record the caller then replaces or removes in the tree. Returns by how many bytes the record's
     /// current value is longer than the tree's.
     /// </summary>
     public int Forget(ReadOnlySpan<byte> key)
     {
-        if (IsEmpty || !_buffers.Remove(key, out _, out var buffer))
+        if (IsEmpty || !_buffers.Remove(key, out var buffer))
         {
             return 0;
         }
@@ -138,7 +168,7 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
         if (_addedKeys.Count == 0)
         {
             _addedKeys.TrimExcess();
-            _buffers.Dictionary.TrimExcess();
+            _buffers.TrimExcess();
         }
 
         return _frozenKeys == 0;
@@ -147,12 +177,13 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     private void WriteBack(ReadOnlySpan<byte> key)
     {
         // The key may have been forgotten, or have got a new buffer.
-        if (!_buffers.TryGetValue(key, out var buffer) || buffer.Period == _period)
+        ref var found = ref _buffers.Find(key);
+        if (Unsafe.IsNullRef(ref found) || found.Period == _period)
         {
             return;
         }
 
-        _buffers.Remove(key);
+        _ = _buffers.Remove(key, out var buffer);
         if (buffer.IsTreeOutdated && tree.Contains(key))
         {
             var cell = new Cell(buffer.Cell, key.Length);
@@ -171,7 +202,4 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
                 ? Inner.Visit(key, current.Value.Span, current.Version, current.ExpiresAtMs)
                 : Inner.Visit(key, value, version, expiresAtMs);
     }
-
-    /// <summary>A record in the encoding of <see cref="Tree.Cell"/>, followed by spare capacity.</summary>
-    private record struct Buffer(byte[] Cell, long Period, int ValueBytes, bool IsTreeOutdated);
 }

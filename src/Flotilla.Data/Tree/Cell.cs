@@ -125,6 +125,12 @@ internal readonly ref struct Cell
         public void WriteTo(Span<byte> cell)
         {
             Key.CopyTo(cell);
+            WriteAfterKey(cell);
+        }
+
+        /// <summary>Overwrites a cell that has the same key.</summary>
+        public void WriteAfterKey(Span<byte> cell)
+        {
             var at = Key.Length;
             var isOutside = _outside != PageId.None;
             cell[at++] = (byte)((_expiresAtMs == 0 ? 0 : HasExpiry) | (isOutside ? ValueOutside : 0) | (IsUsed ? Used : 0));

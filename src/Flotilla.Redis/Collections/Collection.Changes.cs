@@ -158,6 +158,7 @@ internal sealed partial class Collection
         var leaf = _path[^1].Page;
         call.Spend(leaf.Bytes.Length / Page.FullBytes * StepsOfSearch); // The leaf is copied, so a long one costs extra.
         call.SpendWritten(cells.Length);
+        call.NoteEdit(leaf.Number, start, cells);
         leaf.Replace(start, end, cells);
         Repair(addedCount, addedBytes: cells.Length - (end - start), growth);
     }

@@ -9,8 +9,8 @@ internal sealed partial class Collection
     private long _nextPage;
     private Garbage? _garbage;
 
-    /// <summary>The pages that this command has read or created, by their numbers. The top page is not among them.</summary>
-    public Dictionary<long, Page> Pages => _pagePool.ByNumber;
+    /// <summary>The page with a number, if this command has read or created it; otherwise null.</summary>
+    public Page? UsedPage(long number) => _pagePool.Find(number);
 
     /// <summary>Requests the pages of these keys together, so that the command is not rerun for each page that is on disk.</summary>
     public void Expect(IReadOnlyCollection<byte[]> keys)
@@ -59,7 +59,7 @@ internal sealed partial class Collection
     {
         var page = _pagePool.Take(_nextPage++, height, bytes: default, key: default);
         page.Replace(0, 0, cells.Span);
-        Pages[page.Number] = page;
+        _pagePool.Register(page);
         return page;
     }
 
@@ -67,7 +67,8 @@ internal sealed partial class Collection
     public Page Child(Page parent, Cell cell, ReadAhead readAhead = default)
     {
         var number = parent.LinkOf(cell).Number;
-        if (!Pages.TryGetValue(number, out var page))
+        var page = UsedPage(number);
+        if (page is null)
         {
             page = Fetch(number, parent.Height - 1);
             if (page is null)
@@ -79,7 +80,7 @@ internal sealed partial class Collection
             }
 
             call.SpendRead(page.Bytes.Length);
-            Pages[number] = page;
+            _pagePool.Register(page);
         }
 
         // An inner page is this long only if its keys are long. Comparing and copying such keys is extra work.
@@ -104,11 +105,11 @@ internal sealed partial class Collection
 
     private void SavePages(ReadOnlySpan<byte> id)
     {
-        foreach (var (number, page) in Pages)
+        foreach (var page in _pagePool.Registered)
         {
             if (page.IsChanged)
             {
-                var key = page.Key.IsEmpty ? KeyOfPage(id, number) : page.Key;
+                var key = page.Key.IsEmpty ? KeyOfPage(id, page.Number) : page.Key;
                 call.Writable.PutHidden(key, RequireFitsRecord(page.Bytes), expiresAtMs: 0, page.StoredBytes);
             }
         }

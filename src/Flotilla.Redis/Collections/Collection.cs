@@ -173,7 +173,7 @@ internal sealed partial class Collection(DataRun call)
 
             var link = page.LinkOf(cell);
             var removesWholeSubtree = indexInSubtree == 0 && link.Count <= countToRemove;
-            if (removesWholeSubtree && !Pages.ContainsKey(link.Number))
+            if (removesWholeSubtree && UsedPage(link.Number) is null)
             {
                 return (page, cell);
             }

@@ -10,12 +10,13 @@ internal sealed class OpenCollections(DataRun call)
 {
     private const int MaxReused = 4;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, Collection> _byKey = new(SameBytes.Instance);
+    private readonly KeyList<ByteKey> _keys = new();
+    private readonly List<Collection> _latest = []; // For each key, the collection that was opened last under it.
     private readonly List<Collection> _reused = [];
     private int _openedCount;
 
     /// <summary>The collection that was opened last under a key; null for none.</summary>
-    public Collection? Find(ReadOnlyMemory<byte> key) => _byKey.GetValueOrDefault(key);
+    public Collection? Find(ReadOnlyMemory<byte> key) => _keys.IndexOf(new(key)) is >= 0 and var index ? _latest[index] : null;
 
     /// <summary>Opens a collection. An earlier one under the same key stays readable, but is not saved.</summary>
     public Collection Open(ReadOnlyMemory<byte> key, in Root stored, long expiresAtMs, bool existed)
@@ -28,14 +29,23 @@ internal sealed class OpenCollections(DataRun call)
 
         _openedCount++;
         collection.Open(key, in stored, expiresAtMs, existed);
-        _byKey[key] = collection;
+        if (_keys.IndexOf(new(key)) is >= 0 and var index)
+        {
+            _latest[index] = collection;
+        }
+        else
+        {
+            _keys.Add(new(key));
+            _latest.Add(collection);
+        }
+
         return collection;
     }
 
     /// <summary>Writes the changes of all collections.</summary>
     public void Save()
     {
-        foreach (var (_, collection) in _byKey)
+        foreach (var collection in _latest)
         {
             collection.Save();
         }
@@ -49,10 +59,11 @@ internal sealed class OpenCollections(DataRun call)
             _reused[i].Close();
         }
 
-        _byKey.Clear();
+        _keys.Clear();
+        _latest.Clear();
         if (_openedCount > MaxReused)
         {
-            _byKey.TrimExcess();
+            _latest.TrimExcess();
         }
 
         _openedCount = 0;

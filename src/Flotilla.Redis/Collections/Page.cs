@@ -20,13 +20,15 @@ internal readonly record struct Link(long Number, long Count, long Bytes)
     public const int Size = 3 * FieldBytes;
 
     private const int FieldBytes = 6;
+    private const long FieldMask = (1L << (8 * FieldBytes)) - 1;
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static Link Read(ReadOnlySpan<byte> from) => new(Field(from), Field(from[FieldBytes..]), Field(from[(2 * FieldBytes)..]));
 
     /// <summary>Reads only the count, of the link that ends at an offset.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public static long CountBefore(ReadOnlySpan<byte> page, int end) => Field(page.Slice(end - (2 * FieldBytes), FieldBytes));
+    public static long CountBefore(ReadOnlySpan<byte> page, int end) =>
+        BinaryPrimitives.ReadInt64LittleEndian(page.Slice(end - (2 * FieldBytes), sizeof(long))) & FieldMask;
 
     public void Write(Span<byte> to)
     {

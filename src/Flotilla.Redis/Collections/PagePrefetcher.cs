@@ -87,7 +87,8 @@ internal sealed class PagePrefetcher(Collection collection, DataRun call, long m
     private Page? CachedChild(Page parent, Cell cell)
     {
         var link = parent.LinkOf(cell);
-        if (collection.Pages.TryGetValue(link.Number, out var page) || _visited.TryGetValue(link.Number, out page))
+        var page = collection.UsedPage(link.Number);
+        if (page is not null || _visited.TryGetValue(link.Number, out page))
         {
             return page;
         }

@@ -45,7 +45,11 @@ internal static class Doubles
         var unsigned = text is [(byte)'-' or (byte)'+', .. var rest] ? rest : text;
         number = 0;
         isInRange = true;
-        if (!unsigned.ContainsAnyExcept(Characters) && double.TryParse(unsigned, Style, CultureInfo.InvariantCulture, out number))
+        if (TryReadShortInteger(unsigned, out var exact))
+        {
+            number = exact;
+        }
+        else if (!unsigned.ContainsAnyExcept(Characters) && double.TryParse(unsigned, Style, CultureInfo.InvariantCulture, out number))
         {
             var exponentAt = unsigned.IndexOfAny("eE"u8);
             var mantissa = exponentAt >= 0 ? unsigned[..exponentAt] : unsigned;
@@ -67,6 +71,29 @@ internal static class Doubles
         }
 
         number = text[0] == '-' ? -number : number;
+        return true;
+    }
+
+    // Most scores are counts or times. A double holds every integer of 15 digits exactly, so these need no rounding.
+    private static bool TryReadShortInteger(ReadOnlySpan<byte> digits, out long integer)
+    {
+        const int maxDigits = 15;
+        integer = 0;
+        if (digits.Length is 0 or > maxDigits)
+        {
+            return false;
+        }
+
+        foreach (var digit in digits)
+        {
+            if (!char.IsAsciiDigit((char)digit))
+            {
+                return false;
+            }
+
+            integer = (10 * integer) + (digit - '0');
+        }
+
         return true;
     }
 }

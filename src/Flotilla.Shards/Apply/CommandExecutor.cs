@@ -131,7 +131,7 @@ internal sealed class CommandExecutor
         var storesRedisReplies = parsed is { Step: null, Redis.Head.Form: > BatchForm.Earlier };
         if (storesRedisReplies || parsed.Step is not null)
         {
-            terms = terms with { ReplySpace = _machine.Sessions.FreeSpaceOf(session) };
+            terms = terms with { ReplySpace = _machine.Sessions.FreeSpaceOfAdmitted() };
         }
 
         if (Dispatch(in parsed, in terms) is not { } result)
@@ -140,7 +140,7 @@ internal sealed class CommandExecutor
         }
 
         var stored = storesRedisReplies ? _redis.UpToLastChange(in result) : ValueToStore(parsed.Kind, in result);
-        _machine.Sessions.Record(session, name, slot, result with { Value = stored });
+        _machine.Sessions.Record(name, slot, result with { Value = stored });
         return result;
     }
 

@@ -81,10 +81,17 @@ internal abstract class Destination
             }
         }
 
-        public void Write(in ChangeSet.Change change, Version version)
+        public void Write(in ChangeSet.Change change, in Version version)
         {
             entry.Budget.SpendOnChange(in change);
-            entry.Machine.Writer.Write(in change, spansSlots ? entry.Machine.InSlotOf(change.Key.Span, version) : version, origin);
+            if (spansSlots)
+            {
+                entry.Machine.Writer.Write(in change, entry.Machine.InSlotOf(change.Key.Span, version), origin);
+            }
+            else
+            {
+                entry.Machine.Writer.Write(in change, in version, origin);
+            }
         }
     }
 

@@ -237,6 +237,11 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // Begins or continues to commit the changes. Returns the result if the batch has ended.
     private CommandResult? Commit()
     {
+        if (records.Level >= FormatLevel.EditChecksums)
+        {
+            entry.Machine.Store.NoteEdits(records.TakeEditsHash());
+        }
+
         if (batch.FetchesAsItRuns && destination is Destination.Records direct)
         {
             _commit ??= new PausingCommit(entry, direct, records.Slot, records.Version);

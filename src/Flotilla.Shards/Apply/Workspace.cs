@@ -39,6 +39,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     // The command's index in the batch (upper 32 bits), and how many random numbers it has drawn (lower 32 bits).
     private ulong _picks;
+    private ulong _editsHash;
     private long _touchedBytes;
     private int _misses;
 
@@ -159,6 +160,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
 
         Steps += Call.Steps + (Call.ReadBytes / BytesPerStep);
+        _editsHash += StableHash.Mix(Call.EditsHash);
         Named = [];
 
         if (ReferenceEquals(command, DataCommand.Publish) && outcome == RunOutcome.Done)
@@ -201,6 +203,14 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         StoredKeys = storedKeys;
         Reply.IsResp2 = wasResp2;
         return outcome != RunOutcome.NotFetched;
+    }
+
+    /// <summary>The sum of <see cref="DataRun.EditsHash"/> over the commands since the last call; 0 if they have edited nothing.</summary>
+    public ulong TakeEditsHash()
+    {
+        var hash = _editsHash;
+        _editsHash = 0;
+        return hash;
     }
 
     /// <summary>Empties <see cref="Lacking"/>, since the next command waits before it can run.</summary>
@@ -276,7 +286,11 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
 
         // A page that is known not to exist means that the collection is damaged.
-        page = changes.TryFind(key, NowMs, out var record) ? record.Value : throw DataErrors.LostPage();
+        if (!changes.TryFindPage(key, out page))
+        {
+            throw DataErrors.LostPage();
+        }
+
         _touchedBytes += page.Length;
         return !page.IsEmpty;
     }
@@ -293,24 +307,41 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     {
         var fullKey = FetchOrInterrupt(key);
         DropPages(fullKey, value.Span);
-        Set(fullKey, new Record(fullKey, value, Version, expiresAtMs));
+        Write(fullKey, value, expiresAtMs);
     }
 
     public void Remove(ReadOnlyMemory<byte> key)
     {
         var fullKey = FetchOrInterrupt(key);
         DropPages(fullKey, []);
-        Set(fullKey, null);
+        Delete(fullKey);
     }
 
     public void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
         var fullKey = KeyOf(key);
-        Set(fullKey, value.IsEmpty ? null : new Record(fullKey, value, Version, expiresAtMs));
+        if (value.IsEmpty)
+        {
+            Delete(fullKey);
+        }
+        else
+        {
+            Write(fullKey, value, expiresAtMs);
+        }
     }
 
-    public void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
-        Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew: oldBytes == 0, oldBytes);
+    public void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes)
+    {
+        CountWritten(value.Length);
+        if (value.IsEmpty)
+        {
+            changes.Remove(key, isNew: oldBytes == 0, oldBytes);
+        }
+        else
+        {
+            changes.Put(key, value, Version, expiresAtMs, isNew: oldBytes == 0, oldBytes);
+        }
+    }
 
     // Makes the id of a new collection. A slot never repeats a version.
     // So ids collide only if two versions have the same hash within one millisecond.
@@ -330,8 +361,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     private static bool IsError(ReadOnlySpan<byte> reply) => reply is [(byte)'-', ..];
 
-    private static long SizeOf(Record? record) =>
-        record is { } existing ? QuotaCounts.SizeOf(existing.Key.Span, existing.Value.Span).Bytes : 0;
+    private static long SizeOf(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value) => QuotaCounts.SizeOf(key.Span, value.Span).Bytes;
 
     private void AddEvents(KeyEvents wanted)
     {
@@ -362,18 +392,37 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
     }
 
-    private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
+    private void Write(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs)
     {
-        var bytes = record?.Value.Length ?? 0;
-        WrittenBytes += bytes;
-        _touchedBytes += bytes;
-        if (CountsGrowth is not null && !HiddenRange.Contains(key.Span) && CountsGrowth(key))
+        CountWritten(value.Length);
+        if (IsGrowthCounted(key))
         {
-            GrownBytes += SizeOf(record) - SizeOf(changes.TryFind(key, LogTimeMs, out var old) ? old : null);
+            GrownBytes += SizeOf(key, value) - PresentSizeOf(key);
         }
 
-        changes.Set(key, in record, isNew, pageBytes);
+        changes.Put(key, value, Version, expiresAtMs);
     }
+
+    private void Delete(ReadOnlyMemory<byte> key)
+    {
+        if (IsGrowthCounted(key))
+        {
+            GrownBytes -= PresentSizeOf(key);
+        }
+
+        changes.Remove(key);
+    }
+
+    private void CountWritten(int bytes)
+    {
+        WrittenBytes += bytes;
+        _touchedBytes += bytes;
+    }
+
+    private bool IsGrowthCounted(ReadOnlyMemory<byte> key) =>
+        CountsGrowth is not null && !HiddenRange.Contains(key.Span) && CountsGrowth(key);
+
+    private long PresentSizeOf(ReadOnlyMemory<byte> key) => changes.TryFind(key, LogTimeMs, out var record) ? SizeOf(key, record.Value) : 0;
 
     // If a large collection is overwritten or removed, writes the garbage record that frees its pages later. The pages stay if the same
     // value is written again, which happens when only the expiry changes. The state machine itself drops the pages of an expired record.

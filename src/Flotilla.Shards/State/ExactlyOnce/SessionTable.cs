@@ -46,6 +46,7 @@ internal sealed class SessionTable
     // RemoveExpired therefore checks the session itself before it removes it.
     private readonly SortedSet<(long AtMs, SessionKey Key)> _expiryQueue = [];
 
+    private Session? _admitted; // The session of the write that was admitted last, which is writable.
     private long _edit = 1; // the current generation for copy-on-write; each snapshot starts a new one
 
     /// <summary>The number of open sessions.</summary>
@@ -93,6 +94,7 @@ internal sealed class SessionTable
         }
 
         session = MakeWritable(session);
+        _admitted = session;
         session.LastUsedMs = logTimeMs;
 
         // Moving the mark drops results, so the session's weight is taken out of the total and then added again.
@@ -157,23 +159,22 @@ internal sealed class SessionTable
     }
 
     /// <summary>
-    /// The most bytes of Redis replies that an open session can store for its next write. Once the session's long replies have used up
+    /// The most bytes of Redis replies that the session of the admitted write can store. Once its long replies have used up
     /// their budget, only a short reply fits. Each session has its own budget, so that the results of a dead client block no other client.
     /// The budget is seldom used up, since the node that serves a Redis client acknowledges each long reply at once.
     /// </summary>
-    public int FreeSpaceOf(SessionKey key)
+    public int FreeSpaceOfAdmitted()
     {
-        var session = _byKey[key].Session;
+        var session = _admitted!;
         var budgetBytes = session.Terms.MaxResults * LongBytesPerResult;
         return session.LongBytes < budgetBytes ? RedisBatch.MaxReplyBytes : RecordedResult.MaxValueBytes;
     }
 
-    /// <summary>Stores the result of a write that was admitted and executed.</summary>
-    public void Record(SessionKey key, WriteIdentity.InSession once, Slot slot, in CommandResult result)
+    /// <summary>Stores the result of the write that was admitted last, and has been executed.</summary>
+    public void Record(WriteIdentity.InSession once, Slot slot, in CommandResult result)
     {
-        // The write was admitted, so its session is open, and Admits has made it writable.
         var recorded = RecordedResult.Of(once.Sequence, slot, in result);
-        _byKey[key].Session.Record(in recorded);
+        _admitted!.Record(in recorded);
         ResultCount += recorded.Weight;
     }
 

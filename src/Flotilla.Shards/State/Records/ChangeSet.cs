@@ -16,7 +16,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     private const int MaxRetainedCapacity = 64;
     private const int None = -1;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, int> _positionByKey = new(SameBytes.Instance);
+    private readonly KeyList<ByteKey> _keys = new(); // The key of each change, at the same position.
     private readonly List<Change> _changes = [];
 
     // The undo log. Each item has a position in _changes, the position in _replaced of the change that was there before (None for a
@@ -76,12 +76,12 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return _sortedWrittenKeys.GetViewBetween(from, end).Where(key => !key.Span.SequenceEqual(end.Span) && Has(key));
     }
 
-    public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _positionByKey.ContainsKey(key);
+    public bool Has(ReadOnlyMemory<byte> key) => _keys.IndexOf(new(key)) >= 0;
 
     /// <summary>Finds a record that has not expired. For an expired stored record it returns false, but still sets <c>record</c>.</summary>
     public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record)
     {
-        if (Count > 0 && _positionByKey.TryGetValue(key, out var index))
+        if (Count > 0 && _keys.IndexOf(new(key)) is >= 0 and var index)
         {
             var changed = _changes[index].Record;
             record = changed.GetValueOrDefault();
@@ -91,36 +91,40 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return TryFindStored(key, nowMs, out record);
     }
 
-    /// <summary>Writes a record, or with null removes it. <see cref="Change"/> explains the last two arguments.</summary>
-    public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
+    /// <summary>Finds a page. Pages never expire.</summary>
+    public bool TryFindPage(ReadOnlyMemory<byte> key, out ReadOnlyMemory<byte> page)
     {
-        if (record is not null)
+        if (Count > 0 && _keys.IndexOf(new(key)) is >= 0 and var position)
         {
-            _sortedWrittenKeys?.Add(key);
+            ref readonly var change = ref CollectionsMarshal.AsSpan(_changes)[position];
+            page = change.Value;
+            return !change.IsRemoval;
         }
 
-        ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(_positionByKey, key, out var wasChangedBefore);
-        if (!wasChangedBefore)
-        {
-            // The key's first change is appended. Assigning to `index` stores its position in the dictionary.
-            index = Count;
-            _undo.Add((index, None, Bytes));
-            var first = new Change(key, in record, wasWritten: record is not null, isNew) { PageBytes = pageBytes };
-            _changes.Add(first);
-            Bytes += first.Bytes;
-            return;
-        }
-
-        var before = _changes[index];
-        _undo.Add((index, _replaced.Count, Bytes));
-        _replaced.Add(before);
-        _changes[index] = new Change(key, record, before.WasWritten || record is not null, before.IsNew) { PageBytes = before.PageBytes };
-        Bytes += _changes[index].Bytes - before.Bytes;
+        return store.TryGetValue(key.Span, out page);
     }
 
-    void IWriteTarget.Put(in Record record, long oldExpiryMs) => Set(record.Key, record);
+    /// <summary>Writes a record. <see cref="Change"/> explains the last two arguments.</summary>
+    public void Put(
+        ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in Version version, long expiresAtMs, bool isNew = false, int pageBytes = 0)
+    {
+        _sortedWrittenKeys?.Add(key);
+        ref var change = ref BeginChange(key, isNew, pageBytes);
+        change.Write(value, in version, expiresAtMs);
+        Bytes += change.Bytes;
+    }
 
-    void IWriteTarget.Remove(ReadOnlyMemory<byte> key, in Record old) => Set(key, null);
+    /// <summary>Removes a record. <see cref="Change"/> explains the last two arguments.</summary>
+    public void Remove(ReadOnlyMemory<byte> key, bool isNew = false, int pageBytes = 0)
+    {
+        ref var change = ref BeginChange(key, isNew, pageBytes);
+        change.Remove();
+        Bytes += change.Bytes;
+    }
+
+    void IWriteTarget.Put(in Record record, long oldExpiryMs) => Put(record.Key, record.Value, record.Version, record.ExpiresAtMs);
+
+    void IWriteTarget.Remove(ReadOnlyMemory<byte> key, in Record old) => Remove(key);
 
     /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
     public void Undo(int mark)
@@ -137,7 +141,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
             }
             else
             {
-                _positionByKey.Remove(_changes[index].Key);
+                _keys.RemoveLast();
                 _changes.RemoveAt(index);
             }
         }
@@ -174,7 +178,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The keys with a prefix, in order: the stored keys with these changes applied, and without expired records.</summary>
     public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, List<ReadOnlyMemory<byte>> stored, long nowMs)
     {
-        var keys = stored.FindAll(key => !_positionByKey.ContainsKey(key) && TryFind(key, nowMs, out _));
+        var keys = stored.FindAll(key => !Has(key) && TryFind(key, nowMs, out _));
         var written = _changes.Where(change => change.Record is not null && change.Key.Span.StartsWith(prefix.Span));
         keys.AddRange(written.Select(static change => change.Key));
         keys.Sort(BytewiseOrder.Instance);
@@ -184,7 +188,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Returns the changes in key order. From now on lookups see only the store; call <see cref="Clear"/> next.</summary>
     public List<Change> Take()
     {
-        _positionByKey.Clear();
+        _keys.Clear();
         _changes.Sort(static (a, b) => a.Key.Span.SequenceCompareTo(b.Key.Span));
         return _changes;
     }
@@ -199,17 +203,17 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         var visibleCount = 0;
         foreach (ref readonly var change in changes)
         {
-            visibleCount += HiddenRange.Contains(change.Key.Span) ? 0 : 1;
+            visibleCount += change.PageBytes > 0 || HiddenRange.Contains(change.Key.Span) ? 0 : 1;
         }
 
-        _positionByKey.Clear();
+        _keys.Clear();
         return visibleCount > 1 ? CollectionsMarshal.AsSpan(Take()) : changes;
     }
 
     /// <summary>Drops all changes.</summary>
     public void Clear()
     {
-        _positionByKey.Clear();
+        _keys.Clear();
         _changes.Clear();
         ForgetUndo();
         _sortedWrittenKeys = null;
@@ -218,7 +222,6 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         Bytes = 0;
         if (Math.Max(_changes.Capacity, _replaced.Capacity) > MaxRetainedCapacity)
         {
-            _positionByKey.TrimExcess();
             _changes.TrimExcess();
             _undo.TrimExcess();
             _replaced.TrimExcess();
@@ -229,35 +232,96 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     private bool TryFindStored(ReadOnlyMemory<byte> key, long nowMs, out Record record) =>
         store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
 
-    /// <summary>The last change of a key. It stores the fields of its record, because a nullable record would be much larger.</summary>
-    internal readonly struct Change(ReadOnlyMemory<byte> key, in Record? record, bool wasWritten, bool isNew)
+    // Returns the change of a key, which the caller overwrites and adds to Bytes. Changes are large, so they are not copied around.
+    private ref Change BeginChange(ReadOnlyMemory<byte> key, bool isNew, int pageBytes)
     {
-        private readonly Version _version = record?.Version ?? default;
-        private readonly long _expiresAtMs = record?.ExpiresAtMs ?? 0;
+        var index = _keys.IndexOf(new(key));
+        if (index >= 0)
+        {
+            ref var earlier = ref CollectionsMarshal.AsSpan(_changes)[index];
+            _undo.Add((index, _replaced.Count, Bytes));
+            _replaced.Add(earlier);
+            Bytes -= earlier.Bytes;
+            return ref earlier;
+        }
 
-        public ReadOnlyMemory<byte> Key => key;
+        _keys.Add(new(key));
+        _undo.Add((Count, None, Bytes));
+        CollectionsMarshal.SetCount(_changes, Count + 1);
+        ref var first = ref CollectionsMarshal.AsSpan(_changes)[^1];
+        first.Begin(key, isNew, pageBytes);
+        return ref first;
+    }
+
+    /// <summary>The last change of a key. It stores the fields of its record, because a nullable record would be much larger.</summary>
+    internal struct Change
+    {
+        private Version _version;
+
+        public Change(ReadOnlyMemory<byte> key, in Record? record, bool wasWritten, bool isNew)
+        {
+            Begin(key, isNew, pageBytes: 0);
+            if (record is { } written)
+            {
+                Write(written.Value, written.Version, written.ExpiresAtMs);
+            }
+            else
+            {
+                Remove();
+            }
+
+            WasWritten = wasWritten;
+        }
+
+        public ReadOnlyMemory<byte> Key { get; private set; }
 
         /// <summary>The value; empty for a removal.</summary>
-        public ReadOnlyMemory<byte> Value { get; } = record?.Value ?? default;
+        public ReadOnlyMemory<byte> Value { get; private set; }
 
-        public bool IsRemoval { get; } = record is null;
+        public long ExpiresAtMs { get; private set; }
+
+        public bool IsRemoval { get; private set; }
 
         /// <summary>The record; null if it is removed.</summary>
-        public Record? Record => IsRemoval ? null : new Record(key, Value, _version, _expiresAtMs);
+        public readonly Record? Record => IsRemoval ? null : new Record(Key, Value, _version, ExpiresAtMs);
 
         /// <summary>The key was written, even if it was removed afterwards.</summary>
-        public bool WasWritten => wasWritten;
+        public bool WasWritten { get; private set; }
 
         /// <summary>The store certainly has no such record, so it was not fetched.</summary>
-        public bool IsNew => isNew;
+        public bool IsNew { get; private set; }
 
         /// <summary>
         /// The length of the stored page that this change replaces; 0 for other records, whose size the leader checks before it proposes a
         /// batch.
         /// </summary>
-        public int PageBytes { get; init; }
+        public int PageBytes { get; private set; }
 
-        public int Bytes => Math.Max(PageBytes, Value.Length);
+        public readonly int Bytes => Math.Max(PageBytes, Value.Length);
+
+        /// <summary>Makes this the first change of a key. <see cref="Write"/> or <see cref="Remove"/> must follow.</summary>
+        public void Begin(ReadOnlyMemory<byte> key, bool isNew, int pageBytes)
+        {
+            Key = key;
+            IsNew = isNew;
+            PageBytes = pageBytes;
+            WasWritten = false;
+        }
+
+        public void Write(ReadOnlyMemory<byte> value, in Version version, long expiresAtMs)
+        {
+            Value = value;
+            _version = version;
+            ExpiresAtMs = expiresAtMs;
+            IsRemoval = false;
+            WasWritten = true;
+        }
+
+        public void Remove()
+        {
+            Value = default;
+            IsRemoval = true;
+        }
     }
 
     // Counts the visited records and their bytes, and stops once they exceed the limits. It also collects their keys, if a list is given.

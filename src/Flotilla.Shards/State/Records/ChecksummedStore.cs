@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Raft;
@@ -189,10 +190,12 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <summary>
     /// As <see cref="Rewrite"/>, for a page of a collection. Pages never expire and belong to no quota, so the old page need not be read.
+    /// If the checksum has the page's edits (<see cref="NoteEdits"/>), it takes only the page's number and length.
     /// </summary>
-    public void RewritePage(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, int spareBytes)
+    public void RewritePage(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, in Version version, int spareBytes, bool hasEdits = false)
     {
-        AnnounceWrite(key, value, version, expiresAtMs: 0);
+        NotifyOfWrite(key, value, version, expiresAtMs: 0);
+        _changesHash += hasEdits ? DigestOfEditedPage(key, value.Length) : DigestOfWrite(key, value, version, expiresAtMs: 0);
         var countBefore = Count;
         var bytesBefore = Bytes;
         store.Rewrite(key, value, version, expiresAtMs: 0, spareBytes);
@@ -202,6 +205,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             Counts.Add(Slot.Of(key), key, growth);
         }
     }
+
+    /// <summary>Adds the hash of edits in the pages of collections to the checksum.</summary>
+    public void NoteEdits(ulong hash) => _changesHash += hash;
 
     /// <inheritdoc/>
     public bool Remove(ReadOnlySpan<byte> key)
@@ -253,6 +259,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public bool TryGet(ReadOnlySpan<byte> key, out Record record) => store.TryGet(key, out record);
 
     /// <inheritdoc/>
+    public bool TryGetValue(ReadOnlySpan<byte> key, out ReadOnlyMemory<byte> value) => store.TryGetValue(key, out value);
+
+    /// <inheritdoc/>
     public void Visit<TVisitor>(ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => store.Visit(from, ref visitor);
 
@@ -265,6 +274,20 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         where TVisitor : struct, IRecordVisitor => store.VisitKnown(prefix, from, ref visitor);
 
     private static ulong DigestOfRemoval(ReadOnlySpan<byte> key) => StableHash.Mix(Crc32C.Compute(0, key));
+
+    // The key of a page ends with the page's number. The collection's id and the version are in the root, which is checksummed whole.
+    private static ulong DigestOfEditedPage(ReadOnlySpan<byte> key, int length) =>
+        StableHash.Mix((BinaryPrimitives.ReadUInt64BigEndian(key[^sizeof(long)..]) << 16) + (ulong)length);
+
+    private static ulong DigestOfWrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        var hash = new StableHash(((ulong)Crc32C.Compute(0, key) << 32) | Crc32C.Compute(0, value));
+        hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
+        hash.Add(version.Counter);
+        hash.Add(version.Sub);
+        hash.Add((ulong)expiresAtMs);
+        return hash.Value;
+    }
 
     // BeginChange and EndChange surround each change of the store, and update the counts in one of two ways:
     // - For an ordinary key, BeginChange returns the store's totals, and EndChange counts how they have changed. This needs no lookup.
@@ -312,18 +335,21 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     // Notifies everything that follows the writes, and adds the write to the checksum.
     private void AnnounceWrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        NotifyMoves(key, value, version, expiresAtMs);
+        NotifyOfWrite(key, value, version, expiresAtMs);
+        _changesHash += DigestOfWrite(key, value, version, expiresAtMs);
+    }
+
+    private void NotifyOfWrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, in Version version, long expiresAtMs)
+    {
+        if (Moving.Count + Journals.Count > 0)
+        {
+            NotifyMoves(key, value, version, expiresAtMs);
+        }
+
         Listener?.Note(key);
         foreach (var range in EmptyRanges)
         {
             range.Note(key);
         }
-
-        var hash = new StableHash(((ulong)Crc32C.Compute(0, key) << 32) | Crc32C.Compute(0, value));
-        hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
-        hash.Add(version.Counter);
-        hash.Add(version.Sub);
-        hash.Add((ulong)expiresAtMs);
-        _changesHash += hash.Value;
     }
 }

@@ -57,7 +57,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     public void Remove(ReadOnlyMemory<byte> key, in Record old) => Delete(key.Span, in old, NonRedisOrigin);
 
     /// <summary>Writes one change of a batch that has succeeded.</summary>
-    public void Write(in ChangeSet.Change change, Version version, WriteOrigin origin)
+    public void Write(in ChangeSet.Change change, in Version version, WriteOrigin origin)
     {
         var key = change.Key;
         if (!change.IsRemoval && HiddenKeys.Is(HiddenKind.Page, key.Span))
@@ -68,9 +68,9 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         {
             WriteHidden(key.Span, change.Record is { } hidden ? hidden with { Version = version } : null, change.IsNew);
         }
-        else if (change.Record is { } written)
+        else if (!change.IsRemoval)
         {
-            Put(new Record(key, written.Value, version, written.ExpiresAtMs), ExpiryOf(key), origin);
+            Put(new Record(key, change.Value, version, change.ExpiresAtMs), ExpiryOf(key), origin);
         }
         else if (TryFind(key, origin.LogTimeMs, out var old))
         {
@@ -130,7 +130,11 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
 
         RememberVersionAtEpochEnd(key.Span, origin);
-        DropPages(key.Span, value.Span, origin);
+        if (!DropsPagesItself(origin, oldExpiryMs))
+        {
+            DropPages(key.Span, value.Span, origin);
+        }
+
         if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.Read(value) is { } root)
         {
             PutRoot(in record);
@@ -167,7 +171,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
-    private void PutPage(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> page, Version version, bool isNew)
+    private void PutPage(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> page, in Version version, bool isNew)
     {
         if (isNew)
         {
@@ -179,7 +183,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         {
             // A page is split before it exceeds its full size, unless it has long elements.
             var spareBytes = length <= Page.FullBytes ? Page.FullBytes - length + VersionGrowthBytes : SpareBytesOf(length);
-            Store.RewritePage(key, page.Span, version, spareBytes);
+            Store.RewritePage(key, page.Span, version, spareBytes, hasEdits: machine.Level >= FormatLevel.EditChecksums);
         }
         else
         {
@@ -290,18 +294,16 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
+    // A Redis command decides itself whether to drop the pages, because RENAME must keep them. It cannot do so for an expired record, which
+    // it does not see.
+    private static bool DropsPagesItself(WriteOrigin origin, long oldExpiryMs) =>
+        origin.IsRedis && !LogTime.IsExpired(oldExpiryMs, origin.LogTimeMs);
+
     // Called before a record is replaced or removed. If the record is a collection with pages, this writes a hidden garbage record that
     // expires in the next millisecond. The pages are deleted when that record expires.
     private void DropPages(ReadOnlySpan<byte> key, ReadOnlySpan<byte> newValue, WriteOrigin origin)
     {
-        if (!Store.HasHidden || !Store.TryGet(key, out var old))
-        {
-            return;
-        }
-
-        // A Redis command decides itself whether to drop the pages, because RENAME must keep them. It cannot do so for an expired record,
-        // which it does not see.
-        if (origin.IsRedis && !LogTime.IsExpired(old.ExpiresAtMs, origin.LogTimeMs))
+        if (!Store.HasHidden || !Store.TryGet(key, out var old) || DropsPagesItself(origin, old.ExpiresAtMs))
         {
             return;
         }

@@ -20,7 +20,7 @@ public interface ILocalReads
     /// <param name="number">The number of that batch, for <see cref="TryTakeReply"/>.</param>
     RedisRead For(Slot slot, out int number);
 
-    /// <summary>Runs the commands. Await it once; the result means nothing.</summary>
+    /// <summary>Runs the commands. Await it once; the result is always true.</summary>
     /// <param name="head">The settings common to all commands. Its size limit is meant per reply, on average, and not in total.</param>
     ValueTask<bool> RunAsync(BatchHead head);
 

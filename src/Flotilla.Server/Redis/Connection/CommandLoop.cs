@@ -1,4 +1,5 @@
 using Flotilla.Machines.Connections;
+using Flotilla.Machines.Sockets;
 using Flotilla.Scripts;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Redis.Commands;
@@ -92,10 +93,18 @@ internal sealed class CommandLoop(RedisClient client)
             try
             {
                 await RunAllAsync();
-                _ = await _pipeline.ReadLocallyAsync();
+                var reading = _pipeline.ReadLocallyAsync();
+                var hasWaited = !reading.IsCompleted;
+                var wasReadAtOnce = await reading && !hasWaited;
                 await _pipeline.FinishAsync(readsOn: !client.IsLeaving);
                 await SettleTrackingAsync();
                 EndArrival();
+                if (wasReadAtOnce)
+                {
+                    // Replies that are sent together wake the clients' process less often than replies between the reads of sockets.
+                    await new NextTurn(EventLoop.Current);
+                }
+
                 await _replies.FlushAsync();
                 _stream.Release();
             }

@@ -47,18 +47,19 @@ internal sealed class DataRun
     private DataCommand _command = null!;
     private ArraySegment<ReadOnlyMemory<byte>> _arguments;
 
-    /// <summary>Creates an interpreter that gets its records later, from <see cref="Attach"/>.</summary>
-    public DataRun() => _opened = new OpenCollections(this);
-
     public DataRun(IDataRecords records)
-        : this() => Attach(records);
+    {
+        _opened = new OpenCollections(this);
+        Records = records;
+        Writable = (records as IWritableRecords)!;
+    }
 
     public ReplyWriter Reply { get; } = new();
 
-    public IDataRecords Records { get; private set; } = null!;
+    public IDataRecords Records { get; }
 
     /// <summary>The records, for a command that writes or lists them. Null if they can only be read.</summary>
-    public IWritableRecords Writable { get; private set; } = null!;
+    public IWritableRecords Writable { get; }
 
     /// <summary>The allocator for the B+tree pages that commands change. If it is null, each page gets a new array.</summary>
     public PageMemory? PageMemory { get; init; }
@@ -108,19 +109,9 @@ internal sealed class DataRun
     /// <summary>Whether the command pins so much memory while it waits for the disk that such commands must take turns.</summary>
     public bool NeedsMuch => ReadBytes + WantedBytes > MuchBytes;
 
-    /// <summary>Sets the records for the next commands, and returns this interpreter.</summary>
-    public DataRun Attach(IDataRecords records)
+    /// <summary>Releases the arguments and replies of a batch, so that the next batch can reuse this interpreter.</summary>
+    public void EndBatch()
     {
-        Records = records;
-        Writable = (records as IWritableRecords)!;
-        return this;
-    }
-
-    /// <summary>Releases the records, arguments and replies of a batch, so that the next batch can reuse this interpreter.</summary>
-    public void Detach()
-    {
-        Records = null!;
-        Writable = null!;
         _arguments = default;
         NewConsumersIn = null;
         Exceeded = null;

@@ -1,4 +1,3 @@
-using Flotilla.Redis;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
@@ -16,7 +15,17 @@ namespace Flotilla.Shards.Apply;
 /// </summary>
 internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
 {
-    private readonly DataRun _interpreter = new() { PageMemory = entry.PageMemory };
+    // All batches use one workspace, so that a short command allocates little.
+    private readonly Workspace _records = new(machine.Store, entry.Changes)
+    {
+        Prefix = default,
+        Slot = default,
+        NowMs = 0,
+        MaxValueBytes = 0,
+        Version = Version.None,
+        PageMemory = entry.PageMemory,
+    };
+
     private int _bytesUpToLastChange;
 
     /// <summary>The Redis batch that has begun, and not ended; null for none.</summary>
@@ -39,7 +48,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
                 Paused = null;
                 _bytesUpToLastChange = run.BytesUpToLastChange;
                 entry.Changes.Clear();
-                _interpreter.Detach();
+                _records.Reset();
                 if (batch.Head.Guard is { } guard && run.HasRunWhole)
                 {
                     machine.Guards.NoteWhole(parsed.Slot, guard);
@@ -96,23 +105,24 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
     private Workspace WorkspaceFor(in ParsedCommand parsed, in CommandTerms terms)
     {
         var head = parsed.Redis!.Head;
-        return new Workspace(machine.Store, entry.Changes)
+        _records.Prefix = head.Prefix;
+        _records.IsNoTouch = head.IsNoTouch;
+        _records.Slot = parsed.Slot;
+        _records.NowMs = ScriptTrace.TimeOf(parsed.Redis) ?? terms.NowMs;
+        _records.LogTimeMs = terms.NowMs;
+        _records.Time = machine.Ownership.Time;
+        _records.MaxValueBytes = parsed.Command.MaxValueBytes;
+        _records.Version = terms.Version;
+        _records.Seed = head.Guard?.Next ?? HashOf(terms.Version); // The leader does not know the version yet when it runs a script.
+        _records.Level = machine.Level;
+        _records.Limits = entry.Budget.Limits;
+        _records.KeyEvents = machine.KeyEvents;
+        _records.Reply.IsResp2 = head.IsResp2;
+        if (terms.Database == RangeFetch.Ready)
         {
-            Prefix = head.Prefix,
-            IsNoTouch = head.IsNoTouch,
-            Slot = parsed.Slot,
-            NowMs = ScriptTrace.TimeOf(parsed.Redis) ?? terms.NowMs,
-            LogTimeMs = terms.NowMs,
-            Time = machine.Ownership.Time,
-            MaxValueBytes = parsed.Command.MaxValueBytes,
-            Version = terms.Version,
-            Seed = head.Guard?.Next ?? HashOf(terms.Version), // The leader does not know the version yet when it runs a script.
-            Level = machine.Level,
-            Limits = entry.Budget.Limits,
-            Interpreter = _interpreter,
-            KeyEvents = machine.KeyEvents,
-            StoredKeys = terms.Database == RangeFetch.Ready ? entry.Changes.StoredKeysOf(head.Prefix.Span, entry.Budget.Limits) : null,
-            Reply = { IsResp2 = head.IsResp2 },
-        };
+            _records.StoredKeys = entry.Changes.StoredKeysOf(head.Prefix.Span, entry.Budget.Limits);
+        }
+
+        return _records;
     }
 }

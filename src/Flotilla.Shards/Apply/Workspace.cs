@@ -44,18 +44,18 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     private int _misses;
 
     /// <summary>The key prefix of the database; empty for the sharded key space.</summary>
-    public required ReadOnlyMemory<byte> Prefix { get; init; }
+    public required ReadOnlyMemory<byte> Prefix { get; set; }
 
-    public required Slot Slot { get; init; }
+    public required Slot Slot { get; set; }
 
-    public required long NowMs { get; init; }
+    public required long NowMs { get; set; }
 
     /// <summary>Records that have expired by this time count as missing. It is later than <see cref="NowMs"/> only for scripts.</summary>
-    public long LogTimeMs { get => Math.Max(field, NowMs); init; }
+    public long LogTimeMs { get => Math.Max(field, NowMs); set; }
 
-    public ShardTime Time { get; init; }
+    public ShardTime Time { get; set; }
 
-    public required int MaxValueBytes { get; init; }
+    public required int MaxValueBytes { get; set; }
 
     /// <summary>The version that written records get. It is unique among the workspaces whose changes are committed.</summary>
     public required Version Version { get; set; }
@@ -64,23 +64,23 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// Makes the random picks of this batch independent of those of other batches, from <see cref="FormatLevel.BatchSeeds"/> on. It must be
     /// the same at all replicas, and in the leader's run of the batch's scripts.
     /// </summary>
-    public ulong Seed { get; init; }
+    public ulong Seed { get; set; }
 
-    public int Level { get; init; } = FormatLevel.Newest;
+    public int Level { get; set; } = FormatLevel.Newest;
 
-    public EntryLimits Limits { get; init; } = EntryLimits.Default;
+    public EntryLimits Limits { get; set; } = EntryLimits.Default;
 
     /// <summary>The keys of all stored records of the database, if a command needs them.</summary>
     public List<ReadOnlyMemory<byte>>? StoredKeys { get; set; }
 
-    /// <summary>An interpreter that no other workspace uses at present. If it is null, the workspace creates its own.</summary>
-    public DataRun? Interpreter { get; init; }
+    /// <inheritdoc cref="DataRun.PageMemory"/>
+    public PageMemory? PageMemory { get; init; }
 
     /// <summary>Says which keyspace notifications the changes get; null for none.</summary>
-    public KeyEvents? KeyEvents { get; init; }
+    public KeyEvents? KeyEvents { get; set; }
 
     /// <inheritdoc cref="BatchHead.IsNoTouch"/>
-    public bool IsNoTouch { get; init; }
+    public bool IsNoTouch { get; set; }
 
     public bool IsDatabase => !Prefix.IsEmpty;
 
@@ -138,7 +138,32 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     CommandLimits IDataRecords.Limits => new(Limits.CommandSteps, Limits.CommandBytes);
 
-    private DataRun Call => field ??= (Interpreter ?? new DataRun()).Attach(this);
+    private DataRun Call => field ??= new DataRun(this) { PageMemory = PageMemory };
+
+    /// <summary>
+    /// Forgets a batch that has ended; the caller sets the properties for the next one. This must reset all state, because a replica that
+    /// has restarted between two batches has a new workspace, and must get the same results.
+    /// </summary>
+    public void Reset()
+    {
+        Prefix = default;
+        StoredKeys = null;
+        Named = [];
+        WrittenBytes = 0;
+        GrownBytes = 0;
+        Found = 0;
+        HasChanged = false;
+        DueMs = 0;
+        LastWork = 0;
+        Steps = 0;
+        _before = default;
+        _needed = null;
+        _idCount = 0;
+        _picks = 0;
+        _editsHash = 0;
+        _misses = 0;
+        Call.EndBatch();
+    }
 
     /// <summary>Begins the next command of the batch. Its random numbers must not depend on earlier reads, which a leader skips.</summary>
     public void BeginCommand(int index) => _picks = (ulong)index << 32;

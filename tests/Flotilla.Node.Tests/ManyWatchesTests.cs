@@ -82,13 +82,13 @@ public sealed class ManyWatchesTests
         }
     }
 
-    [SimulatedTheory, Slow, InlineData(200), InlineData(20_000), InlineData(1_000_000)]
+    [SimulatedTheory, Slow, InlineData(200), InlineData(20_000), InlineData(300_000)]
     public async Task A_router_reads_values_from_their_records_if_a_burst_has_pushed_them_out_of_the_history(int bytes)
     {
         var cluster = await StartWithSmallHistoryAsync();
         var (process, router) = await cluster.StartRouterAsync();
         await using var watcher = await WatchLog.StartAsync(WholeNode.In(process, router.Watches), "watched/");
-        var writes = Enumerable.Range(0, 7).Select(i => (Key: $"watched/{i}", Value: new string((char)('a' + i), bytes))).ToList();
+        var writes = Enumerable.Range(0, 20).Select(i => (Key: $"watched/{i}", Value: new string((char)('a' + i), bytes))).ToList();
         await WriteAmongBurstsAsync(cluster[0].Gateway, otherBytes: 60_000, writes);
         await HasValuesAsync(watcher, writes.ConvertAll(static write => write.Value));
     }

@@ -14,10 +14,15 @@ internal sealed class RescuedValues(long maxBytes) : IValueRescuer
 {
     private const int OverheadBytes = 200;
 
+    /// <summary>A feed that has not asked for a value within this time has read it in the history, or does not keep up.</summary>
+    private const int KeptMs = 5000;
+
     private readonly Lock _gate = new(); // Not the lock of the feed, for which a replica's loop could wait long.
     private readonly FilterIndex<object> _watches = new();
     private readonly Dictionary<Name, ReadOnlyMemory<byte>> _values = [];
-    private readonly Queue<Name> _oldestFirst = new();
+    private readonly Queue<(Name Name, long AddedAtMs)> _oldestFirst = new();
+    private volatile bool _hasWatches;
+    private bool _isExpiring;
     private long _bytes;
 
     /// <summary>Rescues the values that a watch wants, until <see cref="RemoveWatch"/>.</summary>
@@ -26,39 +31,33 @@ internal sealed class RescuedValues(long maxBytes) : IValueRescuer
         lock (_gate)
         {
             _watches.Add(filter, watch);
+            _hasWatches = true;
         }
     }
 
-    /// <summary>Forgets a watch, if it was added. The values are freed with the last watch.</summary>
+    /// <summary>Forgets a watch, if it was added.</summary>
     public void RemoveWatch(object watch, EventFilter filter)
     {
         lock (_gate)
         {
             _watches.Remove(filter, watch);
-            if (_watches.IsEmpty)
-            {
-                DropOldest(keptCount: 0, keptBytes: 0);
-            }
+            _hasWatches = !_watches.IsEmpty;
         }
     }
 
     /// <inheritdoc/>
     public void Offer(in ShardEvent put)
     {
+        if (!_hasWatches)
+        {
+            return;
+        }
+
         lock (_gate)
         {
-            if (!_watches.HasSubscriber(put.Key.Span))
+            if (_watches.HasSubscriber(put.Key.Span))
             {
-                return;
-            }
-
-            var name = Name.Of(in put);
-            var value = put.Value.Length < Data.Record.LongBytes ? put.Value.ToArray() : put.Value;
-            if (_values.TryAdd(name, value))
-            {
-                _oldestFirst.Enqueue(name);
-                _bytes += BytesOf(name, value);
-                DropOldest(keptCount: 1, maxBytes);
+                Keep(Name.Of(in put), put.Value.Length < Data.Record.LongBytes ? put.Value.ToArray() : put.Value);
             }
         }
     }
@@ -74,13 +73,53 @@ internal sealed class RescuedValues(long maxBytes) : IValueRescuer
 
     private static long BytesOf(Name name, ReadOnlyMemory<byte> value) => OverheadBytes + (sizeof(char) * name.Key.Length) + value.Length;
 
-    private void DropOldest(int keptCount, long keptBytes)
+    private void Keep(Name name, ReadOnlyMemory<byte> value)
     {
-        while (_bytes > keptBytes && _oldestFirst.Count > keptCount)
+        if (!_values.TryAdd(name, value))
         {
-            var oldest = _oldestFirst.Dequeue();
-            _values.Remove(oldest, out var value);
-            _bytes -= BytesOf(oldest, value);
+            return;
+        }
+
+        _oldestFirst.Enqueue((name, Machine.Current.NowMs));
+        _bytes += BytesOf(name, value);
+        while (_bytes > maxBytes && _oldestFirst.Count > 1)
+        {
+            DropOldest();
+        }
+
+        if (!_isExpiring)
+        {
+            _isExpiring = true;
+            _ = Machine.Current.Pool.Run(ExpireAsync);
+        }
+    }
+
+    private void DropOldest()
+    {
+        var oldest = _oldestFirst.Dequeue().Name;
+        _values.Remove(oldest, out var value);
+        _bytes -= BytesOf(oldest, value);
+    }
+
+    /// <summary>Drops old values regularly, until none is left.</summary>
+    private async Task ExpireAsync()
+    {
+        while (true)
+        {
+            await Machine.Current.Delay(KeptMs);
+            lock (_gate)
+            {
+                while (_oldestFirst.TryPeek(out var oldest) && Machine.Current.NowMs - oldest.AddedAtMs >= KeptMs)
+                {
+                    DropOldest();
+                }
+
+                if (_oldestFirst.Count == 0)
+                {
+                    _isExpiring = false;
+                    return;
+                }
+            }
         }
     }
 

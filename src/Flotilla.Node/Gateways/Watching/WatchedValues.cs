@@ -25,8 +25,10 @@ internal sealed class WatchedValues(IWatchSources sources, LostValueSources lost
     /// <summary>All watches wait for the shard's later events meanwhile, so the fetch is not retried for long.</summary>
     private const double RetryForMs = 50;
 
-    /// <summary>The time for reading all records of one reply.</summary>
-    private const double ReadRecordsForMs = 1000;
+    private const int ReadRecordMs = 1000;
+
+    /// <summary>How many values are looked for at a time. Their sizes are unknown until they arrive.</summary>
+    private const int ValuesAtOnce = 16;
 
     /// <inheritdoc/>
     public async ValueTask<WatchReply> RequestAsync(
@@ -38,17 +40,26 @@ internal sealed class WatchedValues(IWatchSources sources, LostValueSources lost
             return reply;
         }
 
-        var events = await Task.WhenAll(reply.Events.Select(WithValueIfWantedAsync));
-        var count = await ReadRecordsAsync(events, pull.MaxBytes);
-        return reply with { Events = events[..count], Reached = count < events.Length ? events[count - 1].After : reply.Reached };
-
-        async Task<ShardEvent> WithValueIfWantedAsync(ShardEvent change)
+        var events = reply.Events.ToArray();
+        var foundBytes = 0L;
+        var lacking = Enumerable.Range(0, events.Length).Where(i => events[i].IsValueOmitted && isWanted(events[i].Key));
+        foreach (var indexes in lacking.Chunk(ValuesAtOnce))
         {
-            if (!LacksValue(change))
-            {
-                return change;
-            }
+            await Task.WhenAll(indexes.Select(async i => events[i] = await CompleteAsync(events[i])));
+            foundBytes += indexes.Sum(i => (long)events[i].Value.Length);
 
+            // The later events are left for the next request. If a value is lost, its watches will have left the feed by then.
+            if (foundBytes >= pull.MaxBytes || indexes.Any(i => events[i].IsValueOmitted))
+            {
+                var last = indexes[^1];
+                return reply with { Events = events[..(last + 1)], Reached = events[last].After };
+            }
+        }
+
+        return reply with { Events = events };
+
+        async Task<ShardEvent> CompleteAsync(ShardEvent change)
+        {
             if (lost.Rescued is { } rescued && rescued.TryFind(in change, out var value))
             {
                 return WithValue(change, value);
@@ -57,47 +68,25 @@ internal sealed class WatchedValues(IWatchSources sources, LostValueSources lost
             var onlyThisEvent = new WatchPull(PullKind.Events, change.Before, new EventFilter(change.Key, IsKey: true), MaxBytes: 1);
             var giveUpAt = NodeClock.Now.PlusMs(RetryForMs);
             var fetched = await sources.RequestAsync(route, onlyThisEvent, waitMs: 1, forward, giveUpAt, cancellation);
-            return fetched.Events is [var first, ..] && first.After == change.After ? first : change;
+            return fetched.Events is [var first, ..] && first.After == change.After ? first : await CompleteFromRecordAsync(change);
         }
     }
 
     private static ShardEvent WithValue(ShardEvent change, ReadOnlyMemory<byte> value) =>
         change with { Value = value, IsValueOmitted = false };
 
-    private bool LacksValue(ShardEvent change) => change.IsValueOmitted && isWanted(change.Key);
-
-    /// <summary>
-    /// Takes the values that are still missing from the records. Returns how many of the events to pass on: nothing else bounds the size of
-    /// these values, so the events after <paramref name="maxBytes"/> are left for the next request.
-    /// </summary>
-    private async ValueTask<int> ReadRecordsAsync(ShardEvent[] events, int maxBytes)
+    private async ValueTask<ShardEvent> CompleteFromRecordAsync(ShardEvent change)
     {
-        var deadline = NodeClock.Now.PlusMs(ReadRecordsForMs);
-        var readBytes = 0L;
-        for (var i = 0; i < events.Length; i++)
+        if (lost.Records is null)
         {
-            var leftMs = (int)deadline.MsSince(NodeClock.Now);
-            if (lost.Records is null || leftMs <= 0 || !LacksValue(events[i]))
-            {
-                continue;
-            }
-
-            var answer = await lost.Records.GetAsync(events[i].Key, CallOptions.Default with { TimeoutMs = leftMs, IsNoTouch = true });
-            var record = answer.Result;
-
-            // The event of a Redis collection has only a part of the record's value.
-            var isString = RecordTypes.Of(record.Value.Span) == RecordType.String;
-            if (record.Code == ResultCode.Ok && record.Version == events[i].Version && isString)
-            {
-                events[i] = WithValue(events[i], record.Value);
-                readBytes += record.Value.Length;
-                if (readBytes >= maxBytes)
-                {
-                    return i + 1;
-                }
-            }
+            return change;
         }
 
-        return events.Length;
+        var answer = await lost.Records.GetAsync(change.Key, CallOptions.Default with { TimeoutMs = ReadRecordMs, IsNoTouch = true });
+        var record = answer.Result;
+
+        // The event of a Redis collection has only a part of the record's value.
+        var isString = RecordTypes.Of(record.Value.Span) == RecordType.String;
+        return record.Code == ResultCode.Ok && record.Version == change.Version && isString ? WithValue(change, record.Value) : change;
     }
 }

@@ -75,8 +75,9 @@ public sealed class WatchTests
         await using var log = await WatchLog.StartAsync(cluster[2].Watches, from: stream.Cursor);
         await cluster[0].Gateway.WriteAsync("within", "4");
 
-        // A follower hears of the commit with a heartbeat. One that is due within half an interval of the write is left out.
-        await Claim.WithinAsync(0.076, () => log.Events.Any(e => Text(e.Value) == "4"), "what is written afterwards comes");
+        // This linearizable read tells a follower of the commit, so the test does not depend on when the next heartbeat is due.
+        _ = await cluster[2].Watches.FindEndAsync(CancellationToken.None);
+        await Claim.WithinAsync(0.03, () => log.Events.Any(e => Text(e.Value) == "4"), "what is written afterwards comes");
         Assert.Equal(
             "within=3 within=4",
             string.Join(' ', log.Events.Select(e => $"{Text(e.Key)}={Text(e.Value)}")));

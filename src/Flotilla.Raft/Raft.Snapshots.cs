@@ -122,6 +122,7 @@ public sealed partial class Raft
         {
             Invariant.Require(Role != Role.Leader, "a leader's log holds every committed entry (Leader Completeness)");
             ResetLog(new LogBase(snapshot.Index, snapshot.Term), configuration);
+            InitialCatchUp.NoteSnapshot();
         }
 
         if (Role == Role.Follower && !Leader.IsNone)

@@ -11,6 +11,8 @@ namespace Flotilla.Raft.Progress;
 /// <item><b>The replica also needs an entry of that leader's term.</b> A new leader may not know yet how much was committed before its
 /// election, above all after a restart of all nodes. All of that precedes its first entry (Leader Completeness).</item>
 /// <item><b>A new leader sets a new target.</b> A recovery may have truncated the log, which might then never reach the old target.</item>
+/// <item><b>A snapshot is followed by a new target.</b> Only its sender keeps the entries that were committed during the transfer. If that
+/// node were stopped before they had arrived, the replica would need another snapshot.</item>
 /// <item><b>The result is final.</b> Later lag does not undo it.</item>
 /// </list>
 /// </remarks>
@@ -33,6 +35,9 @@ public sealed class InitialCatchUp
             Target = commitIndex;
         }
     }
+
+    /// <summary>Notes that a leader's snapshot has been installed, so that the leader's next commit index becomes the target.</summary>
+    internal void NoteSnapshot() => _leaderTerm = Term.Zero;
 
     /// <summary>Notes that the entries of <paramref name="log"/> up to <paramref name="index"/> are durable and applied.</summary>
     internal void NoteProgress(RaftLog log, LogIndex index)

@@ -35,20 +35,23 @@ public sealed class ReadinessTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Steady_writes_do_not_move_the_target()
+    public async Task Steady_writes_move_the_target_only_once_after_a_snapshot()
     {
         var nodes = await StartAsync();
         await nodes.LeaveBehindAsync();
         await nodes.StartLaggingAsync();
-        var target = nodes.Lagging.Replica().CatchUpTarget;
+        var first = nodes.Lagging.Replica().CatchUpTarget;
+        var targets = new HashSet<Raft.LogIndex> { first };
         await Claim.WithinAsync(6, WriteAndProbeAsync, "the node is ready");
-        Assert.Equal(target, nodes.Lagging.Replica().CatchUpTarget);
-        Assert.True(nodes.Leader.Replica().CommitIndex > target);
+        var second = Assert.Single(targets, target => target != first);
+        Assert.True(second > first && nodes.Lagging.Replica().LastApplied >= second);
 
         async Task<bool> WriteAndProbeAsync()
         {
             await nodes.Leader.Gateway.WriteAsync("steady", "v");
-            return await IsReadyAsync(nodes.Lagging);
+            var isReady = await IsReadyAsync(nodes.Lagging);
+            targets.Add(nodes.Lagging.Replica().CatchUpTarget);
+            return isReady;
         }
     }
 

@@ -149,7 +149,9 @@ public sealed class StreamTests
         await WriteAsync(Keys);
         _away.Host.DiskTime = TimeSpan.FromMilliseconds(200);
         Continue();
-        await Claim.WithinAsync(5, () => _cluster.Log.Count(Installed) == 1, "the stream is installed");
+
+        // The follower logs the installation only after another slow write, by which time it may have caught up.
+        await Claim.WithinAsync(5, () => !_leader.Replicas.Single().Raft.SendsSnapshot, "the stream is installed");
         var written = 0;
         for (; _leader.Replica().LastLogIndex > _away.Replica().LastLogIndex + 10; written++)
         {

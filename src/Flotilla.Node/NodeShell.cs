@@ -108,7 +108,7 @@ public sealed partial class NodeShell : IShell, IAsyncDisposable
 
         _joinResponder = new JoinResponder(options, state, _cluster, _transport);
         var adoption = new NodeAdoption(_transport, new Inviter(options.NodeId, () => _joinResponder.Introduction, options.Credentials));
-        var parts = new NodeParts(options, state, _replicas, new WatchServer(), rescued, adoption);
+        var parts = new NodeParts(options, state, _replicas, new WatchServer(rescued), adoption);
         _core = new ShellCore(options, _network, _gossip, state.Problems, parts, _log);
         _requests = new RequestServer(_cluster, _transport, parts.Watches);
         _bulkReads = new BulkReads(_cluster, _replicas.Records.Writer, Fail);

@@ -66,10 +66,8 @@ internal sealed class ShellNetwork
 /// <param name="State">What the node has read from its data directory.</param>
 /// <param name="Replicas">The node's replicas.</param>
 /// <param name="Watches">Reads the events of these replicas.</param>
-/// <param name="RescuedValues">The watched values that these replicas have dropped from their history early.</param>
 /// <param name="Adoption">Invites nodes that belong to no cluster.</param>
-internal sealed record NodeParts(
-    NodeOptions Options, NodeState State, LocalReplicas Replicas, WatchServer Watches, RescuedValues RescuedValues, NodeAdoption Adoption);
+internal sealed record NodeParts(NodeOptions Options, NodeState State, LocalReplicas Replicas, WatchServer Watches, NodeAdoption Adoption);
 
 /// <summary>The parts that serve clients and operators. Nodes and routers have the same ones, so both shells build them here.</summary>
 internal sealed class ShellCore
@@ -102,11 +100,11 @@ internal sealed class ShellCore
         Clock = node?.Replicas.Clock ?? new ClusterClock(cluster.Self, transport);
         Gateway = new Gateway(cluster, transport, Status, options.RequestTimeout, log) { Clock = Clock };
         InsightCalls = new InsightCalls(network.Calls, transport, log);
-        var sources = new WatchSources(cluster, transport, node?.Watches);
+        var announcer = new FilterAnnouncer();
+        var sources = new WatchSources(cluster, transport, node?.Watches, announcer);
         var watchLimits = WatchLimits.For(MemoryBudget.OfProcess.HeapBytes, Machine.Current.MaxOpenFiles);
         watchLimits = watchLimits with { MaxWatches = options.MaxWatches ?? watchLimits.MaxWatches };
-        var lostValues = new LostValueSources(node?.RescuedValues, Gateway);
-        var watches = new Watches(cluster, sources, watchLimits, options.RequestTimeout, log, lostValues);
+        var watches = new Watches(cluster, sources, watchLimits, options.RequestTimeout, log, announcer);
         problems.Register(watches.Problems);
         Watches = watches;
         BackupSnapshots = new BackupSnapshotCoordinator(cluster, network.Calls, options.RequestTimeout);

@@ -159,6 +159,7 @@ public sealed class WatchTests
         }
 
         Assert.Equal(0, cluster[0].Watches.Load.QueuedBytes);
+        await Claim.PassAsync(10); // The node keeps the values of a burst for up to this long.
         await EndsAsync(stream, reported, WatchEnd.Slow);
         Assert.InRange(reported.Count, 1, 100);
         Assert.Equal(reported.Select(static (_, i) => $"k{i}"), reported, StringComparer.Ordinal);

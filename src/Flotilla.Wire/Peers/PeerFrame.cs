@@ -182,7 +182,7 @@ public sealed class PeerFrame
         + request.Scan.From.Length
         + request.Scan.Prefix.Length
         + (request.Scan.Keys?.Sum(static key => key.Length + 4) ?? 0)
-        + (request.Watch?.Filter.Bytes.Length ?? 0);
+        + (request.Watch is { } watch ? watch.Filter.Bytes.Length + (sizeof(ulong) * watch.WatchedFilters.Count) : 0);
 
     /// <summary>The approximate size of a reply in a frame, in bytes.</summary>
     public static int ApproximateBytes(in CallReply reply)

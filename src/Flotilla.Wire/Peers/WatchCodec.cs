@@ -30,6 +30,7 @@ internal static class WatchCodec
             MaxBytes = (uint)pull.MaxBytes,
             Move = pull.Move.Value,
             Group = pull.Group.Value,
+            WatchedFilters = { pull.WatchedFilters },
         };
         if (pull.Filter.MaxValueBytes is { } maxValueBytes)
         {
@@ -50,7 +51,10 @@ internal static class WatchCodec
             new EventFilter(proto.Filter.Memory, proto.IsKey) { MaxValueBytes = maxValueBytes },
             maxBytes,
             new LogIndex(proto.Move),
-            new GroupId(proto.Group));
+            new GroupId(proto.Group))
+        {
+            WatchedFilters = [.. proto.WatchedFilters],
+        };
     }
 
     public static Proto.WatchResult ToProto(WatchReply reply)

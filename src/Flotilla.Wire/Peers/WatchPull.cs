@@ -54,7 +54,14 @@ public enum PullCode : byte
 /// <param name="Move">For a freeze: the move, identified by its first entry.</param>
 /// <param name="Group">The group that is meant, since two can have one shard number. Earlier releases name none.</param>
 public sealed record WatchPull(
-    PullKind Kind, EventPosition From, EventFilter Filter, int MaxBytes, LogIndex Move = default, GroupId Group = default);
+    PullKind Kind, EventPosition From, EventFilter Filter, int MaxBytes, LogIndex Move = default, GroupId Group = default)
+{
+    /// <summary>
+    /// Hashes of keys and prefixes that the sender's watches want, in any shard. For some seconds, the receiver keeps their values even if
+    /// a burst of writes pushes them out of its history. Earlier releases ignore them.
+    /// </summary>
+    public IReadOnlyList<ulong> WatchedFilters { get; init; } = [];
+}
 
 /// <summary>The reply to a <see cref="WatchPull"/>.</summary>
 /// <param name="Code">How the request ended.</param>

@@ -16,7 +16,7 @@ namespace Flotilla.Node.Tests.Parts;
 public sealed class WatchModeTests
 {
     private static readonly WatchPull End = new(PullKind.End, default, default, 1);
-    private readonly WatchServer _server = new();
+    private readonly WatchServer _server = new(new RescuedValues(maxBytes: 0));
 
     [SimulatedFact]
     public async Task Everything_before_the_switch_is_told_and_then_that_nothing_follows()

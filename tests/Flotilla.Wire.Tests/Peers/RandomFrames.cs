@@ -189,7 +189,10 @@ internal sealed class RandomFrames(int seed)
                     new EventFilter(Bytes(0, 9), Chance(50)),
                     _random.Next(1, 1 << 20),
                     new(Number()),
-                    new(Number()))),
+                    new(Number()))
+                {
+                    WatchedFilters = Chance(50) ? [] : [Number(), ulong.MaxValue],
+                }),
             _ => CallRequest.ScanPage(
                 id, shard, hops, timeoutMs,
                 new ScanRequest(Bytes(0, 40), Bytes(0, 9), _random.Next(1, 10_001), _random.Next(1, 1 << 24))

@@ -19,9 +19,6 @@ internal sealed class CurrentFeed(ClusterState cluster, IWatchSources sources, W
     private int _users;
     private Attempt? _latest;
 
-    /// <summary>Where the feed finds the values that replicas have dropped.</summary>
-    public LostValueSources LostValues { get; init; }
-
     /// <inheritdoc cref="EventFeed.Backlog"/>
     public (long Bytes, TimeSpan Age) Backlog => Running?.Backlog ?? default;
 
@@ -93,7 +90,7 @@ internal sealed class CurrentFeed(ClusterState cluster, IWatchSources sources, W
         try
         {
             var start = await starts.FindAsync(new WatchRequest(default, From: null), cancellation);
-            return start.Position is { } now ? new EventFeed(cluster, sources, LostValues, now, maxQueuedBytes, log) : null;
+            return start.Position is { } now ? new EventFeed(cluster, sources, now, maxQueuedBytes, log) : null;
         }
         catch (OperationCanceledException)
         {

@@ -52,13 +52,12 @@ internal sealed class EventFeed : IAsyncDisposable
     private volatile bool _hasEnded;
 
     /// <summary>Starts to distribute the events after a position.</summary>
-    public EventFeed(
-        ClusterState cluster, IWatchSources sources, LostValueSources lostValues, WatchPosition start, long maxQueuedBytes, ILogger log)
+    public EventFeed(ClusterState cluster, IWatchSources sources, WatchPosition start, long maxQueuedBytes, ILogger log)
     {
         _maxQueuedBytes = maxQueuedBytes;
         _log = log;
         var plan = AllKeys with { PauseMs = PauseMs };
-        _reader = new EventReader(cluster, new WatchedValues(sources, lostValues, IsValueWanted), plan, start, log);
+        _reader = new EventReader(cluster, new WatchedValues(sources, IsValueWanted), plan, start, log);
         _running = Machine.Current.Pool.Run(RunAsync);
     }
 

@@ -17,9 +17,6 @@ public sealed class FilterIndex<T>
     /// <summary>All subscribers.</summary>
     public IEnumerable<T> All => _byKey.Values.Concat(_byPrefix.Values).SelectMany(static subscribers => subscribers);
 
-    /// <summary>Whether there is no subscriber.</summary>
-    public bool IsEmpty => _byKey.Count == 0 && _byPrefix.Count == 0;
-
     /// <summary>Adds a subscriber.</summary>
     public void Add(EventFilter filter, T subscriber)
     {
@@ -66,22 +63,6 @@ public sealed class FilterIndex<T>
 
             AddSubscribers(_byPrefix, key[..length], found);
         }
-    }
-
-    /// <summary>Whether <see cref="Find"/> would find anybody.</summary>
-    public bool HasSubscriber(ReadOnlySpan<byte> key)
-    {
-        var prefixes = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        for (var i = 0; i < _prefixCountByLength.Count; i++)
-        {
-            var length = _prefixCountByLength.GetKeyAtIndex(i);
-            if (length <= key.Length && prefixes.ContainsKey(key[..length]))
-            {
-                return true;
-            }
-        }
-
-        return _byKey.GetAlternateLookup<ReadOnlySpan<byte>>().ContainsKey(key);
     }
 
     private static void AddSubscribers(Dictionary<ReadOnlyMemory<byte>, HashSet<T>> table, ReadOnlySpan<byte> bytes, List<T> found)

@@ -7,62 +7,70 @@ namespace Flotilla.Node.Gateways.Watching;
 /// <summary>
 /// Keeps the values of watched keys that this node's replicas drop from their history early. A single transaction can write more than the
 /// whole history, so even a feed that keeps up could not read its first events there. Writes to unwatched keys take no space here.
-/// Thread-safe.
+/// The watches may be at any node or router, whose <see cref="FilterAnnouncer"/> says what they want. Thread-safe.
 /// </summary>
-/// <param name="maxBytes">Beyond this limit the oldest values are dropped. The newest one is kept whatever its size.</param>
+/// <param name="maxBytes">The limit, which the watched keys and prefixes share. The newest value is kept whatever its size.</param>
 internal sealed class RescuedValues(long maxBytes) : IValueRescuer
 {
-    private const int OverheadBytes = 200;
+    private const int OverheadBytes = 400;
 
-    /// <summary>A feed that has not asked for a value within this time has read it in the history, or does not keep up.</summary>
+    /// <summary>
+    /// Values and filters are kept for one to two such intervals. A feed that keeps up has read a value by then, and has announced its
+    /// filters again.
+    /// </summary>
     private const int KeptMs = 5000;
 
-    private readonly Lock _gate = new(); // Not the lock of the feed, for which a replica's loop could wait long.
-    private readonly FilterIndex<object> _watches = new();
+    private readonly Lock _gate = new();
     private readonly Dictionary<Name, ReadOnlyMemory<byte>> _values = [];
-    private readonly Queue<(Name Name, long AddedAtMs)> _oldestFirst = new();
-    private volatile bool _hasWatches;
-    private bool _isExpiring;
+    private readonly Dictionary<ulong, Share> _shareByFilter = [];
+    private FilterHashes _watched = new(); // Announced in this interval or the previous one.
+    private FilterHashes _announced = new(); // Announced in this interval.
+    private volatile bool _isActive;
     private long _bytes;
 
-    /// <summary>Rescues the values that a watch wants, until <see cref="RemoveWatch"/>.</summary>
-    public void AddWatch(object watch, EventFilter filter)
+    /// <summary>Rescues the values that these filters want, for some seconds.</summary>
+    /// <param name="filters">Their <see cref="FilterHashes"/>.</param>
+    public void Want(IReadOnlyList<ulong> filters)
     {
-        lock (_gate)
-        {
-            _watches.Add(filter, watch);
-            _hasWatches = true;
-        }
-    }
-
-    /// <summary>Forgets a watch, if it was added.</summary>
-    public void RemoveWatch(object watch, EventFilter filter)
-    {
-        lock (_gate)
-        {
-            _watches.Remove(filter, watch);
-            _hasWatches = !_watches.IsEmpty;
-        }
-    }
-
-    /// <inheritdoc/>
-    public void Offer(in ShardEvent put)
-    {
-        if (!_hasWatches)
+        if (filters.Count == 0)
         {
             return;
         }
 
         lock (_gate)
         {
-            if (_watches.HasSubscriber(put.Key.Span))
+            foreach (var hash in filters)
             {
-                Keep(Name.Of(in put), put.Value.Length < Data.Record.LongBytes ? put.Value.ToArray() : put.Value);
+                _watched.Add(hash);
+                _announced.Add(hash);
+            }
+
+            if (!_isActive)
+            {
+                _isActive = true;
+                _ = Machine.Current.Pool.Run(ExpireAsync);
             }
         }
     }
 
-    /// <summary>Finds the value of a put.</summary>
+    /// <inheritdoc/>
+    public void Offer(in ShardEvent put)
+    {
+        if (!_isActive)
+        {
+            return;
+        }
+
+        lock (_gate)
+        {
+            if (_watched.FindNarrowest(put.Key.Span) is { } filter)
+            {
+                Keep(filter, Name.Of(in put), put.Value.Length < Data.Record.LongBytes ? put.Value.ToArray() : put.Value);
+            }
+        }
+    }
+
+    /// <inheritdoc/>
     public bool TryFind(in ShardEvent put, out ReadOnlyMemory<byte> value)
     {
         lock (_gate)
@@ -71,37 +79,59 @@ internal sealed class RescuedValues(long maxBytes) : IValueRescuer
         }
     }
 
-    private static long BytesOf(Name name, ReadOnlyMemory<byte> value) => OverheadBytes + (sizeof(char) * name.Key.Length) + value.Length;
-
-    private void Keep(Name name, ReadOnlyMemory<byte> value)
+    private void Keep(ulong filter, Name name, ReadOnlyMemory<byte> value)
     {
         if (!_values.TryAdd(name, value))
         {
             return;
         }
 
-        _oldestFirst.Enqueue((name, Machine.Current.NowMs));
-        _bytes += BytesOf(name, value);
-        while (_bytes > maxBytes && _oldestFirst.Count > 1)
+        var bytes = OverheadBytes + (sizeof(char) * name.Key.Length) + value.Length;
+        if (_bytes + bytes > maxBytes)
         {
-            DropOldest();
+            // Freeing a quarter makes this rare, since it sorts all shares.
+            ShrinkTo(Math.Max(0, Math.Min(maxBytes - bytes, maxBytes / 4 * 3)));
         }
 
-        if (!_isExpiring)
+        if (!_shareByFilter.TryGetValue(filter, out var share))
         {
-            _isExpiring = true;
-            _ = Machine.Current.Pool.Run(ExpireAsync);
+            _shareByFilter[filter] = share = new Share();
         }
+
+        share.OldestFirst.Enqueue((name, bytes, Machine.Current.NowMs));
+        share.Bytes += bytes;
+        _bytes += bytes;
     }
 
-    private void DropOldest()
+    /// <summary>
+    /// Drops the oldest values of the filters that use the most. A filter within an equal share loses nothing, so a burst under one prefix
+    /// does not end the watches of another.
+    /// </summary>
+    private void ShrinkTo(long targetBytes)
     {
-        var oldest = _oldestFirst.Dequeue().Name;
-        _values.Remove(oldest, out var value);
-        _bytes -= BytesOf(oldest, value);
+        var equalShareBytes = targetBytes / Math.Max(1, _shareByFilter.Count);
+        foreach (var (filter, share) in _shareByFilter.OrderByDescending(static pair => pair.Value.Bytes).ToList())
+        {
+            while (_bytes > targetBytes && share.Bytes > equalShareBytes)
+            {
+                DropOldest(filter, share);
+            }
+        }
     }
 
-    /// <summary>Drops old values regularly, until none is left.</summary>
+    private void DropOldest(ulong filter, Share share)
+    {
+        var (name, bytes, _) = share.OldestFirst.Dequeue();
+        _values.Remove(name);
+        share.Bytes -= bytes;
+        _bytes -= bytes;
+        if (share.OldestFirst.Count == 0)
+        {
+            _shareByFilter.Remove(filter);
+        }
+    }
+
+    /// <summary>Forgets old filters and values regularly, until none is left.</summary>
     private async Task ExpireAsync()
     {
         while (true)
@@ -109,23 +139,40 @@ internal sealed class RescuedValues(long maxBytes) : IValueRescuer
             await Machine.Current.Delay(KeptMs);
             lock (_gate)
             {
-                while (_oldestFirst.TryPeek(out var oldest) && Machine.Current.NowMs - oldest.AddedAtMs >= KeptMs)
+                _watched = _announced;
+                _announced = new FilterHashes();
+                DropValuesAddedBefore(Machine.Current.NowMs - KeptMs);
+                if (_watched.IsEmpty && _values.Count == 0)
                 {
-                    DropOldest();
-                }
-
-                if (_oldestFirst.Count == 0)
-                {
-                    _isExpiring = false;
+                    _isActive = false;
                     return;
                 }
             }
         }
     }
 
-    /// <summary>Identifies a write. The key has one character for each byte.</summary>
-    private readonly record struct Name(string Key, Version Version)
+    private void DropValuesAddedBefore(long timeMs)
     {
-        public static Name Of(in ShardEvent put) => new(Encoding.Latin1.GetString(put.Key.Span), put.Version);
+        foreach (var (filter, share) in _shareByFilter.ToList())
+        {
+            while (share.OldestFirst.TryPeek(out var oldest) && oldest.AddedAtMs < timeMs)
+            {
+                DropOldest(filter, share);
+            }
+        }
+    }
+
+    /// <summary>Identifies a write. The key has one character for each byte.</summary>
+    private readonly record struct Name(string Key, Version Version, EventPosition After)
+    {
+        public static Name Of(in ShardEvent put) => new(Encoding.Latin1.GetString(put.Key.Span), put.Version, put.After);
+    }
+
+    /// <summary>The values for which one filter is the narrowest that wants them.</summary>
+    private sealed class Share
+    {
+        public Queue<(Name Name, long Bytes, long AddedAtMs)> OldestFirst { get; } = new();
+
+        public long Bytes { get; set; }
     }
 }

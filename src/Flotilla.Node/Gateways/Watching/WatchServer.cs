@@ -10,10 +10,11 @@ namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
 /// Serves the change events of a local replica to watches, by long polling. An event's position is its place in the shard's log, so leader
-/// and followers have the same events at the same positions. Each request (a pull) ends within its timeout and leaves no state, so a watch
-/// that ends need not notify the server.
+/// and followers have the same events at the same positions. Each request (a pull) ends within its timeout, and the filters that it
+/// announces expire. So a watch that ends need not notify the server.
 /// </summary>
-internal sealed class WatchServer
+/// <param name="rescued">Learns which keys are watched.</param>
+internal sealed class WatchServer(RescuedValues rescued)
 {
     /// <summary>
     /// The most waiting requests. A watch sends one for each shard at a time, so this is enough for thousands of watches.
@@ -38,6 +39,7 @@ internal sealed class WatchServer
         int waitMs,
         CancellationToken cancellation)
     {
+        rescued.Want(pull.WatchedFilters);
         if (Interlocked.Increment(ref _waiting) > MaxWaiting)
         {
             Interlocked.Decrement(ref _waiting);

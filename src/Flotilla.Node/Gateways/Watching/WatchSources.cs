@@ -28,7 +28,8 @@ internal interface IWatchSources
 /// Asks the local replica if it has a leader, because it then gets new events. Otherwise it asks the leader, then the other voters.
 /// A replica may have lost old events after a restart or a snapshot. Another replica may still have them.
 /// </summary>
-internal sealed class WatchSources(ClusterState cluster, PeerTransport transport, WatchServer? localServer) : IWatchSources
+internal sealed class WatchSources(ClusterState cluster, PeerTransport transport, WatchServer? localServer, FilterAnnouncer announcer)
+    : IWatchSources
 {
     private const double MinPauseMs = 4;
     private const double MaxPauseMs = 100;
@@ -158,14 +159,17 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             }
 
             return route.Hosted is { } local && localServer is not null
-                ? localServer.AnswerAsync(route, local, pull, waitMs, cancellation)
+                ? localServer.AnswerAsync(route, local, WithNewsFor(node, pull), waitMs, cancellation)
                 : Unreachable;
         }
 
         return cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session
-            ? AskRemoteAsync(session, route, pull, waitMs)
+            ? AskRemoteAsync(session, route, WithNewsFor(node, pull), waitMs)
             : Unreachable;
     }
+
+    private WatchPull WithNewsFor(NodeId node, WatchPull pull) =>
+        announcer.TakeNewsFor(node) is [_, ..] news ? pull with { WatchedFilters = news } : pull;
 
     private static async Task<WatchReply> AskRemoteAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {

@@ -1,33 +1,22 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Redis;
-using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways.Watching;
 
-/// <summary>Where a feed finds a value that the history of the replicas has dropped.</summary>
-/// <param name="Rescued">The values from the replicas of this node; null at a router.</param>
-/// <param name="Records">Reads a record, which has the value unless its key has changed again.</param>
-internal readonly record struct LostValueSources(RescuedValues? Rescued, IGateway? Records);
-
 /// <summary>
-/// Completes the replies that an <see cref="EventFeed"/> gets. Replicas leave long values out of them, so this class finds each such value
-/// if a watch wants it: among the rescued values, in a replica's history, or in the record. Otherwise the value stays omitted.
+/// Completes the replies that an <see cref="EventFeed"/> gets. Replicas leave long values out of them, so this class fetches each such
+/// value if a watch wants it. A value that no replica has any more stays omitted.
 /// </summary>
 /// <param name="sources">Asks the replicas.</param>
-/// <param name="lost">Has the values that the replicas have dropped.</param>
 /// <param name="isWanted">Whether any watch needs the value of a key.</param>
-internal sealed class WatchedValues(IWatchSources sources, LostValueSources lost, Func<ReadOnlyMemory<byte>, bool> isWanted) : IWatchSources
+internal sealed class WatchedValues(IWatchSources sources, Func<ReadOnlyMemory<byte>, bool> isWanted) : IWatchSources
 {
     /// <summary>All watches wait for the shard's later events meanwhile, so the fetch is not retried for long.</summary>
     private const double RetryForMs = 50;
 
-    private const int ReadRecordMs = 1000;
-
-    /// <summary>How many values are looked for at a time. Their sizes are unknown until they arrive.</summary>
+    /// <summary>How many values are fetched at a time. Their sizes are unknown until they arrive.</summary>
     private const int ValuesAtOnce = 16;
 
     /// <inheritdoc/>
@@ -60,33 +49,10 @@ internal sealed class WatchedValues(IWatchSources sources, LostValueSources lost
 
         async Task<ShardEvent> CompleteAsync(ShardEvent change)
         {
-            if (lost.Rescued is { } rescued && rescued.TryFind(in change, out var value))
-            {
-                return WithValue(change, value);
-            }
-
             var onlyThisEvent = new WatchPull(PullKind.Events, change.Before, new EventFilter(change.Key, IsKey: true), MaxBytes: 1);
             var giveUpAt = NodeClock.Now.PlusMs(RetryForMs);
             var fetched = await sources.RequestAsync(route, onlyThisEvent, waitMs: 1, forward, giveUpAt, cancellation);
-            return fetched.Events is [var first, ..] && first.After == change.After ? first : await CompleteFromRecordAsync(change);
+            return fetched.Events is [var first, ..] && first.After == change.After ? first : change;
         }
-    }
-
-    private static ShardEvent WithValue(ShardEvent change, ReadOnlyMemory<byte> value) =>
-        change with { Value = value, IsValueOmitted = false };
-
-    private async ValueTask<ShardEvent> CompleteFromRecordAsync(ShardEvent change)
-    {
-        if (lost.Records is null)
-        {
-            return change;
-        }
-
-        var answer = await lost.Records.GetAsync(change.Key, CallOptions.Default with { TimeoutMs = ReadRecordMs, IsNoTouch = true });
-        var record = answer.Result;
-
-        // The event of a Redis collection has only a part of the record's value.
-        var isString = RecordTypes.Of(record.Value.Span) == RecordType.String;
-        return record.Code == ResultCode.Ok && record.Version == change.Version && isString ? WithValue(change, record.Value) : change;
     }
 }

@@ -16,7 +16,7 @@ internal sealed class Watches : IWatches
     private readonly int _maxWatches;
     private readonly WatchStarts _starts;
     private readonly WatchServices _services;
-    private readonly RescuedValues? _rescued;
+    private readonly FilterAnnouncer _announcer;
     private int _open; // Includes the watches that are being opened.
 
     /// <summary>Creates the watches of one process.</summary>
@@ -25,15 +25,14 @@ internal sealed class Watches : IWatches
     /// <param name="limits">The limits of the process.</param>
     /// <param name="timeout">How long opening a watch may take.</param>
     /// <param name="log">Gets internal errors.</param>
-    /// <param name="lostValues">Has the values that replicas have dropped.</param>
+    /// <param name="announcer">The announcer that <paramref name="sources"/> uses, if it has one.</param>
     public Watches(
-        ClusterState cluster, IWatchSources sources, WatchLimits limits, TimeSpan timeout, ILogger log,
-        LostValueSources lostValues = default)
+        ClusterState cluster, IWatchSources sources, WatchLimits limits, TimeSpan timeout, ILogger log, FilterAnnouncer? announcer = null)
     {
         _maxWatches = limits.MaxWatches;
         _starts = new WatchStarts(cluster, sources, timeout);
-        _rescued = lostValues.Rescued;
-        var feed = new CurrentFeed(cluster, sources, _starts, limits.MaxQueuedBytes, log) { LostValues = lostValues };
+        _announcer = announcer ?? new FilterAnnouncer();
+        var feed = new CurrentFeed(cluster, sources, _starts, limits.MaxQueuedBytes, log);
         _services = new WatchServices(cluster, sources, feed, log);
     }
 
@@ -57,11 +56,8 @@ internal sealed class Watches : IWatches
             return new WatchOpening(WatchOutcome.Overloaded, null, $"This node has reached its limit of {_maxWatches} watches. {advice}");
         }
 
-        var token = new object();
-        if (request.Filter.NeedsAllValues)
-        {
-            _rescued?.AddWatch(token, request.Filter);
-        }
+        // The requests that find the start announce the filter, so the nodes know it before the watch is open.
+        _announcer.Add(request.Filter);
 
         // The subscription comes first. Then the present end of the events is not before its start, and a new watch need not catch up.
         _services.Feed.AddUser();
@@ -101,7 +97,7 @@ internal sealed class Watches : IWatches
         ValueTask ReleaseAsync()
         {
             Interlocked.Decrement(ref _open);
-            _rescued?.RemoveWatch(token, request.Filter);
+            _announcer.Remove(request.Filter);
             return _services.Feed.RemoveUserAsync();
         }
     }

@@ -19,7 +19,8 @@ namespace Flotilla.Shards.State.Watching;
 /// effect: whether a condition held, a session had already executed the write, a record existed, or which records expired.</para>
 /// <para><b>Older events.</b> Large values fill the log within seconds, and would end the watches of all other keys whose readers pause
 /// for that long. So removed events go on to a second log of half the size, the <em>older log</em>, without their large values. A reader
-/// finds a gap there only if it wants such a value. Events are copied to the older log before this log's floor passes them.</para>
+/// finds a gap there only if it wants such a value, and the <see cref="Rescuer"/> has not kept it. Events are copied to the older log
+/// before this log's floor passes them.</para>
 /// <para><b>Threads.</b> The replica writes, and any number of threads read at the same time without a lock. Bytes
 /// that a reader has seen never change. A reader must not go beyond the last entry that the writer is known to have applied. A removed
 /// segment stays in memory as long as a reader holds one of its events, so readers should drop events once they are delivered.</para>
@@ -227,7 +228,7 @@ public sealed class EventLog
     {
         ArgumentNullException.ThrowIfNull(to);
         var end = End(applied);
-        if (EventScan.Read(SegmentAfter(from), from, end, in filter, maxBytes, maxScanned, to, out reached))
+        if (EventScan.Read(SegmentAfter(from), from, end, in filter, maxBytes, maxScanned, rescuer: null, to, out reached))
         {
             return true;
         }
@@ -235,7 +236,7 @@ public sealed class EventLog
         // This log has dropped the events. The floor is read before the older log, which is then certain to be complete up to that floor.
         var floor = Floor;
         var olderEnd = floor < end ? floor : end;
-        return EventScan.Read(_olderLog?.SegmentAfter(from), from, olderEnd, in filter, maxBytes, maxScanned, to, out reached);
+        return EventScan.Read(_olderLog?.SegmentAfter(from), from, olderEnd, in filter, maxBytes, maxScanned, Rescuer, to, out reached);
     }
 
     /// <summary>

@@ -39,7 +39,7 @@ internal static class EventScan
     /// <summary>Reads the events between two positions, as <see cref="EventLog.Read"/> describes.</summary>
     public static bool Read(
         EventSegment? segment, EventPosition from, EventPosition end, in EventFilter filter, int maxBytes, int maxScanned,
-        List<ShardEvent> to, out EventPosition reached)
+        IValueRescuer? rescuer, List<ShardEvent> to, out EventPosition reached)
     {
         reached = from;
         if (segment is null)
@@ -79,7 +79,12 @@ internal static class EventScan
                 }
                 else if (isWanted && isValueLost)
                 {
-                    return wantedBytes > 0; // Delivers the events so far. Without any, it reports the gap.
+                    if (rescuer is null || !rescuer.TryFind(in read, out var value))
+                    {
+                        return wantedBytes > 0; // Delivers the events so far. Without any, it reports the gap.
+                    }
+
+                    read = read with { Kind = ShardEventKind.Put, Value = value };
                 }
 
                 var exceedsMaxBytes = isWanted && wantedBytes > 0 && wantedBytes + read.Cost > maxBytes;

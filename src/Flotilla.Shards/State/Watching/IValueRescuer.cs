@@ -8,4 +8,7 @@ public interface IValueRescuer
     /// during this call. Must not block.
     /// </summary>
     void Offer(in ShardEvent put);
+
+    /// <summary>Finds the value of a put that was offered, if it was kept. Any thread.</summary>
+    bool TryFind(in ShardEvent put, out ReadOnlyMemory<byte> value);
 }

@@ -12,4 +12,12 @@ public sealed class CachingRunTests
         string[] events = ["key invalidated", "cache flushed", "cached value checked"];
         SeedBlock.Of(WholeRun.FirstCachingSeed, quick: 1, full: 10, soak: 300).Pass(Coverage.Of(events));
     }
+
+    [Fact]
+    [Trait("Hazard", "120")]
+    public void Caches_and_watches_stay_correct_through_disasters_and_the_faults_of_other_runs()
+    {
+        string[] events = ["cached value checked", "watch event", "recover", "restore"];
+        SeedBlock.Of(WholeRun.FirstCachingDisasterSeed, quick: 0, full: 8, soak: 320).Pass(Coverage.Of(events));
+    }
 }

@@ -26,6 +26,7 @@ internal sealed class CachingClient(WholeRun run, string options, CachingRun wor
 
     public async Task RunAsync()
     {
+        _current?.Close();
         while (!run.IsOver)
         {
             var node = run.Pick(run.Supervisor.Nodes);

@@ -50,7 +50,8 @@ internal sealed class Watcher(WholeRun run)
         // After mode quorum a watch gets only the latest state of a key.
         var due = puts.Values.Where(put => !run.Settings.UsesQuorum && put is { Outcome: Outcome.Ok, Found: not false }).ToList();
         var final = run.History.Where(static read => read.Client == HttpWriter.Last)
-            .ToDictionary(static read => read.Key, static read => read.Read, StringComparer.Ordinal);
+            .GroupBy(static read => read.Key, StringComparer.Ordinal)
+            .ToDictionary(static reads => reads.Key, static reads => reads.Last().Read, StringComparer.Ordinal);
         await Claim.WithinAsync(
             3,
             () => _cursor is not null && !Missed(_watches[^1]).Any() && _watches[^1].Latest.All(key => key.Value.Value == final[key.Key]),

@@ -23,7 +23,7 @@ internal sealed class Backups(WholeRun run)
     /// <summary>Tries every few seconds during the faults. If none has succeeded, the healed cluster must give one.</summary>
     public async Task RunAsync()
     {
-        var cluster = run.Cluster[0].Gateway.Status.ClusterId;
+        var cluster = run.Supervisor.Nodes[0].Gateway.Status.ClusterId;
         while (Made.Count == 0 || !run.FaultsAreOver)
         {
             await run.PauseAsync(3);

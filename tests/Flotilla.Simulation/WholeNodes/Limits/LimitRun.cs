@@ -137,23 +137,16 @@ internal sealed class LimitRun(WholeRun run)
     /// <summary>The survivor has all writes from before the clients start again, and misses some later ones.</summary>
     private async Task RecoverAsync()
     {
-        var survivor = run.Pick(run.Supervisor.Nodes);
-        var lost = run.Supervisor.Nodes.FindAll(node => node != survivor);
-        var changes = new ClusterOperator(run);
-        await Runs.Healing.AwaitAsync(run, run.BeginAsync(changes.JoinAllShardsAsync(survivor)));
-        await Runs.Healing.CheckReplicasAsync(run);
+        var disaster = new LostMajority(run);
+        await disaster.PrepareAsync();
 
         var begun = run.World.Now;
         run.Phase = RunPhase.Faults;
         var clients = StartClients();
-        await run.PauseAsync(0.5);
-        lost.ForEach(node => run.World.Network.Partition(node.Host, survivor.Host));
-        await run.PauseAsync(0.5);
-        run.World.Say($"DISASTER: only {survivor.Host} is left");
-        await run.Supervisor.DestroyAsync(lost);
+        await disaster.StrikeAsync();
         await run.EndClientsAsync(clients);
 
-        await Runs.Healing.AwaitAsync(run, run.BeginAsync(changes.RecoverAsync(lost)));
+        await disaster.RecoverAsync();
         await Runs.Healing.CheckTransactionsAsync(run);
         await ForAllKeysAsync(client => client.RewindAsync("Recovery", begun, run.World.Now));
     }

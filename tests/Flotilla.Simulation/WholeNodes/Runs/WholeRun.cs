@@ -61,6 +61,9 @@ public sealed class WholeRun
     /// <summary>A million seeds from this one on have clients that cache values with <c>CLIENT TRACKING</c>.</summary>
     public const ulong FirstCachingSeed = 17_000_001;
 
+    /// <summary>From this one on, the caching clients meet disasters and the faults of other kinds of runs in turn.</summary>
+    public const ulong FirstCachingDisasterSeed = 17_500_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
@@ -74,30 +77,7 @@ public sealed class WholeRun
         var seed = Seed % Seeds.PerRound;
         Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10, ReadsByLease = seed % 3 == 0 };
         Settings = Settings with { AuditsScripts = seed % 7 > 1 };
-        Settings = seed switch
-        {
-            >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings.ForCaching(seed),
-            >= FirstSyncSeed => Settings.ForFailedSync(SyncFault.Of(seed - FirstSyncSeed)),
-            < FirstTransactionSeed => Settings,
-            < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
-            >= FirstClockSeed and < FirstClockSeed + 1_000_000 => ClockRun.SettingsOf(seed, Settings),
-            >= FirstBootstrapSeed and < FirstBootstrapSeed + 1_000_000 => Rebuild.SettingsOf(seed, Settings),
-            >= FirstRestartSeed and < FirstRestartSeed + 1_000_000 => RollingRestart.Prescribe(Settings, seed - FirstRestartSeed),
-            >= FirstPlacementSeed and < FirstPlacementSeed + 1_000_000 => PlacementRun.SettingsFor(Settings, seed),
-            >= FirstQuotaSeed => Settings.ForQuotas(seed),
-            >= FirstFleetSeed => Settings.ForFleet(seed, Random),
-            >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5) with { HasLargeShards = seed % 3 != 0 },
-            _ => Settings.WithSmallLimits() with
-            {
-                UsesAsync = seed % 5 == 0,
-                Disaster = (seed % 8) switch
-                {
-                    1 or 2 => Disaster.LosesAll,
-                    3 or 4 => Disaster.LosesMajority,
-                    _ => Disaster.None,
-                },
-            },
-        };
+        Settings = SettingsOf(seed);
     }
 
     internal ulong Seed { get; }
@@ -242,6 +222,46 @@ public sealed class WholeRun
         return Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
     }
 
+    /// <summary>Adapts the drawn settings to the kind of run that a seed has.</summary>
+    private RunSettings SettingsOf(ulong seed) => seed switch
+    {
+        >= FirstCachingDisasterSeed and < FirstCachingSeed + 1_000_000 => CachingDisasterSettingsOf(seed - FirstCachingDisasterSeed),
+        >= FirstCachingSeed and < FirstCachingSeed + 1_000_000 => Settings.ForCaching(seed),
+        >= FirstSyncSeed => Settings.ForFailedSync(SyncFault.Of(seed - FirstSyncSeed)),
+        < FirstTransactionSeed => Settings,
+        < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
+        >= FirstClockSeed and < FirstClockSeed + 1_000_000 => ClockRun.SettingsOf(seed, Settings),
+        >= FirstBootstrapSeed and < FirstBootstrapSeed + 1_000_000 => Rebuild.SettingsOf(seed, Settings),
+        >= FirstRestartSeed and < FirstRestartSeed + 1_000_000 => RollingRestart.Prescribe(Settings, seed - FirstRestartSeed),
+        >= FirstPlacementSeed and < FirstPlacementSeed + 1_000_000 => PlacementRun.SettingsFor(Settings, seed),
+        >= FirstQuotaSeed => Settings.ForQuotas(seed),
+        >= FirstFleetSeed => Settings.ForFleet(seed, Random),
+        >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5) with { HasLargeShards = seed % 3 != 0 },
+        _ => Settings.WithSmallLimits() with
+        {
+            UsesAsync = seed % 5 == 0,
+            Disaster = (seed % 8) switch
+            {
+                1 or 2 => Disaster.LosesAll,
+                3 or 4 => Disaster.LosesMajority,
+                _ => Disaster.None,
+            },
+        },
+    };
+
+    private RunSettings CachingDisasterSettingsOf(ulong number)
+    {
+        ulong[] otherKinds = [FirstClockSeed, FirstFleetSeed, FirstBootstrapSeed, FirstRestartSeed, FirstPlacementSeed, FirstSyncSeed];
+        var (turn, kind) = Math.DivRem(number, (ulong)otherKinds.Length + 2);
+        var settings = kind switch
+        {
+            0 => Settings with { Disaster = Disaster.LosesMajority },
+            1 => Settings with { Disaster = Disaster.LosesAll },
+            _ => SettingsOf(otherKinds[kind - 2] + turn),
+        };
+        return settings with { HasCachingClients = true };
+    }
+
     /// <summary>Records the kinds of exceptions that are defects even if they are caught, or end a task that nobody awaits.</summary>
     private void NoteDefect(object? sender, FirstChanceExceptionEventArgs thrown)
     {
@@ -257,21 +277,32 @@ public sealed class WholeRun
     {
         World.Network.Latency = Settings.Latency;
         await StartClusterAsync();
+        if (RunWithOwnFaults() is { } special)
+        {
+            await (Settings.HasCachingClients ? new CachingRun(this).AccompanyAsync(special) : special());
+            return;
+        }
+
         await (Settings switch
         {
-            { ClockJump: { } jump } => new ClockRun(this, jump).RunAsync(),
-            { Rebuild: { } rebuild } => new BootstrapRun(this, rebuild).RunAsync(),
-            { Restart: { } restart } => new RestartRun(this, restart).RunAsync(),
-            { FailedSync: { } fault } => new SyncRun(this, fault).RunAsync(),
             { HasCachingClients: true } => new CachingRun(this).RunAsync(),
             { HasQuotas: true } => new QuotaRun(this).RunAsync(),
-            { PlacementFault: not PlacementFault.None } => new PlacementRun(this).RunAsync(),
-            { Zones: > 0 } => new FleetRun(this).RunAsync(),
             { HasSmallNodes: true } => new LimitRun(this).RunAsync(),
             { Transacts: true } => ServeTransactionsAsync(),
             _ => ServeMixedClientsAsync(),
         });
     }
+
+    private Func<Task>? RunWithOwnFaults() => Settings switch
+    {
+        { ClockJump: { } jump } => new ClockRun(this, jump).RunAsync,
+        { Rebuild: { } rebuild } => new BootstrapRun(this, rebuild).RunAsync,
+        { Restart: { } restart } => new RestartRun(this, restart).RunAsync,
+        { FailedSync: { } fault } => new SyncRun(this, fault).RunAsync,
+        { PlacementFault: not PlacementFault.None } => new PlacementRun(this).RunAsync,
+        { Zones: > 0 } => new FleetRun(this).RunAsync,
+        _ => null,
+    };
 
     private async Task StartClusterAsync()
     {

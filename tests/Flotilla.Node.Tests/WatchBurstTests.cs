@@ -37,8 +37,8 @@ public sealed class WatchBurstTests
         }
     }
 
-    [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_watch_at_a_router_survives_a_burst_long_after_it_was_opened_and_under_a_new_leader()
+    [SimulatedFact(Seeds = "1..3"), Slow]
+    public async Task A_watch_at_a_router_survives_a_burst_long_after_it_was_opened_and_one_while_it_waits_for_a_frozen_leader()
     {
         var cluster = await StartWithSmallHistoryAsync(nodes: 3);
         await using var watcher = await WatchAtRouterAsync(cluster);
@@ -50,8 +50,10 @@ public sealed class WatchBurstTests
         await HasValuesAsync(watcher, [.. first]);
 
         string[] second = [new('b', 20_000), "second"];
-        await cluster[leader].KillAsync();
+        cluster[leader].Process.IsFrozen = true;
         await WriteAmongBurstsAsync(survivor, otherBytes: 60_000, second);
+        await Claim.PassAsync(2); // The router's request to the old leader must time out.
+        cluster[leader].Process.IsFrozen = false;
         await HasValuesAsync(watcher, [.. first, .. second]);
     }
 

@@ -107,6 +107,8 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
     /// <summary>Sends events to a watch at another node. Never throws, so it needs no awaiter.</summary>
     private async Task WatchAsync(PeerSession session, ShardRoute route, CallRequest request, WatchPull watch)
     {
+        watches.NoteWatched(watch.WatchedFilters);
+
         // A learner may be far behind. Its answer says so.
         var reply = cluster.ReplicaOf(watch.Group == default ? route.Group : watch.Group) is HostedReplica local
             ? await watches.AnswerAsync(route, local, watch, request.TimeoutMs, CancellationToken.None)

@@ -61,6 +61,10 @@ public sealed record WatchPull(
     /// a burst of writes pushes them out of its history. Earlier releases ignore them.
     /// </summary>
     public IReadOnlyList<ulong> WatchedFilters { get; init; } = [];
+
+    /// <summary>A request that only carries <see cref="WatchedFilters"/>. No log reaches its position, so it is answered at once.</summary>
+    public static WatchPull Announcing(IReadOnlyList<ulong> filters) =>
+        new(PullKind.Events, EventPosition.After(new LogIndex(long.MaxValue)), default, MaxBytes: 1) { WatchedFilters = filters };
 }
 
 /// <summary>The reply to a <see cref="WatchPull"/>.</summary>

@@ -12,8 +12,6 @@ public sealed class RescuedValuesTests
 {
     private const int MaxBytes = 1 << 20;
 
-    private static readonly NodeId Node = new("n1");
-
     private readonly RescuedValues _rescued = new(MaxBytes);
     private readonly FilterAnnouncer _announcer = new();
     private ulong _lastIndex;
@@ -50,13 +48,13 @@ public sealed class RescuedValuesTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public Task Each_node_is_told_each_filter_once_in_a_round()
+    public Task Each_receiver_is_told_each_filter_once_in_a_round()
     {
         Watch(Prefix("a/"));
         _announcer.Add(Prefix("b/"));
-        Assert.Equal([FilterHashes.Of(Prefix("b/"))], _announcer.TakeNewsFor(Node));
-        Assert.Empty(_announcer.TakeNewsFor(Node));
-        Assert.Equal(2, _announcer.TakeNewsFor(new NodeId("n2")).Length);
+        Assert.Equal([FilterHashes.Of(Prefix("b/"))], _announcer.TakeNewsFor(_rescued));
+        Assert.Empty(_announcer.TakeNewsFor(_rescued));
+        Assert.Equal(2, _announcer.TakeNewsFor(new object()).Length);
         return Task.CompletedTask;
     }
 
@@ -79,7 +77,7 @@ public sealed class RescuedValuesTests
     private void Watch(params EventFilter[] filters)
     {
         Array.ForEach(filters, _announcer.Add);
-        _rescued.Want(_announcer.TakeNewsFor(Node));
+        _rescued.Want(_announcer.TakeNewsFor(_rescued));
     }
 
     private ShardEvent Drop(string key, int bytes)

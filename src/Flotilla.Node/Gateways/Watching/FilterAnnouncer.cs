@@ -1,15 +1,14 @@
-using Flotilla.Raft;
 using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
-/// Tells the nodes whose events this process reads which keys and prefixes its watches want, so that they can rescue those values
-/// (<see cref="RescuedValues"/>). Each request for events carries the filters that its node has not been told yet. Thread-safe.
+/// Decides which watched keys and prefixes this process announces to the nodes whose events it reads, so that they can rescue those values
+/// (<see cref="RescuedValues"/>). Before each request for events, a node gets the filters that it has not been told yet. Thread-safe.
 /// </summary>
 /// <remarks>
 /// This is soft state: all filters are announced again every <see cref="RepeatMs"/>, and a node forgets those that are not repeated. So a
-/// closed watch, a lost request and a restarted node need no message of their own.
+/// closed watch and a dead process need no message of their own.
 /// </remarks>
 internal sealed class FilterAnnouncer
 {
@@ -18,7 +17,7 @@ internal sealed class FilterAnnouncer
     private readonly Lock _gate = new();
     private readonly Dictionary<ulong, int> _watchCountByHash = [];
     private readonly List<ulong> _round = []; // The filters at the start of this round, followed by those added since.
-    private readonly Dictionary<NodeId, int> _announcedCountByNode = [];
+    private readonly Dictionary<object, int> _announcedCountByReceiver = [];
     private long _nextRoundAtMs;
 
     /// <summary>Announces the filter of a watch until <see cref="Remove"/>, unless the watch can do without values.</summary>
@@ -61,14 +60,15 @@ internal sealed class FilterAnnouncer
         }
     }
 
-    /// <summary>The hashes for the next request to a node.</summary>
-    public ulong[] TakeNewsFor(NodeId node)
+    /// <summary>The hashes that a receiver has not been told yet.</summary>
+    /// <param name="receiver">The local server, or the stream to a node. A new stream gets all hashes, since some may be lost.</param>
+    public ulong[] TakeNewsFor(object receiver)
     {
         lock (_gate)
         {
             StartRoundIfDue();
-            var announced = _announcedCountByNode.GetValueOrDefault(node);
-            _announcedCountByNode[node] = _round.Count;
+            var announced = _announcedCountByReceiver.GetValueOrDefault(receiver);
+            _announcedCountByReceiver[receiver] = _round.Count;
             return announced == _round.Count ? [] : [.. _round[announced..]];
         }
     }
@@ -79,7 +79,7 @@ internal sealed class FilterAnnouncer
         if (nowMs >= _nextRoundAtMs)
         {
             _nextRoundAtMs = nowMs + RepeatMs;
-            _announcedCountByNode.Clear();
+            _announcedCountByReceiver.Clear();
             _round.Clear();
             _round.AddRange(_watchCountByHash.Keys);
         }

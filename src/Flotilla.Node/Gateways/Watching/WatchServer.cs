@@ -26,6 +26,9 @@ internal sealed class WatchServer(RescuedValues rescued)
 
     private int _waiting;
 
+    /// <inheritdoc cref="RescuedValues.Want"/>
+    public void NoteWatched(IReadOnlyList<ulong> filters) => rescued.Want(filters);
+
     /// <summary>Answers a request. Never throws.</summary>
     /// <param name="route">The shard.</param>
     /// <param name="local">Its replica here.</param>
@@ -39,7 +42,6 @@ internal sealed class WatchServer(RescuedValues rescued)
         int waitMs,
         CancellationToken cancellation)
     {
-        rescued.Want(pull.WatchedFilters);
         if (Interlocked.Increment(ref _waiting) > MaxWaiting)
         {
             Interlocked.Decrement(ref _waiting);

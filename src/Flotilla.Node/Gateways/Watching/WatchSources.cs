@@ -40,6 +40,8 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     /// </summary>
     private const double GoneAfterMs = 2000;
 
+    private const int AnnouncementMs = 1000;
+
     private static readonly Task<WatchReply> Unreachable = Task.FromResult(WatchReply.Of(PullCode.NotServed));
 
     /// <inheritdoc/>
@@ -61,6 +63,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             var compacted = 0; // Replicas that no longer have the events.
             var undecided = 0; // Replicas that gave no events, but may still have them.
             var candidates = Candidates(route, forward);
+            AnnounceFilters(route, candidates);
             foreach (var node in candidates)
             {
                 var requesting = AskNodeAsync(node, route, pull, waitMs, cancellation);
@@ -147,6 +150,25 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
         return candidates;
     }
 
+    /// <summary>
+    /// Tells all these nodes what is watched, and not only the one that answers. Another may become the leader and apply a burst before
+    /// this process turns to it.
+    /// </summary>
+    private void AnnounceFilters(ShardRoute route, List<NodeId> nodes)
+    {
+        foreach (var node in nodes)
+        {
+            if (node == cluster.Self)
+            {
+                localServer?.NoteWatched(announcer.TakeNewsFor(localServer));
+            }
+            else if (SessionOf(node) is { } session && announcer.TakeNewsFor(session) is [_, ..] news)
+            {
+                _ = AskRemoteAsync(session, route, WatchPull.Announcing(news), AnnouncementMs);
+            }
+        }
+    }
+
     /// <summary>Asks one replica. Returns <see cref="Unreachable"/> if it can't be reached.</summary>
     private Task<WatchReply> AskNodeAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation)
     {
@@ -159,17 +181,14 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             }
 
             return route.Hosted is { } local && localServer is not null
-                ? localServer.AnswerAsync(route, local, WithNewsFor(node, pull), waitMs, cancellation)
+                ? localServer.AnswerAsync(route, local, pull, waitMs, cancellation)
                 : Unreachable;
         }
 
-        return cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session
-            ? AskRemoteAsync(session, route, WithNewsFor(node, pull), waitMs)
-            : Unreachable;
+        return SessionOf(node) is { } session ? AskRemoteAsync(session, route, pull, waitMs) : Unreachable;
     }
 
-    private WatchPull WithNewsFor(NodeId node, WatchPull pull) =>
-        announcer.TakeNewsFor(node) is [_, ..] news ? pull with { WatchedFilters = news } : pull;
+    private PeerSession? SessionOf(NodeId node) => cluster.IsAlive(node) ? transport.LinkOf(node)?.Session : null;
 
     private static async Task<WatchReply> AskRemoteAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {

@@ -56,7 +56,7 @@ internal sealed class Watches : IWatches
             return new WatchOpening(WatchOutcome.Overloaded, null, $"This node has reached its limit of {_maxWatches} watches. {advice}");
         }
 
-        // The requests that find the start announce the filter, so the nodes know it before the watch is open.
+        // This comes before the requests that find the start, so the filter is announced before the watch is open.
         _announcer.Add(request.Filter);
 
         // The subscription comes first. Then the present end of the events is not before its start, and a new watch need not catch up.

@@ -129,6 +129,7 @@ public sealed class WatchTests
             await cluster[0].Gateway.WriteAsync($"k{i}", new string('x', 2000));
         }
 
+        await Claim.PassAsync(10); // The node keeps the values of a burst for up to this long.
         var refused = await OpenAsync(cluster, old);
         Assert.Equal(WatchOutcome.Compacted, refused.Outcome);
         Assert.Contains("watch without", refused.Detail, StringComparison.Ordinal);

@@ -431,6 +431,19 @@ public sealed class EventLogTests
         }
     }
 
+    [Theory, InlineData(10), InlineData(60_000)]
+    public void A_small_history_keeps_the_newest_events_of_other_keys(int otherBytes)
+    {
+        var log = new LogOf();
+        log.Machine.Events = new EventLog(32 << 10, LogIndex.Zero);
+        for (var i = 0; i < 20_000_000 / (otherBytes + 2000); i++)
+        {
+            var before = EventPosition.After(log.Machine.LastApplied);
+            log.Apply(1000, Command.Put(B("watched"), B("1")), Command.Put(B("other"), new byte[otherBytes]), Command.Put(B("z"), B("2")));
+            Assert.Single(Read(log.Machine.Events, before, log.Machine.LastApplied, new EventFilter(B("watched"), IsKey: true)));
+        }
+    }
+
     private static void AssertNumbered(ShardEvent read)
     {
         Assert.Equal(1000, read.Value.Length);

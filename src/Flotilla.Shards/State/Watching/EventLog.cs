@@ -173,6 +173,7 @@ public sealed class EventLog
         if (value.Length > SmallValueBytes)
         {
             ExtendOlderLog();
+            _bytesUntilOlderLogIsDropped += value.Length; // In a small log, the value's own segment could use up the extension.
         }
 
         Append(kind, key, value, version);
@@ -315,8 +316,9 @@ public sealed class EventLog
             return AddSegment(Math.Max(size, FirstSegmentBytes)); // Another long value may end this segment soon.
         }
 
+        // A small log needs small segments. Otherwise each new segment would push out even the newest events.
         var space = Math.Max(size, _nextSegmentBytes);
-        _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, MaxSegmentBytes);
+        _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, (int)Math.Clamp(MaxBytes / 4, FirstSegmentBytes, MaxSegmentBytes));
         return AddSegment(space);
     }
 

@@ -214,7 +214,7 @@ public sealed class TrackingTests
     [InlineData("EVAL_RO return(redis.call('get','b')) 0", "$7 !b")]
     [InlineData("EVAL return(redis.call('get','b')) 1 a", "$7 !a !b")]
     [InlineData("MULTI, EVAL_RO return(redis.call('get','b')) 1 a, EXEC", "+OK +QUEUED *[$7] !a !b")]
-    [InlineData("EVAL_RO return(redis.call('dbsize')) 1 a", ":2 !a")]
+    [InlineData("EVAL_RO return(redis.call('dbsize')) 1 a", $":2 {Flush}")]
     [InlineData("EVAL_RO return(redis.call('dbsize')) 0", $":2 {Flush}")]
     [InlineData("SORT_RO a BY nosort GET *", "*[$7] !a")]
     [InlineData("SORT_RO a BY *", "*[$b] !a")]

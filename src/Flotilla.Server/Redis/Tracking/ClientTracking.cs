@@ -166,7 +166,6 @@ internal sealed class ClientTracking(RedisClient client)
             return;
         }
 
-        var declared = variant.KeysOf(RespArguments.Of(command)).ToList();
         if (variant.IsWrite && used is not null)
         {
             InvalidateOwnWrites(session, used.Writes);
@@ -184,16 +183,16 @@ internal sealed class ClientTracking(RedisClient client)
             return;
         }
 
-        // Some libraries cache a result under the declared keys. Others expect the keys that were read.
-        var names = declared.Concat(used?.UndeclaredReads ?? []).ToList();
-        foreach (var name in names)
+        if (used is null)
         {
-            Tracker.InvalidateRead(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
+            Tracker.InvalidateUnknownReads(session);
+            return;
         }
 
-        if (names.Count == 0)
+        // Some libraries cache a result under the declared keys. Others expect the keys that were read.
+        foreach (var name in variant.KeysOf(RespArguments.Of(command)).Concat(used.UndeclaredReads))
         {
-            Tracker.InvalidateUnknownReads(session); // No key identifies the result in the client's cache.
+            Tracker.InvalidateRead(session, InvalidationOf(RedisDatabase.KeyOf(client.State.Prefix, name)));
         }
     }
 

@@ -18,6 +18,6 @@ public sealed class CachingRunTests
     public void Caches_and_watches_stay_correct_through_disasters_and_the_faults_of_other_runs()
     {
         string[] events = ["cached value checked", "watch event", "recover", "restore"];
-        SeedBlock.Of(WholeRun.FirstCachingDisasterSeed, quick: 0, full: 8, soak: 320).Pass(Coverage.Of(events));
+        SeedBlock.Of(WholeRun.FirstCachingDisasterSeed, quick: 0, full: 12, soak: 360).Pass(Coverage.Of(events));
     }
 }

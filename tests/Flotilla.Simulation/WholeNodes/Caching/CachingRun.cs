@@ -1,5 +1,6 @@
 using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Simulation.WholeNodes.Limits;
+using Flotilla.Simulation.WholeNodes.Quotas;
 using Flotilla.Simulation.WholeNodes.Runs;
 using Flotilla.Testing.Machines;
 
@@ -14,6 +15,9 @@ internal sealed class CachingRun(WholeRun run)
 {
     private const int ActiveKeys = 6;
     private const int WritesPerKey = 2;
+
+    /// <summary>Enough for a small part of the keys, so that cached records are evicted.</summary>
+    private const int EvictingQuotaBytes = 1000;
 
     /// <summary>Longer than any TTL of the run, and than a node may take to notice that it has missed events.</summary>
     private const double QuietSeconds = 4;
@@ -52,8 +56,14 @@ internal sealed class CachingRun(WholeRun run)
     /// <summary>Runs under the usual faults and changes, and then through the run's disaster, if it has one.</summary>
     public async Task RunAsync()
     {
+        if (run.Settings.HasQuotas)
+        {
+            await new QuotaOperator(run).SetAsync("k", EvictingQuotaBytes, evicts: true);
+        }
+
         _caching = NewCachingClients();
         Task[] clients = [WriteAsync(), WriteAsync(), new HttpWriter(run, "http").RunAsync(), .. StartCaching()];
+        clients = run.Settings.HasBursts ? [.. clients, WriteBurstsAsync()] : clients;
         _ = run.BeginAsync(_watcher.RunAsync());
         await run.StrikeAndHealAsync([.. clients.Select(run.BeginAsync)], new HostFaults(run).RunAsync);
         await CheckAsync();
@@ -142,6 +152,21 @@ internal sealed class CachingRun(WholeRun run)
                 run.Count("cached value checked");
                 var cached = ValueOf(client.Cache[key]);
                 WholeRun.Require(cached == stored, $"Tracking: the client with '{client.Options}' has {key} = '{cached}', not '{stored}'");
+            }
+        }
+    }
+
+    /// <summary>Writes values that nobody watches. Each of them is larger than the history.</summary>
+    private async Task WriteBurstsAsync()
+    {
+        using var session = new RedisSession(run);
+        var value = new string('x', 40_000);
+        for (; !run.IsOver; await run.PauseAsync(0.2))
+        {
+            if (await session.OpenAsync())
+            {
+                // The hash tag puts the value into the shard of a watched key.
+                _ = await session.CallAsync(["SET", $"burst{{{run.Pick(SharedKeys.Registers)}}}", value]);
             }
         }
     }

@@ -75,7 +75,8 @@ internal sealed class HttpWriter(WholeRun run, string name)
 
     private Task PutAsync(OperationKind kind, string key, string? expected = null, params (string, string)[] headers)
     {
-        var put = Begin(kind, key) with { Value = $"{name}-{_values++}", Expected = expected };
+        var value = $"{name}-{_values++}".PadRight(run.Settings.HasBursts ? run.Pick([200, 2000]) : 0, '.');
+        var put = Begin(kind, key) with { Value = value, Expected = expected };
         return WriteAsync(put, HttpMethod.Put, $$"""{"value":"{{put.Value}}"}""", headers);
     }
 

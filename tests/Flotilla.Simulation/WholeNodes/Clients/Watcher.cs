@@ -21,6 +21,10 @@ internal sealed class Watcher(WholeRun run)
 
     private readonly List<Watch> _watches = [];
     private string? _cursor;
+    private bool _isCursorOfHealedCluster;
+
+    /// <summary>Only a fault or a disaster may cost a watch its events.</summary>
+    private bool MustContinue => _isCursorOfHealedCluster && run.Phase == RunPhase.Healed;
 
     public async Task RunAsync()
     {
@@ -78,6 +82,7 @@ internal sealed class Watcher(WholeRun run)
         {
             var status = (int)response.StatusCode;
             WholeRun.Require(status is 409 or 410 or 429 or 503, $"Watch: {address} answers {status}");
+            WholeRun.Require(status != 410 || !MustContinue, $"Watch: {address} refuses a cursor of the healed cluster");
             run.Count($"watch refused with {status}");
             _cursor = status == 410 ? null : _cursor;
             return;
@@ -109,7 +114,9 @@ internal sealed class Watcher(WholeRun run)
             _watches.Add(new Watch(run.World.NowUs));
         }
 
+        WholeRun.Require(kind != "cut" || !MustContinue, $"Watch: the healed cluster ends it with {data.ToJsonString()}");
         _cursor = cursor;
+        _isCursorOfHealedCluster = run.Phase == RunPhase.Healed && kind != "cut";
         if (kind is "put" or "delete")
         {
             var (watch, key, value) = (_watches[^1], (string)data["key"]!, (string?)data["value"]);

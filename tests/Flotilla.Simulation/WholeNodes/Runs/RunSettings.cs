@@ -70,6 +70,9 @@ internal sealed record RunSettings(
     /// <summary>The clients cache values with <c>CLIENT TRACKING</c>.</summary>
     public bool HasCachingClients { get; init; }
 
+    /// <summary>The history of events is short, watched values are long, and bursts of other values push them out of it.</summary>
+    public bool HasBursts { get; init; }
+
     /// <summary>Which wall clocks jump far; null for none.</summary>
     public Clocks.ClockJump? ClockJump { get; init; }
 
@@ -152,6 +155,7 @@ internal sealed record RunSettings(
             SnapshotLogBytes = SnapshotLogBytes,
             MaxCacheBytes = CacheBytes,
             AuditsScripts = AuditsScripts,
+            EventBytes = HasBursts ? 32 << 10 : options.Replica.EventBytes,
             Moves = HasLargeShards ? options.Replica.Moves with { LargeShardBytes = 0, LargeSlotBytes = 300 } : options.Replica.Moves,
             Raft = Apply(options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease }),
         },

@@ -169,7 +169,7 @@ public sealed class WholeRun
     internal Task PauseAsync(double longest) => Claim.PassAsync(longest * Random.NextDouble());
 
     /// <summary>The HTTP address of any node that is not shut down for good, or of the router.</summary>
-    internal HostPort AnyHttp() => Random.Next(5) == 0 ? Router : Pick(Supervisor.Nodes).Http;
+    internal HostPort AnyHttp() => Random.Next(5) == 0 || Supervisor.Nodes.Count == 0 ? Router : Pick(Supervisor.Nodes).Http;
 
     /// <summary>Lets work go on by itself. Its failure ends the run at once.</summary>
     internal async Task BeginAsync(Task work)
@@ -251,14 +251,20 @@ public sealed class WholeRun
 
     private RunSettings CachingDisasterSettingsOf(ulong number)
     {
-        ulong[] otherKinds = [FirstClockSeed, FirstFleetSeed, FirstBootstrapSeed, FirstRestartSeed, FirstPlacementSeed, FirstSyncSeed];
-        var (turn, kind) = Math.DivRem(number, (ulong)otherKinds.Length + 2);
-        var settings = kind switch
-        {
-            0 => Settings with { Disaster = Disaster.LosesMajority },
-            1 => Settings with { Disaster = Disaster.LosesAll },
-            _ => SettingsOf(otherKinds[kind - 2] + turn),
-        };
+        RunSettings[] ownKinds =
+        [
+            Settings with { Disaster = Disaster.LosesMajority },
+            Settings with { Disaster = Disaster.LosesAll },
+            Settings with { HasQuotas = true, UsesQuorum = false },
+            Settings with { HasBursts = true },
+            Settings.WithSmallLimits(),
+        ];
+        ulong[] otherKinds =
+        [
+            FirstTransactionSeed, FirstClockSeed, FirstFleetSeed, FirstBootstrapSeed, FirstRestartSeed, FirstPlacementSeed, FirstSyncSeed,
+        ];
+        var (turn, kind) = Math.DivRem((int)number, ownKinds.Length + otherKinds.Length);
+        var settings = kind < ownKinds.Length ? ownKinds[kind] : SettingsOf(otherKinds[kind - ownKinds.Length] + (ulong)turn);
         return settings with { HasCachingClients = true };
     }
 
@@ -288,7 +294,6 @@ public sealed class WholeRun
             { HasCachingClients: true } => new CachingRun(this).RunAsync(),
             { HasQuotas: true } => new QuotaRun(this).RunAsync(),
             { HasSmallNodes: true } => new LimitRun(this).RunAsync(),
-            { Transacts: true } => ServeTransactionsAsync(),
             _ => ServeMixedClientsAsync(),
         });
     }
@@ -301,6 +306,7 @@ public sealed class WholeRun
         { FailedSync: { } fault } => new SyncRun(this, fault).RunAsync,
         { PlacementFault: not PlacementFault.None } => new PlacementRun(this).RunAsync,
         { Zones: > 0 } => new FleetRun(this).RunAsync,
+        { Transacts: true } => ServeTransactionsAsync,
         _ => null,
     };
 

@@ -43,6 +43,11 @@ internal static class RedisScenarios
             Prepare = static trial => trial.SendAllAsync(Commands.ForEach(AddMember, trial.Records)),
             Peers = [Peers.Redis, Peers.Garnet],
         },
+        Repeat("hset", "HSET of a field in one hash", static trial => $"HSET fields <{trial.Records}> {trial.Value}") with
+        {
+            Options = "--records 100000 --value-bytes 100",
+            Prepare = static trial => trial.SendAllAsync(Commands.ForEach($"HSET fields <i> {trial.Value}", trial.Records)),
+        },
         Repeat("lpush", "LPUSH to one list", static trial => $"LPUSH list {trial.Value}") with { Options = "--value-bytes 100" },
         Repeat("xadd", "XADD to one stream", static trial => $"XADD stream * job {trial.Value}") with { Options = "--value-bytes 100" },
         Repeat("eval", "a script that increments a random key", Eval) with { Options = "--records 100000", Peers = [Peers.Redis] },

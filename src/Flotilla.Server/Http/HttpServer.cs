@@ -97,7 +97,7 @@ public sealed class HttpServer : IAsyncDisposable
     {
         ArgumentNullException.ThrowIfNull(served);
         _served = served;
-        _clusterMetrics = new ClusterMetrics(this, served.Gateway, _options.Version, _options.Credentials);
+        _clusterMetrics = new ClusterMetrics(this, served.Gateway, _options.Version, _options.Credentials, _exporter);
         _watchMetrics = new WatchMetrics(this, served.Cluster.Watches);
         var services = new RouteServices(served, _options, _exporter, _loggers.CreateLogger<HttpServer>(), _stopping.Token);
         var answers = new ServedRoutes(services);

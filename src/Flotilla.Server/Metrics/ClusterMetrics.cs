@@ -16,11 +16,15 @@ internal sealed class ClusterMetrics : IDisposable
 
     private readonly Meter _meter;
     private readonly IGateway _gateway;
+    private readonly PrometheusExporter _exporter;
     private readonly long _startedAt = Machine.Current.NowMs;
+    private ClusterStatus? _status;
+    private long _scrapeOfStatus;
 
-    public ClusterMetrics(object scope, IGateway gateway, string version, Credentials? credentials)
+    public ClusterMetrics(object scope, IGateway gateway, string version, Credentials? credentials, PrometheusExporter exporter)
     {
         _gateway = gateway;
+        _exporter = exporter;
         _meter = new Meter(new MeterOptions("Flotilla.Process") { Scope = scope });
         AddProcessMetrics(version);
         AddReplicaMetrics();
@@ -30,7 +34,7 @@ internal sealed class ClusterMetrics : IDisposable
         AddPlacementMetrics();
         _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 if the node responds, as far as this process knows.");
         _meter.CreateObservableGauge(
-            "flotilla_node_stalled", () => gateway.Status.StalledBecause is null ? 0 : 1, null,
+            "flotilla_node_stalled", () => Status.StalledBecause is null ? 0 : 1, null,
             "1 while this node is stalled (makes no progress), and therefore not ready.");
         _meter.CreateObservableGauge(
             "flotilla_shard_replicas_differ", DivergenceOfEach, null,
@@ -48,7 +52,7 @@ internal sealed class ClusterMetrics : IDisposable
                 : Array.Empty<Measurement<double>>(),
             "s", "Time until the certificate of this process expires. Reported only with TLS.");
         _meter.CreateObservableGauge(
-            "flotilla_topology_age_seconds", () => gateway.Status.AgeMs / 1000.0, "s",
+            "flotilla_topology_age_seconds", () => Status.AgeMs / 1000.0, "s",
             "Age of the oldest information that this process has about the cluster topology.");
         _meter.CreateObservableGauge(
             "flotilla_upgrade_unfinished",
@@ -60,6 +64,26 @@ internal sealed class ClusterMetrics : IDisposable
             "Unix time at which the last backup of the cluster completed; 0 if none is recorded.");
         _meter.CreateObservableGauge(
             "flotilla_last_backup_bytes", () => LastBackup(static backup => backup.Bytes), "By", "Size of the last backup of the cluster.");
+    }
+
+    // Most instruments need the status, which is expensive to assemble. So all instruments of one scrape share it.
+    private ClusterStatus Status
+    {
+        get
+        {
+            if (_exporter.PresentScrape is not { } scrape)
+            {
+                return _gateway.Status; // Another listener reads the instrument.
+            }
+
+            if (_status is null || _scrapeOfStatus != scrape)
+            {
+                _status = _gateway.Status;
+                _scrapeOfStatus = scrape;
+            }
+
+            return _status;
+        }
     }
 
     /// <inheritdoc/>
@@ -135,10 +159,10 @@ internal sealed class ClusterMetrics : IDisposable
         _meter.CreateObservableGauge(
             "flotilla_cache_bytes", () => Memory(static memory => memory.Cache), "By", "Memory that caches records from the disk.");
         _meter.CreateObservableCounter(
-            "flotilla_cache_hits_total", () => _gateway.Status.Memory?.Lookups.Hits ?? 0, "{read}",
+            "flotilla_cache_hits_total", () => Status.Memory?.Lookups.Hits ?? 0, "{read}",
             "Gets and listing pages that found all their records in memory, in the modes raft, sync and chain.");
         _meter.CreateObservableCounter(
-            "flotilla_cache_misses_total", () => _gateway.Status.Memory?.Lookups.Misses ?? 0, "{read}",
+            "flotilla_cache_misses_total", () => Status.Memory?.Lookups.Misses ?? 0, "{read}",
             "Gets and listing pages that waited for the disk, in the modes raft, sync and chain.");
         _meter.CreateObservableGauge(
             "flotilla_checkpoint_lag_bytes", () => Memory(static memory => memory.Unwritten), "By",
@@ -159,7 +183,7 @@ internal sealed class ClusterMetrics : IDisposable
         Gauge("flotilla_watch_history_bytes", "By", "Memory of the events that the replica keeps for watches.", r => r.WatchHistory.Bytes);
         _meter.CreateObservableGauge(
             "flotilla_watch_history_oldest_seconds",
-            () => _gateway.Status.Local.Select(static r => new Measurement<double>(r.WatchHistory.AgeSeconds(), Shard(r))), "s",
+            () => Status.Local.Select(static r => new Measurement<double>(r.WatchHistory.AgeSeconds(), Shard(r))), "s",
             "Age of the oldest event from which every watch can resume; 0 for none. Events from before a restart count from the restart.");
     }
 
@@ -176,12 +200,12 @@ internal sealed class ClusterMetrics : IDisposable
             "Zones whose nodes host replicas or are eligible to host them.");
 
         IEnumerable<Measurement<int>> Measure(Func<Redundancy, int> value) =>
-            _gateway.Status.Redundancy() is { } redundancy ? [new Measurement<int>(value(redundancy))] : [];
+            Status.Redundancy() is { } redundancy ? [new Measurement<int>(value(redundancy))] : [];
     }
 
     private IEnumerable<Measurement<int>> WaitingRequests()
     {
-        var replicas = _gateway.Status.Local;
+        var replicas = Status.Local;
         return Enum.GetValues<WaitReason>().Select(reason => new Measurement<int>(
             replicas.Sum(replica => replica.Waiting?[reason] ?? 0),
             new KeyValuePair<string, object?>("reason", reason.ToString().ToLowerInvariant())));
@@ -205,7 +229,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Number of the shard that decides the outcome of the replica's oldest open transaction; 0 for none.");
 
         IEnumerable<Measurement<double>> OfEach(Func<TransactionsDocument, double> value) =>
-            _gateway.Status.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
+            Status.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
     }
 
     private void AddQuotaMetrics()
@@ -224,7 +248,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Records that the quota has evicted from the shard.");
 
         IEnumerable<Measurement<long>> OfEach(Func<QuotaUse, long?> value) =>
-            from replica in _gateway.Status.Local
+            from replica in Status.Local
             where replica.Role == Role.Leader
             from quota in replica.Quotas
             where value(quota) is not null
@@ -234,11 +258,11 @@ internal sealed class ClusterMetrics : IDisposable
     }
 
     private IEnumerable<Measurement<long>> Memory(Func<MemoryStatus, long> value) =>
-        _gateway.Status.Memory is { } memory ? [new(value(memory))] : [];
+        Status.Memory is { } memory ? [new(value(memory))] : [];
 
     private IEnumerable<Measurement<long>> MemoryAccounts()
     {
-        return _gateway.Status.Memory?.Accounts is var (program, rocksDb, heap, cache, free)
+        return Status.Memory?.Accounts is var (program, rocksDb, heap, cache, free)
             ? [Of("program", program), Of("rocksdb", rocksDb), Of("heap", heap), Of("cache", cache), Of("free", free)]
             : [];
 
@@ -246,13 +270,13 @@ internal sealed class ClusterMetrics : IDisposable
     }
 
     private IEnumerable<Measurement<long>> LastBackup(Func<LastBackupDocument, long?> value) =>
-        _gateway.Status.LastBackup is { } backup ? [new(value(backup) ?? 0)] : [];
+        Status.LastBackup is { } backup ? [new(value(backup) ?? 0)] : [];
 
-    private IEnumerable<Measurement<int>> Upgrade() => _gateway.Status.Upgrade is { } upgrade ? [new(upgrade.IsFinished ? 0 : 1)] : [];
+    private IEnumerable<Measurement<int>> Upgrade() => Status.Upgrade is { } upgrade ? [new(upgrade.IsFinished ? 0 : 1)] : [];
 
     private IEnumerable<Measurement<int>> CountVoters(Func<ClusterStatus, NodeId, bool> isCounted)
     {
-        var status = _gateway.Status;
+        var status = Status;
 
         // No replica can report a shard whose voters are all down, so the other processes do.
         var shardsWithoutLiveVoter = status.Shards
@@ -268,11 +292,11 @@ internal sealed class ClusterMetrics : IDisposable
     // Adds a gauge with one value for each replica of this node.
     private void Gauge(string name, string? unit, string description, Func<ReplicaStatus, long> value) =>
         _meter.CreateObservableGauge(
-            name, () => _gateway.Status.Local.Select(r => new Measurement<long>(value(r), Shard(r))), unit, description);
+            name, () => Status.Local.Select(r => new Measurement<long>(value(r), Shard(r))), unit, description);
 
     private IEnumerable<Measurement<int>> RoleOfEach()
     {
-        foreach (var replica in _gateway.Status.Local)
+        foreach (var replica in Status.Local)
         {
             var name = ClusterDocuments.RoleName(replica);
             foreach (var role in Roles)
@@ -285,7 +309,7 @@ internal sealed class ClusterMetrics : IDisposable
     // Every stage is reported, also with 0 moves, so that a graph shows when a stage ends. Only leaders know their moves.
     private IEnumerable<Measurement<int>> MovesOfEach()
     {
-        foreach (var replica in _gateway.Status.Local)
+        foreach (var replica in Status.Local)
         {
             if (replica.Moves is not { } moves)
             {
@@ -307,20 +331,20 @@ internal sealed class ClusterMetrics : IDisposable
     }
 
     private IEnumerable<Measurement<int>> DivergenceOfEach() =>
-        _gateway.Status.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
+        Status.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
 
-    private IEnumerable<Measurement<int>> Nodes() => _gateway.Status.Nodes
+    private IEnumerable<Measurement<int>> Nodes() => Status.Nodes
         .Select(node => new Measurement<int>(node.Alive ? 1 : 0, new KeyValuePair<string, object?>("node", node.Node)));
 
     private IEnumerable<Measurement<int>> Problems()
     {
-        var problems = ClusterDocuments.Problems(_gateway.Status);
+        var problems = ClusterDocuments.Problems(Status);
         return new[] { StatusProblem.Bad, StatusProblem.Warning }.Select(level => new Measurement<int>(
             problems.Count(problem => problem.Level == level), new KeyValuePair<string, object?>("level", level)));
     }
 
     private IEnumerable<Measurement<double>> Clocks() =>
-        from node in _gateway.Status.Nodes
+        from node in Status.Nodes
         where node.ClockAheadMs is not null
         select new Measurement<double>(node.ClockAheadMs!.Value / 1000.0, new KeyValuePair<string, object?>("node", node.Node));
 

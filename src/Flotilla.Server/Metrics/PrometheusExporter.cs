@@ -42,6 +42,9 @@ public sealed class PrometheusExporter : IDisposable
     /// <summary>The content type of the text.</summary>
     public static string ContentType => "text/plain; version=0.0.4; charset=utf-8";
 
+    /// <summary>The number of the <see cref="Write"/> that this thread is running; null if it runs none.</summary>
+    internal long? PresentScrape => _gate.IsHeldByCurrentThread ? _generation : null;
+
     /// <summary>Reads the observable instruments, and writes everything, ordered by name.</summary>
     public void Write(IBufferWriter<byte> output)
     {

@@ -15,6 +15,9 @@ internal static class HyperLogLogCommands
     /// <summary>The steps for reading or writing one value. Part of the format.</summary>
     private const int StepsPerPass = 256;
 
+    /// <summary>The most elements that are sorted into the runs of a sparse value. For more, decoding its registers is cheaper.</summary>
+    private const int MaxSortedElements = 256;
+
     public static void Add(DataRun call)
     {
         if (!TryFind(call, 1, out var old))
@@ -26,9 +29,9 @@ internal static class HyperLogLogCommands
         {
             AddToDense(call, stored);
         }
-        else
+        else if (!TryAddToRuns(call, old))
         {
-            AddToSparse(call, old);
+            AddToRegisters(call, old);
         }
     }
 
@@ -93,8 +96,42 @@ internal static class HyperLogLogCommands
         }
     }
 
-    // A sparse value must be decoded and encoded again. That work depends on its runs, not on the number of registers.
-    private static void AddToSparse(DataRun call, Record? old)
+    // Adds to a sparse or missing value without decoding its registers. False if that is not possible; nothing was done then.
+    private static bool TryAddToRuns(DataRun call, Record? old)
+    {
+        var elementCount = call.Count - 2;
+        if (elementCount > MaxSortedElements)
+        {
+            return false;
+        }
+
+        Span<(int Index, int Rank)> places = stackalloc (int, int)[elementCount];
+        for (var i = 0; i < places.Length; i++)
+        {
+            places[i] = HyperLogLog.PlaceOf(call[2 + i].Span);
+        }
+
+        places.Sort();
+        if (!HyperLogLogFormat.TryRaiseSparse(old.GetValueOrDefault().Value.Span, places, out var changed))
+        {
+            return false;
+        }
+
+        for (var at = 2; at < call.Count; at++)
+        {
+            SpendOnElement(call, at);
+        }
+
+        if (changed is null || TrySave(call, old, changed))
+        {
+            call.Reply.Number(changed is null ? 0 : 1);
+        }
+
+        return true;
+    }
+
+    // For many elements, for a value that becomes dense, and for a corrupt one.
+    private static void AddToRegisters(DataRun call, Record? old)
     {
         var sketch = new HyperLogLog(stackalloc byte[HyperLogLog.Size]);
         if (!TryMerge(call, old, sketch))

@@ -19,11 +19,6 @@ internal static class HyperLogLogFormat
     private const int MaxSparseBytes = 3000;
 
     private const int RankMask = 0b111111;
-    private const int MaxSparseRank = 32;
-    private const int MaxRankRun = 4;
-    private const int MaxShortRun = 64;
-    private const byte LongRun = 0x40;
-    private const byte RankRun = 0x80;
     private const byte CountIsStale = 0x80;
 
     /// <summary>Whether a string has a valid header, and, if it is dense, the right length.</summary>
@@ -64,9 +59,56 @@ internal static class HyperLogLogFormat
     public static byte[] Write(ReadOnlySpan<byte> registers, bool mustBeDense)
     {
         var sparse = mustBeDense ? null : WriteSparse(registers);
-        var value = sparse ?? WriteDense(registers);
-        WriteHead(value);
-        return value;
+        return sparse ?? WriteDense(registers);
+    }
+
+    /// <summary>
+    /// Raises some registers of a sparse value, in one pass over its runs. The result is the same as with <see cref="TryMerge"/> and
+    /// <see cref="Write"/>. False if the value is corrupt, or if the result needs the dense form.
+    /// </summary>
+    /// <param name="value">The value; empty for a new one.</param>
+    /// <param name="places">The registers with their new ranks, in ascending order.</param>
+    /// <param name="changed">The new value; null if the value exists, and no register has risen.</param>
+    public static bool TryRaiseSparse(ReadOnlySpan<byte> value, ReadOnlySpan<(int Index, int Rank)> places, out byte[]? changed)
+    {
+        changed = null;
+        var hasChanged = value.IsEmpty;
+        var runs = value.IsEmpty ? SparseRuns.Empty : value[HeadBytes..];
+        var writer = new SparseRuns.Writer(stackalloc byte[MaxSparseBytes - HeadBytes]);
+        var next = 0; // The first register that is not written yet.
+        while (!runs.IsEmpty)
+        {
+            var (rank, length) = SparseRuns.Take(ref runs);
+            if (length > HyperLogLog.Size - next)
+            {
+                return false;
+            }
+
+            var end = next + length;
+            for (; !places.IsEmpty && places[0].Index < end; places = places[1..])
+            {
+                var place = places[0];
+                var isHighestOfRegister = places.Length == 1 || places[1].Index != place.Index;
+                if (isHighestOfRegister && place.Rank > rank)
+                {
+                    writer.Add(rank, place.Index - next);
+                    writer.Add(place.Rank, length: 1);
+                    next = place.Index + 1;
+                    hasChanged = true;
+                }
+            }
+
+            writer.Add(rank, end - next);
+            next = end;
+        }
+
+        if (next < HyperLogLog.Size || !writer.TryFinish(out var newRuns))
+        {
+            return false;
+        }
+
+        changed = hasChanged ? SparseValueOf(newRuns) : null;
+        return true;
     }
 
     /// <summary>Reads one register of a dense value.</summary>
@@ -115,13 +157,7 @@ internal static class HyperLogLogFormat
     {
         while (!runs.IsEmpty)
         {
-            var (rank, length, bytes) = runs switch
-            {
-                [>= RankRun and var code, ..] => (((code >> 2) & 0b11111) + 1, (code & 0b11) + 1, 1), // 1rrrrrnn
-                [>= LongRun and var high, var low, ..] => (0, (((high & 0b111111) << 8) | low) + 1, 2), // 01nnnnnn nnnnnnnn
-                [< LongRun and var code, ..] => (0, code + 1, 1), // 00nnnnnn
-                _ => (0, int.MaxValue, 1), // A truncated two-byte run, which fails the check below.
-            };
+            var (rank, length) = SparseRuns.Take(ref runs);
             if (length > registers.Length)
             {
                 return false;
@@ -136,7 +172,6 @@ internal static class HyperLogLogFormat
             }
 
             registers = registers[length..];
-            runs = runs[bytes..];
         }
 
         return registers.IsEmpty;
@@ -145,42 +180,30 @@ internal static class HyperLogLogFormat
     // Null if the registers need the dense form.
     private static byte[]? WriteSparse(ReadOnlySpan<byte> registers)
     {
-        Span<byte> value = stackalloc byte[MaxSparseBytes + 2]; // The size is checked after each run, which has up to two bytes.
-        value[SparseAt] = 1;
-        var end = HeadBytes;
+        var writer = new SparseRuns.Writer(stackalloc byte[MaxSparseBytes - HeadBytes]);
         while (!registers.IsEmpty)
         {
-            var rank = registers[0];
-            var equalCount = registers.IndexOfAnyExcept(rank) is >= 0 and var other ? other : registers.Length;
-            var length = rank == 0 ? equalCount : Math.Min(equalCount, MaxRankRun);
-            if (rank > 0)
-            {
-                value[end++] = (byte)(RankRun | ((rank - 1) << 2) | (length - 1));
-            }
-            else if (length > MaxShortRun)
-            {
-                value[end++] = (byte)(LongRun | ((length - 1) >> 8));
-                value[end++] = (byte)(length - 1);
-            }
-            else
-            {
-                value[end++] = (byte)(length - 1);
-            }
-
-            if (rank > MaxSparseRank || end > MaxSparseBytes)
-            {
-                return null;
-            }
-
-            registers = registers[length..];
+            var equalCount = registers.IndexOfAnyExcept(registers[0]) is >= 0 and var other ? other : registers.Length;
+            writer.Add(registers[0], equalCount);
+            registers = registers[equalCount..];
         }
 
-        return value[..end].ToArray();
+        return writer.TryFinish(out var runs) ? SparseValueOf(runs) : null;
+    }
+
+    private static byte[] SparseValueOf(ReadOnlySpan<byte> runs)
+    {
+        var value = new byte[HeadBytes + runs.Length];
+        WriteHead(value);
+        value[SparseAt] = 1;
+        runs.CopyTo(value.AsSpan(HeadBytes));
+        return value;
     }
 
     private static byte[] WriteDense(ReadOnlySpan<byte> registers)
     {
         var value = new byte[DenseBytes];
+        WriteHead(value);
         for (var at = HeadBytes; !registers.IsEmpty; at += 3, registers = registers[4..])
         {
             WriteFourRegisters(value, at, registers[0] | (registers[1] << 6) | (registers[2] << 12) | (registers[3] << 18));

@@ -1,5 +1,3 @@
-using System.Buffers;
-using System.Collections.Frozen;
 using System.Text;
 
 namespace Flotilla.Redis;
@@ -42,19 +40,50 @@ public abstract record CommandSpec(string Name, int Arity)
 }
 
 /// <summary>Finds Redis commands by name.</summary>
-public sealed class CommandTable<T>(IEnumerable<T> commands)
+public sealed class CommandTable<T>
     where T : CommandSpec
 {
+    private const int BucketCount = 512;
     private const int LongestName = 32;
+    private const int LowerCaseBit = 0x20;
 
-    private readonly FrozenDictionary<string, T>.AlternateLookup<ReadOnlySpan<char>> _byName =
-        commands.ToFrozenDictionary(static command => command.Name, StringComparer.Ordinal).GetAlternateLookup<ReadOnlySpan<char>>();
+    private readonly T[][] _buckets;
+
+    /// <summary>Creates a table of commands with distinct names.</summary>
+    public CommandTable(IEnumerable<T> commands)
+    {
+        var byName = commands.ToDictionary(static command => command.Name, StringComparer.Ordinal); // Throws for a duplicate.
+        var byBucket = byName.Values.ToLookup(static command => BucketOf(Encoding.ASCII.GetBytes(command.Name)));
+        _buckets = [.. Enumerable.Range(0, BucketCount).Select(bucket => byBucket[bucket].ToArray())];
+    }
 
     /// <summary>The command with this name, in any case; null for none.</summary>
     public T? Find(ReadOnlySpan<byte> name)
     {
-        Span<char> lowerCase = stackalloc char[LongestName];
-        var isConverted = Ascii.ToLower(name, lowerCase, out var length) == OperationStatus.Done;
-        return isConverted && _byName.TryGetValue(lowerCase[..length], out var found) ? found : null;
+        if (name.Length > LongestName)
+        {
+            return null;
+        }
+
+        foreach (var command in _buckets[BucketOf(name)])
+        {
+            if (Ascii.EqualsIgnoreCase(name, command.Name))
+            {
+                return command;
+            }
+        }
+
+        return null;
+    }
+
+    private static int BucketOf(ReadOnlySpan<byte> name)
+    {
+        var hash = 0;
+        foreach (var letter in name)
+        {
+            hash = unchecked((31 * hash) + (letter | LowerCaseBit));
+        }
+
+        return hash & (BucketCount - 1);
     }
 }

@@ -17,7 +17,11 @@ public readonly record struct ParsedCommand
 {
     private readonly Command _command;
 
-    private ParsedCommand(in Command command) => _command = command;
+    private ParsedCommand(in Command command)
+    {
+        _command = command;
+        Slot = Slot.Of(command.Key.Span);
+    }
 
     /// <summary>The command as it is sent and logged.</summary>
 #pragma warning disable RS0030 // This attribute only informs the compiler.
@@ -48,7 +52,7 @@ public readonly record struct ParsedCommand
     public bool IsBatch => Redis is not null || Atomic is not null;
 
     /// <summary>The slot to which the command is routed.</summary>
-    public Slot Slot => Slot.Of(Command.Key.Span);
+    public Slot Slot { get; }
 
     /// <summary>The lowest format level at which logs and messages between nodes may contain the command.</summary>
     public int Level => Kind switch

@@ -175,22 +175,17 @@ internal static class RedisBatchCodec
         var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag | KeysFlag | NoTouchFlag);
         reader.Require(form <= BatchForm.Aborted, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
-        var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0)
+        var hasScripts = (flags & ScriptsFlag) != 0;
+        var permissions = hasScripts ? reader.Bytes() : default;
+        var guard = (flags & GuardFlag) != 0 ? new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) : null;
+        return new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0)
         {
+            HasScripts = hasScripts,
+            Permissions = permissions,
+            Guard = guard,
             ReportsKeys = (flags & KeysFlag) != 0,
             IsNoTouch = (flags & NoTouchFlag) != 0,
         };
-        if ((flags & ScriptsFlag) != 0)
-        {
-            head = head with { HasScripts = true, Permissions = reader.Bytes() };
-        }
-
-        if ((flags & GuardFlag) != 0)
-        {
-            head = head with { Guard = new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) };
-        }
-
-        return head;
     }
 
     private static DataCommand ReadCommand(

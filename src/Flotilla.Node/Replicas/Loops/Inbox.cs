@@ -28,6 +28,18 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
     /// <summary>No input waits, except deferred ones. An input that another thread adds meanwhile is followed by a wake.</summary>
     public bool IsEmpty => !_needsStep;
 
+    /// <summary>The number of waiting requests.</summary>
+    public int Requests
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _calls.Items;
+            }
+        }
+    }
+
     /// <summary>Adds client requests, unless too many wait or the loop has ended. The caller wakes the reader.</summary>
     public Posted TryPostCall(in LoopInput input, long bytes, int requests = 1) => TryPost(input, ref _calls, calls, bytes, requests);
 

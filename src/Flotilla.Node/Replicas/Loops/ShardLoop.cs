@@ -42,6 +42,7 @@ internal sealed class ShardLoop : ILoopWork
     private readonly List<HostedReplica> _touched = [];
     private readonly Deadlines _deadlines = new();
     private readonly ApplyTurns _turns = new();
+    private readonly RequestGathering _gathering = new();
     private readonly Action<HostedReplica> _touch;
     private readonly LoopRequests _requests;
     private readonly EffectBatch _effects;
@@ -181,7 +182,8 @@ internal sealed class ShardLoop : ILoopWork
     /// <inheritdoc/>
     void ILoopWork.Step()
     {
-        if (_inbox.IsEmpty && NodeClock.Now < _dueAt)
+        var isTimerDue = NodeClock.Now >= _dueAt;
+        if ((_inbox.IsEmpty && !isTimerDue) || _gathering.PutsOffStep(_inbox.Requests, _loop.SincePassBegan.TotalMilliseconds, isTimerDue))
         {
             return;
         }

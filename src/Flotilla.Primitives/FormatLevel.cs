@@ -164,6 +164,12 @@ public static class FormatLevel
     /// <summary>From this level on, the checksum takes the edits of a collection's elements, and not the whole pages.</summary>
     public const int EditChecksums = 10;
 
+    /// <summary>
+    /// From this level on, a change of a collection's element writes all pages on its path, also those whose bytes stay the same. The cache
+    /// finds written pages faster than others.
+    /// </summary>
+    public const int WrittenPaths = 10;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = 10;
 

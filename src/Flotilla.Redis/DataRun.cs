@@ -64,6 +64,12 @@ internal sealed class DataRun
     /// <summary>The allocator for the B+tree pages that commands change. If it is null, each page gets a new array.</summary>
     public PageMemory? PageMemory { get; init; }
 
+    /// <summary>The pages that the present command edits in place. Null if the records can only be read.</summary>
+    public PageEdits? PageEdits { get; init; }
+
+    /// <summary>Whether the next command may edit pages in place. Its changes must then be committed or undone at once.</summary>
+    public bool EditsInPlace { get; set; }
+
     /// <summary>The number of arguments, with the command's name.</summary>
     public int Count => _arguments.Count;
 

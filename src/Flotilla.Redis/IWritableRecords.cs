@@ -30,6 +30,9 @@ internal interface IWritableRecords : IDataRecords
     /// </summary>
     void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes);
 
+    /// <summary>Adds a page to <see cref="DataRun.PageEdits"/>. False if the cache has no buffer in which it can be edited.</summary>
+    bool TryOpenInPlace(ReadOnlySpan<byte> key, out int handle);
+
     /// <summary>A new <see cref="Root.Id"/> for the collection under a key.</summary>
     byte[] NewId(ReadOnlyMemory<byte> key);
 

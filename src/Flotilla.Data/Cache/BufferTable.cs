@@ -40,6 +40,22 @@ internal sealed class BufferTable
         return ref slot.Cell is null ? ref Unsafe.NullRef<RecordBuffer>() : ref slot;
     }
 
+    /// <summary>The slot of a buffer that is in the table. This neither hashes nor compares its key.</summary>
+    public ref RecordBuffer Find(in ValueBuffer buffer)
+    {
+        var slots = _slots;
+        var mask = slots.Length - 1;
+        for (var at = buffer.Hash & mask; slots[at].Cell is { } cell; at = (at + 1) & mask)
+        {
+            if (cell == buffer.Cell)
+            {
+                return ref slots[at];
+            }
+        }
+
+        throw new InvalidOperationException("A record has changed while its buffer was edited.");
+    }
+
     /// <summary>Adds a buffer, or replaces the one with the same key.</summary>
     public void Set(in RecordBuffer buffer)
     {

@@ -26,7 +26,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     private const int MaxReadBytes = 256 << 10;
     private const int ReadSizeDivisor = 8; // One read fills at most this fraction of the cache.
-    private const int MaxJoinedRanges = 4096; // The most known ranges that one read merges, because merging blocks the event loop.
     private const int HarmlessHolesDivisor = 256; // Holes that total less than this fraction of the limit are not worth a compaction.
 
     private readonly Arena _recordPages;
@@ -267,7 +266,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void Fill(RecordRead read)
     {
         ArgumentNullException.ThrowIfNull(read);
-        var (range, records) = read.Answer;
+        var answer = read.Answer;
         if (!Reads.TryRemove(read))
         {
             throw new ArgumentException("This cache does not wait for that read.", nameof(read));
@@ -281,25 +280,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return;
         }
 
-        foreach (var record in records)
-        {
-            _tree.Put(record);
-        }
-
-        for (var changes = read.Unwritten.Value; changes is not null; changes = changes.Next)
-        {
-            changes.Replay(range, _tree);
-        }
-
-        if (!read.IsOfOneKey)
-        {
-            _known.Add(_known.Clip(range, MaxJoinedRanges));
-        }
-        else if (!_tree.MarkUsed(range.From))
-        {
-            _known.Add(range); // The key has no record to mark, so remember that it is missing.
-        }
-
+        read.AddToCache(answer, _tree, _known);
         Reads.ForgetWritten();
         _pinned.Clear();
     }
@@ -410,6 +391,17 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _rewritten.Add(_newest.PutInBuffer(draft, spareBytes), draft, value.Length, isTreeOutdated: false);
         _tree.Put(key, value, version, expiresAtMs);
         EndChange(before);
+    }
+
+    /// <summary>Finds the buffer of a record without an expiry. False unless the record was rewritten since the last checkpoint.</summary>
+    public bool TryEdit(ReadOnlySpan<byte> key, out ValueBuffer buffer) => _rewritten.TryEdit(key, out buffer);
+
+    /// <summary>Makes the first bytes of an edited buffer the record's value, with a new version.</summary>
+    public void CommitEdits(in ValueBuffer buffer, int valueBytes, in Version version)
+    {
+        _rewritten.CommitEdits(in buffer, valueBytes, in version);
+        _newest.NoteOverwrite();
+        Bytes += valueBytes - buffer.StoredBytes;
     }
 
     /// <inheritdoc/>

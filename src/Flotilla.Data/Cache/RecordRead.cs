@@ -14,6 +14,9 @@ public sealed class RecordRead
     /// <summary>A read that skips records scans at most this multiple of the bytes that it may return.</summary>
     private const int ScannedPerReturned = 4;
 
+    /// <summary>The most known ranges that one read merges, because merging blocks the event loop.</summary>
+    private const int MaxJoinedRanges = 4096;
+
     private readonly long _maxBytes; // 0 for one key
     private (KeyRange Range, List<Record> Records)? _answer;
 
@@ -68,6 +71,30 @@ public sealed class RecordRead
         _answer = (Range with { To = copier.End ?? Range.To }, copier.Records);
         Skipped = copier.Skipped;
         return copier.Bytes;
+    }
+
+    /// <summary>Puts the <see cref="Answer"/> and the later changes into a cache's tree, and marks its range as known.</summary>
+    internal void AddToCache((KeyRange Range, List<Record> Records) answer, BTree tree, RangeSet known)
+    {
+        var (range, records) = answer;
+        foreach (var record in records)
+        {
+            tree.Put(record);
+        }
+
+        for (var changes = Unwritten.Value; changes is not null; changes = changes.Next)
+        {
+            changes.Replay(range, tree);
+        }
+
+        if (!IsOfOneKey)
+        {
+            known.Add(known.Clip(range, MaxJoinedRanges));
+        }
+        else if (!tree.MarkUsed(range.From))
+        {
+            known.Add(range); // The key has no record to mark, so remember that it is missing.
+        }
     }
 
     /// <summary>Frees the answer, once the cache has it.</summary>

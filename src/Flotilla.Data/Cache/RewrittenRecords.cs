@@ -15,8 +15,8 @@ namespace Flotilla.Data.Cache;
 /// Otherwise a later rewrite would go into an earlier place of the log.</item>
 /// <item>A buffer never changes once its log is closed (<see cref="Freeze"/>). Checkpoints, backups and snapshots for other replicas
 /// read only closed logs, so they see one moment, on any thread. The next rewrite gets a new buffer.</item>
-/// <item>Only committed changes come here. Commands, trial runs of scripts and prepared transactions change copies of their own, so no
-/// buffer is ever rolled back.</item>
+/// <item>Whenever a record is read or the log is closed, its buffer has only committed changes. A caller that edits a buffer
+/// (<see cref="TryEdit"/>) commits or undoes its edits before that.</item>
 /// <item>The tree alone decides which keys exist and which are known. But every value that is read from it must pass through this table.
 /// An outdated record leaves the table only when the tree is brought up to date, or has evicted the record.</item>
 /// <item>A record that is read from a buffer is a loan, like one from the tree. Overwriting a buffer ends all loans.</item>
@@ -27,7 +27,6 @@ namespace Flotilla.Data.Cache;
 internal sealed class RewrittenRecords(BTree tree, Arena pages)
 {
     private const int WrittenBackPerCall = 256;
-    private const int CacheLineBytes = 64;
 
     private readonly BufferTable _buffers = new();
 
@@ -64,23 +63,19 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
     {
         grownBytes = 0;
         ref var buffer = ref _buffers.Find(draft.Key);
-        if (Unsafe.IsNullRef(ref buffer) || buffer.Period != _period)
+        if (Unsafe.IsNullRef(ref buffer) || !IsWritable(in buffer))
         {
             return false;
         }
 
-        // A value that is a loan of the buffer itself would be damaged while the buffer is written.
+        // A value that is a loan of the buffer itself would be damaged for the caller, who may still use it.
         if (draft.Length > buffer.Cell.Length || value.Overlaps(buffer.Cell))
         {
             return false;
         }
 
-        pages.EndLoans();
-        draft.WriteAfterKey(buffer.Cell);
-        buffer.ValueAt = (ushort)(draft.Length - value.Length);
         grownBytes = value.Length - buffer.ValueBytes;
-        buffer.ValueBytes = checked((ushort)value.Length);
-        buffer.IsTreeOutdated = true;
+        Overwrite(ref buffer, in draft, value.Length);
         return true;
     }
 
@@ -110,18 +105,31 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
             return false;
         }
 
-        // A search reads one cache line after the other, and would wait for each. These loads wait for all lines at once.
-        var cell = buffer.Cell;
-        var end = buffer.ValueAt + buffer.ValueBytes;
-        for (var at = CacheLineBytes; at < end; at += CacheLineBytes)
+        LoadIntoCpuCache(in buffer);
+        value = pages.Lend(buffer.Cell.AsMemory(buffer.ValueAt, buffer.ValueBytes));
+        return true;
+    }
+
+    /// <summary>Finds the buffer of a record without an expiry, to edit its value. False if it has none, or if that is frozen.</summary>
+    public bool TryEdit(ReadOnlySpan<byte> key, out ValueBuffer value)
+    {
+        ref var buffer = ref _buffers.Find(key);
+        if (Unsafe.IsNullRef(ref buffer) || !IsWritable(in buffer))
         {
-#pragma warning disable RS0030 // No other thread is involved. The compiler would remove a plain load whose result is unused.
-            _ = Volatile.Read(ref cell[at]);
-#pragma warning restore RS0030
+            value = default;
+            return false;
         }
 
-        value = pages.Lend(cell.AsMemory(buffer.ValueAt, buffer.ValueBytes));
+        LoadIntoCpuCache(in buffer);
+        value = new ValueBuffer(in buffer);
         return true;
+    }
+
+    /// <summary>Gives an edited value its new length and version.</summary>
+    public void CommitEdits(in ValueBuffer edited, int valueBytes, in Version version)
+    {
+        var draft = new Cell.Draft(edited.Key, edited.Span[..valueBytes], version, expiresAtMs: 0);
+        Overwrite(ref _buffers.Find(in edited), in draft, valueBytes);
     }
 
     /// <summary>
@@ -172,6 +180,20 @@ internal sealed class RewrittenRecords(BTree tree, Arena pages)
         }
 
         return _frozenKeys == 0;
+    }
+
+    private bool IsWritable(in RecordBuffer buffer) => buffer.Period == _period;
+
+    // A search reads one cache line after the other, and would wait for each. This requests all lines at once.
+    private void LoadIntoCpuCache(in RecordBuffer buffer) => pages.LoadIntoCpuCache(buffer.Cell.AsSpan(buffer.ValueAt, buffer.ValueBytes));
+
+    private void Overwrite(ref RecordBuffer buffer, in Cell.Draft draft, int valueBytes)
+    {
+        pages.EndLoans();
+        draft.WriteAfterKey(buffer.Cell);
+        buffer.ValueAt = (ushort)(draft.Length - valueBytes);
+        buffer.ValueBytes = checked((ushort)valueBytes);
+        buffer.IsTreeOutdated = true;
     }
 
     private void WriteBack(ReadOnlySpan<byte> key)

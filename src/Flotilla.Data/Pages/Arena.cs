@@ -123,6 +123,9 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
     /// <summary>Tells the CPU that about these bytes of a page will soon be read. They may lie beyond its end.</summary>
     public void LoadIntoCpuCache(PageId page, int offset, int bytes) => _blocks.LoadIntoCpuCache(_table[page], offset, bytes);
 
+    /// <summary>Tells the CPU that bytes outside the arena will soon be read.</summary>
+    public void LoadIntoCpuCache(ReadOnlySpan<byte> bytes) => pool.LoadIntoCpuCache(bytes);
+
     public override int RoundUp(int bytes) => BlockAllocator.RoundUp(bytes);
 
     /// <summary>Ends all loans. If there are too many holes, moves the pages out of the emptiest slabs and releases those slabs.</summary>

@@ -18,7 +18,7 @@ public abstract class SlabPool
     /// <summary>Returns the memory through which a borrower reads a page. The simulator's throws once the loan has ended.</summary>
     public virtual ReadOnlyMemory<byte> Lend(Memory<byte> page, ILender lender) => page;
 
-    /// <summary>Tells the CPU to load bytes of a slab into its cache, without waiting for them.</summary>
+    /// <summary>Tells the CPU to load bytes into its cache, without waiting for them.</summary>
     public virtual void LoadIntoCpuCache(ReadOnlySpan<byte> bytes)
     {
     }

@@ -12,6 +12,9 @@ namespace Flotilla.Data.Tree;
 /// </summary>
 internal readonly ref struct Cell
 {
+    /// <summary>The most bytes between the key and the value of a record without an expiry: flags, version and length.</summary>
+    public const int MaxHeadBytes = FlagsBytes + 5 + 5 + 10 + 10 + 5;
+
     private const int FlagsBytes = 1;
     private const int PageIdBytes = sizeof(int);
 
@@ -128,11 +131,16 @@ internal readonly ref struct Cell
             WriteAfterKey(cell);
         }
 
-        /// <summary>Overwrites a cell that has the same key.</summary>
+        /// <summary>Overwrites a cell that has the same key. The value may lie in that cell.</summary>
         public void WriteAfterKey(Span<byte> cell)
         {
             var at = Key.Length;
             var isOutside = _outside != PageId.None;
+            if (!isOutside)
+            {
+                _value.CopyTo(cell[(Length - _value.Length)..]); // Comes first, because a longer version may overwrite the value's start.
+            }
+
             cell[at++] = (byte)((_expiresAtMs == 0 ? 0 : HasExpiry) | (isOutside ? ValueOutside : 0) | (IsUsed ? Used : 0));
             WriteVarint(cell, ref at, _version.SlotEpoch);
             WriteVarint(cell, ref at, _version.ModeEpoch);
@@ -150,7 +158,6 @@ internal readonly ref struct Cell
             else
             {
                 WriteVarint(cell, ref at, (uint)_value.Length);
-                _value.CopyTo(cell[at..]);
             }
         }
     }

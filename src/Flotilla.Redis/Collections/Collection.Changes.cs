@@ -156,10 +156,10 @@ internal sealed partial class Collection
     private void ChangeLeaf(int start, int end, ReadOnlySpan<byte> cells, int addedCount, GrowthSide growth = GrowthSide.Within)
     {
         var leaf = _path[^1].Page;
-        call.Spend(leaf.Bytes.Length / Page.FullBytes * StepsOfSearch); // The leaf is copied, so a long one costs extra.
+        call.Spend(leaf.Bytes.Length / Page.FullBytes * StepsOfSearch); // The leaf may be copied, so a long one costs extra.
         call.SpendWritten(cells.Length);
         call.NoteEdit(leaf.Number, start, cells);
-        leaf.Replace(start, end, cells);
+        leaf.Edit(start, end, cells);
         Repair(addedCount, addedBytes: cells.Length - (end - start), growth);
     }
 
@@ -171,7 +171,7 @@ internal sealed partial class Collection
         _isChanged = true;
 
         var rebalancer = new Rebalancer(this);
-        rebalancer.RepairPath(_path, addedCount, addedBytes, growth);
+        rebalancer.RepairPath(_path, addedCount, addedBytes, growth, writesWholePath: call.Records.Level >= FormatLevel.WrittenPaths);
         _top = rebalancer.RepairTop(_top, growth);
     }
 }

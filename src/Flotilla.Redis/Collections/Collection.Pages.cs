@@ -41,7 +41,7 @@ internal sealed partial class Collection
         var records = call.Writable;
         var needsId = _id.IsEmpty && _nextPage > 0; // The ID is part of the keys of pages, so the first page creates it.
         var id = needsId ? records.NewId(Name) : _id;
-        SavePages(id.Span);
+        _pagePool.SaveChanged(id.Span);
         if (_garbage is not null)
         {
             // The record expires at once, and its expiry removes the pages that it lists.
@@ -93,34 +93,12 @@ internal sealed partial class Collection
     }
 
     /// <summary>Reads a stored page from the cache. If the page is only on disk, this requests it and returns null.</summary>
-    public Page? Fetch(long number, int height)
-    {
-        var key = KeyOfPage(_id.Span, number);
-        return call.Records.TryFetchPage(key, out var bytes) ? _pagePool.Take(number, height, bytes, key) : null;
-    }
+    public Page? Fetch(long number, int height) => _pagePool.Fetch(_id, number, height);
 
-    private static ReadOnlyMemory<byte> RequireFitsRecord(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
+    /// <summary>Returns the value of a root or page, or fails the command if it is too long for a record.</summary>
+    public static ReadOnlyMemory<byte> RequireFitsRecord(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
         ? value // Release 1.9.0 looks for "; nothing was written" in the error below: keep it (PinnedPhraseTests).
         : throw new CommandInterruptedException("ERR an element with its name must be shorter than 4 MiB; nothing was written");
-
-    private void SavePages(ReadOnlySpan<byte> id)
-    {
-        foreach (var page in _pagePool.Registered)
-        {
-            if (page.IsChanged)
-            {
-                var key = page.Key.IsEmpty ? KeyOfPage(id, page.Number) : page.Key;
-                call.Writable.PutHidden(key, RequireFitsRecord(page.Bytes), expiresAtMs: 0, page.StoredBytes);
-            }
-        }
-    }
-
-    private ReadOnlyMemory<byte> KeyOfPage(ReadOnlySpan<byte> id, long number)
-    {
-        var key = call.Allocate(Root.KeyLength(id));
-        Root.WriteKey(key.Span, HiddenKind.Page, id, number);
-        return key;
-    }
 
     private bool IsWorthPrefetching(int searches)
     {

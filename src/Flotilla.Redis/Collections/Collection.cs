@@ -9,9 +9,9 @@ namespace Flotilla.Redis.Collections;
 /// <list type="number">
 /// <item>Either the elements are ordered by distinct keys, or all keys are empty and elements are inserted by index.</item>
 /// <item>Exactly one link (child pointer) leads to a page, from its parent or from <see cref="Garbage"/>. No page number is reused.</item>
-/// <item>Nothing is written before the command ends. So any method may interrupt it, for a page on disk or at a limit.</item>
-/// <item>A command changes only its own copy of a page, and never the bytes that it has read. So undoing it means dropping the copies.
-/// The cache overwrites its pages in place only when the changes are committed.</item>
+/// <item>Nothing is committed before the command ends. So any method may interrupt it, for a page on disk or at a limit.</item>
+/// <item>A command edits a page either in place, with an undo log (<see cref="PageEdits"/>), or in a copy of its own. The bytes of an
+/// <see cref="Element"/> that it has read never change.</item>
 /// <item>The tree's shape and a command's cost never depend on what is cached, because all replicas must have identical pages.</item>
 /// </list>
 /// </remarks>
@@ -23,7 +23,7 @@ internal sealed partial class Collection(DataRun call)
     /// <summary>The pages that the last search visited, from the top page down, each with the cell that was found in it.</summary>
     private readonly List<(Page Page, Cell Cell)> _path = [];
 
-    private readonly PagePool _pagePool = new(call.PageMemory);
+    private readonly PagePool _pagePool = new(call);
     private Page _top = null!;
     private long _expiresAtMs;
 
@@ -91,6 +91,14 @@ internal sealed partial class Collection(DataRun call)
     {
         var (leaf, cell) = Seek(key, out _);
         value = leaf.ElementOf(cell).Value;
+        return !cell.IsGap;
+    }
+
+    /// <summary>As <see cref="TryGet"/>, but the value is valid only until the next change. That change then needs no copy.</summary>
+    public bool TryPeek(ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value)
+    {
+        var (leaf, cell) = Seek(key, out _);
+        value = leaf.ValueOf(cell);
         return !cell.IsGap;
     }
 

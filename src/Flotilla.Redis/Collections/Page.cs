@@ -96,7 +96,7 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 
     /// <summary>Reads a varint, and moves <c>at</c> past it.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private static int ReadVarint(ReadOnlySpan<byte> page, ref int at)
+    public static int ReadVarint(ReadOnlySpan<byte> page, ref int at)
     {
         var length = page[at] & 0x7F;
         for (var shift = 7; page[at++] >= 0x80; shift += 7)
@@ -109,7 +109,8 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 }
 
 /// <summary>
-/// A node of the B+tree that stores a <see cref="Collection"/>. It is searched in its encoded form, and copied when it changes.
+/// A node of the B+tree that stores a <see cref="Collection"/>. It is searched in its encoded form. An edit changes the page in place if
+/// it has a <see cref="Handle"/>, and otherwise changes a copy.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -119,13 +120,15 @@ internal readonly record struct Cell(int Start, int KeyAt, int ValueAt, int End)
 /// The key of a link is a separator: greater than all keys in earlier children, and at most the lowest key in its own child. The key of
 /// the first link is ignored.
 /// </remarks>
-internal sealed class Page(PageMemory? memory)
+internal sealed class Page(PageMemory? memory, PageEdits? edits)
 {
-    /// <summary>A longer page is split. Pages are short, because each write copies a few. All replicas must use the same value.</summary>
+    /// <summary>A longer page is split. Pages are short, because a search is linear. All replicas must use the same value.</summary>
     public const int FullBytes = 1024;
 
+    private bool _hasLentElements;
+
     public Page(long number, int height, ReadOnlyMemory<byte> bytes)
-        : this(memory: null) => Load(number, height, bytes, key: default);
+        : this(memory: null, edits: null) => Load(number, height, bytes, key: default);
 
     public long Number { get; private set; }
 
@@ -135,7 +138,7 @@ internal sealed class Page(PageMemory? memory)
     /// <summary>Empty once the page is removed.</summary>
     public ReadOnlyMemory<byte> Bytes { get; private set; }
 
-    /// <summary>The key of the page's record; empty for a new page.</summary>
+    /// <summary>The key of the page's record; empty for a new page, and for one that was opened in place.</summary>
     public ReadOnlyMemory<byte> Key { get; private set; }
 
     /// <summary>The page's length before the command; 0 for a new page.</summary>
@@ -143,8 +146,13 @@ internal sealed class Page(PageMemory? memory)
 
     public bool IsChanged { get; private set; }
 
+    /// <summary>The page's place in <see cref="PageEdits"/>, as long as its bytes are those in a buffer of the cache.</summary>
+    public int Handle { get; private set; }
+
+    public bool IsInPlace => Handle != PageEdits.NoHandle;
+
     /// <summary>Makes this object stand for another page, which is unchanged so far.</summary>
-    public void Load(long number, int height, ReadOnlyMemory<byte> bytes, ReadOnlyMemory<byte> key)
+    public void Load(long number, int height, ReadOnlyMemory<byte> bytes, ReadOnlyMemory<byte> key, int handle = PageEdits.NoHandle)
     {
         Number = number;
         Height = height;
@@ -152,6 +160,8 @@ internal sealed class Page(PageMemory? memory)
         Key = key;
         StoredBytes = bytes.Length;
         IsChanged = false;
+        Handle = handle;
+        _hasLentElements = false;
     }
 
     public List<Cell> Cells()
@@ -167,7 +177,14 @@ internal sealed class Page(PageMemory? memory)
         return cells;
     }
 
-    public Element ElementOf(Cell cell) => new(Bytes[cell.KeyAt..cell.ValueAt], Bytes[cell.ValueAt..cell.End]);
+    /// <summary>An element, which stays valid until the command ends. The next edit of the page therefore makes a copy.</summary>
+    public Element ElementOf(Cell cell)
+    {
+        _hasLentElements = true;
+        return new Element(Bytes[cell.KeyAt..cell.ValueAt], Bytes[cell.ValueAt..cell.End]);
+    }
+
+    public ReadOnlySpan<byte> ValueOf(Cell cell) => Bytes.Span[cell.ValueAt..cell.End];
 
     public ReadOnlySpan<byte> KeyOf(Cell cell) => Bytes.Span[cell.KeyAt..cell.ValueAt];
 
@@ -221,6 +238,22 @@ internal sealed class Page(PageMemory? memory)
         return Cell.Gap(page.Length);
     }
 
+    /// <summary>As <see cref="Replace"/>, but in place if that is possible. Only the elements that were read stay valid.</summary>
+    public void Edit(int start, int end, ReadOnlySpan<byte> cells)
+    {
+        if (!IsInPlace || _hasLentElements || !edits!.TryReplace(Handle, start, end, cells))
+        {
+            Replace(start, end, cells);
+            return;
+        }
+
+        IsChanged = true;
+        if (cells.Length != end - start)
+        {
+            Bytes = edits.BytesOf(Handle);
+        }
+    }
+
     /// <summary>Replaces the bytes between two offsets with encoded cells. This makes a copy, so earlier slices stay valid.</summary>
     public void Replace(int start, int end, ReadOnlySpan<byte> cells)
     {
@@ -232,24 +265,27 @@ internal sealed class Page(PageMemory? memory)
         cells.CopyTo(bytes[start..]);
         old[end..].CopyTo(bytes[(start + cells.Length)..]);
         Bytes = copy;
+        Handle = PageEdits.NoHandle;
         IsChanged = true;
     }
 
     public void Clear() => Replace(0, Bytes.Length, []);
 
-    /// <summary>Adds to the element count and the byte count of a link, after its subtree has changed.</summary>
-    public void Add(Cell cell, long count, long leafBytes)
+    /// <summary>Adds to the element count and the byte count of the link at an offset, after its subtree has changed.</summary>
+    public void Add(int linkAt, long count, long leafBytes)
     {
-        if (count != 0 || leafBytes != 0)
+        if (IsInPlace)
         {
-            if (!IsChanged)
-            {
-                Replace(0, 0, []); // Gives the page its own writable copy of the bytes.
-            }
-
-            var encoded = MemoryMarshal.AsMemory(Bytes).Span.Slice(cell.ValueAt, Link.Size);
-            var link = Link.Read(encoded);
-            new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(encoded);
+            edits!.NoteOverwrite(Handle, linkAt, Link.Size);
         }
+        else if (!IsChanged)
+        {
+            Replace(0, 0, []); // Gives the page its own writable copy of the bytes.
+        }
+
+        IsChanged = true;
+        var encoded = MemoryMarshal.AsMemory(Bytes).Span.Slice(linkAt, Link.Size);
+        var link = Link.Read(encoded);
+        new Link(link.Number, link.Count + count, link.Bytes + leafBytes).Write(encoded);
     }
 }

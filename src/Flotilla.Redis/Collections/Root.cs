@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using Flotilla.Primitives;
+using Flotilla.Topology;
 
 namespace Flotilla.Redis.Collections;
 
@@ -50,8 +51,7 @@ public readonly record struct Root(
     public static Root? Read(ReadOnlyMemory<byte> value)
     {
         var type = RecordTypes.Of(value.Span);
-        var isCollectionType = type is >= RecordType.Hash and <= RecordType.Stream;
-        if (!isCollectionType || value.Length <= FieldsAt || value.Span[FieldsAt - 1] != 0)
+        if (!IsRoot(value.Span, type))
         {
             return null;
         }
@@ -66,6 +66,26 @@ public readonly record struct Root(
         return new Root(type, head, id, nextPage, count, bytes, height, Top: reader.Take(reader.Remaining));
     }
 
+    /// <summary>The length of a valid root without its top page. 0 for a value for which <see cref="Read"/> returns null.</summary>
+    public static int HeaderBytesOf(ReadOnlySpan<byte> value)
+    {
+        const int stringCount = 2; // The head and the id.
+        const int numberCount = 4;
+        if (!IsRoot(value, RecordTypes.Of(value)))
+        {
+            return 0;
+        }
+
+        var at = FieldsAt;
+        for (var i = 0; i < stringCount + numberCount; i++)
+        {
+            var number = Cell.ReadVarint(value, ref at);
+            at += i < stringCount ? number : 0;
+        }
+
+        return at;
+    }
+
     /// <summary>The size of a value as users know it: that of all elements for a collection, and otherwise its length.</summary>
     /// <param name="head">The value, or at least its first <see cref="MaxFieldBytes"/>.</param>
     /// <param name="length">The length of the whole value.</param>
@@ -78,6 +98,28 @@ public readonly record struct Root(
 
         var fields = head[..Math.Min(head.Length, MaxFieldBytes)];
         return Read(fields.ToArray()) is { } root ? root.Bytes : length;
+    }
+
+    /// <summary>
+    /// Makes the <see cref="Id"/> of a new collection. A slot never repeats a version. So ids collide only if two versions have the same
+    /// hash within one millisecond.
+    /// </summary>
+    /// <param name="key">The full key of the collection.</param>
+    /// <param name="version">The version of the write.</param>
+    /// <param name="nowMs">The time of the write.</param>
+    /// <param name="earlierIds">How many ids the write's batch has made before.</param>
+    internal static byte[] NewId(ReadOnlySpan<byte> key, Data.Version version, long nowMs, uint earlierIds)
+    {
+        var hash = new StableHash(0);
+        hash.Add(earlierIds);
+        hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
+        hash.Add(version.Counter);
+        hash.Add(version.Sub);
+        Span<byte> name = stackalloc byte[2 * sizeof(long)];
+        BinaryPrimitives.WriteUInt128BigEndian(name, new UInt128((ulong)nowMs, hash.Value));
+
+        // The id is the key's hash tag, the low 48 bits of the time, and the 64 bits of the hash.
+        return [.. HiddenKeys.TagOf(key), .. name[2..]];
     }
 
     /// <summary>The key of a page, or of garbage.</summary>
@@ -96,8 +138,11 @@ public readonly record struct Root(
     {
         HiddenKeys.WriteKind(key, kind);
         id.CopyTo(key[HiddenKeys.TagAt..]);
-        BinaryPrimitives.WriteInt64BigEndian(key[^sizeof(long)..], number);
+        WriteNumber(key, number);
     }
+
+    /// <summary>Changes the number in the key of a page.</summary>
+    internal static void WriteNumber(Span<byte> key, long number) => BinaryPrimitives.WriteInt64BigEndian(key[^sizeof(long)..], number);
 
     /// <summary>Encodes the root, in memory of a command.</summary>
     internal ReadOnlyMemory<byte> Encode(DataRun call)
@@ -121,4 +166,7 @@ public readonly record struct Root(
         Top.Span.CopyTo(bytes[^Top.Length..]);
         return value;
     }
+
+    private static bool IsRoot(ReadOnlySpan<byte> value, RecordType type) =>
+        type is >= RecordType.Hash and <= RecordType.Stream && value.Length > FieldsAt && value[FieldsAt - 1] == 0;
 }

@@ -59,7 +59,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
     public static Scored MemberOf(Element element) => new(Members.NameOf(element.Key), ScoreIn(element.Value.Span));
 
     /// <summary>The score under a member's key; null if there is none.</summary>
-    public double? ScoreOf(byte[] key) => elements.TryGet(key, out var value) ? ScoreIn(value.Span) : null;
+    public double? ScoreOf(byte[] key) => elements.TryPeek(key, out var value) ? ScoreIn(value) : null;
 
     /// <summary>The number of members before this one, which need not exist.</summary>
     public long RankOf(Scored scored) => elements.RankOf(RankKeyOf(scored)) - Count;

@@ -1,3 +1,5 @@
+using System.Runtime.InteropServices;
+using Flotilla.Redis.Collections;
 using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.State.Transactions;
@@ -38,6 +40,7 @@ internal abstract class Destination
                 ShowOverwritten(OverwrittenKeys, Step!.Overwritten, version, entry.Machine.Renewal.SubStep);
             }
 
+            CommitEdits(changes.Edits, in version);
             foreach (ref readonly var change in changes.TakeToCommit())
             {
                 Write(in change, version);
@@ -50,7 +53,7 @@ internal abstract class Destination
         public void End(ChangeSet changes)
         {
             entry.Machine.KeyEvents?.Committed.AddRange(changes.Events);
-            entry.MessagesOfCommand.AddRange(changes.Messages);
+            entry.MessagesOfCommand.AddRange(CollectionsMarshal.AsSpan(changes.Messages));
             changes.Clear();
             entry.PageMemory.Rewind();
         }
@@ -83,7 +86,7 @@ internal abstract class Destination
 
         public void Write(in ChangeSet.Change change, in Version version)
         {
-            entry.Budget.SpendOnChange(in change);
+            entry.Budget.SpendOnChange(change.Key.Length, change.Bytes);
             if (spansSlots)
             {
                 entry.Machine.Writer.Write(in change, entry.Machine.InSlotOf(change.Key.Span, version), origin);
@@ -92,6 +95,21 @@ internal abstract class Destination
             {
                 entry.Machine.Writer.Write(in change, in version, origin);
             }
+        }
+
+        // Must precede the other changes, which may replace or remove the buffers of pages that were edited and then copied.
+        private void CommitEdits(PageEdits edits, in Version version)
+        {
+            foreach (ref readonly var page in edits.Pages)
+            {
+                if (page.IsSaved)
+                {
+                    entry.Budget.SpendOnChange(page.Buffer.Key.Length, Math.Max(page.Buffer.StoredBytes, page.Length));
+                    entry.Machine.Writer.CommitEdits(in page.Buffer, page.Length, in version);
+                }
+            }
+
+            edits.EndCommit();
         }
     }
 

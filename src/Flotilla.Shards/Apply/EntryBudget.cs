@@ -82,7 +82,7 @@ internal sealed class EntryBudget(ChecksummedStore store)
         _isAdmitted = false;
     }
 
-    public void SpendOnChange(in ChangeSet.Change change) => _spentBytes += BytesPerChange + change.Key.Length + change.Bytes;
+    public void SpendOnChange(int keyBytes, int valueBytes) => _spentBytes += BytesPerChange + keyBytes + valueBytes;
 
     public void SpendOnReply(int bytes) => _spentBytes += bytes;
 

@@ -70,6 +70,9 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // A batch that fetches as it runs has a PausingCommit instead, which needs only a few records at a time.
     private bool CommitsAtOnceAfterNextCommand => !batch.FetchesAsItRuns && (IsSubBatch || _next == batch.Commands.Count - 1);
 
+    // Whether a command is committed or refused in the call of RunNext that has run it. Only such a command may edit pages in place.
+    private bool CommitsEachCommandAtOnce => IsSubBatch && !batch.FetchesAsItRuns && destination is Destination.Records;
+
     /// <summary>The batch has paused, and the cache may have evicted its records meanwhile.</summary>
     public void NoteEviction() => _mayLackRecords = true;
 
@@ -182,7 +185,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         else
         {
             var (command, arguments) = batch.Commands[_next];
-            IsFetching = records.Run(command, arguments, ReplySpace) == RunOutcome.NotFetched;
+            IsFetching = records.Run(command, arguments, ReplySpace, endsAtOnce: CommitsEachCommandAtOnce) == RunOutcome.NotFetched;
             entry.WorkDone += records.LastWork;
             entry.Changes.ForgetUndo();
             _exceeded = records.Exceeded;

@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis;
@@ -138,7 +137,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     CommandLimits IDataRecords.Limits => new(Limits.CommandSteps, Limits.CommandBytes);
 
-    private DataRun Call => field ??= new DataRun(this) { PageMemory = PageMemory };
+    private DataRun Call => field ??= new DataRun(this) { PageMemory = PageMemory, PageEdits = changes.Edits };
 
     /// <summary>
     /// Forgets a batch that has ended; the caller sets the properties for the next one. This must reset all state, because a replica that
@@ -169,14 +168,17 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public void BeginCommand(int index) => _picks = (ulong)index << 32;
 
     /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
-    public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes)
+    /// <remarks>Pass <c>endsAtOnce</c> only if the changes are committed or cleared before the replica does anything else.</remarks>
+    public RunOutcome Run(DataCommand command, ArraySegment<ReadOnlyMemory<byte>> arguments, int maxReplyBytes, bool endsAtOnce = false)
     {
+        Call.EditsInPlace = endsAtOnce && changes.Count == 0 && store.AllowsEdits;
         _before = (changes.Mark, WrittenBytes, GrownBytes, _idCount, _picks);
         Found = 0;
         LastWork = 0;
         _touchedBytes = 0;
         _needed?.Clear();
         var outcome = Call.Run(command, arguments, maxReplyBytes);
+        CountWritten(changes.Edits.SavedBytes);
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
         if (outcome == RunOutcome.NotFetched)
         {
@@ -320,6 +322,15 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         return !page.IsEmpty;
     }
 
+    public bool TryOpenInPlace(ReadOnlySpan<byte> key, out int handle)
+    {
+        // The command may still copy or remove the page, and the commit then needs the page's key to be known.
+        var isOpen = store.Cache!.TryEdit(key, out var buffer) && PageEdits.Accepts(in buffer) && (IsInMemory || Fetch(key.ToArray()));
+        handle = isOpen ? changes.Edits.Open(in buffer) : PageEdits.NoHandle;
+        _touchedBytes += isOpen ? buffer.StoredBytes : 0;
+        return isOpen;
+    }
+
     public List<ReadOnlyMemory<byte>> AllKeys()
     {
         var keys = changes.KeysOf(Prefix, StoredKeys!, LogTimeMs);
@@ -368,21 +379,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
     }
 
-    // Makes the id of a new collection. A slot never repeats a version.
-    // So ids collide only if two versions have the same hash within one millisecond.
-    public byte[] NewId(ReadOnlyMemory<byte> key)
-    {
-        var hash = new StableHash(0);
-        hash.Add(_idCount++);
-        hash.Add(((ulong)Version.SlotEpoch << 32) | Version.ModeEpoch);
-        hash.Add(Version.Counter);
-        hash.Add(Version.Sub);
-        Span<byte> name = stackalloc byte[2 * sizeof(long)];
-        BinaryPrimitives.WriteUInt128BigEndian(name, new UInt128((ulong)NowMs, hash.Value));
-
-        // The id is the key's hash tag, the low 48 bits of the time, and the 64 bits of the hash.
-        return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
-    }
+    public byte[] NewId(ReadOnlyMemory<byte> key) => Root.NewId(KeyOf(key).Span, Version, NowMs, _idCount++);
 
     private static bool IsError(ReadOnlySpan<byte> reply) => reply is [(byte)'-', ..];
 

@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Apply;
@@ -14,7 +15,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Tests.Pinned;
 
-/// <summary>Applies entries at one format level. A cold player has its records on disk, and pauses wherever it can.</summary>
+/// <summary>
+/// Applies entries at one format level. A cold player has its records on disk, and pauses wherever it can. A warm player takes no
+/// checkpoints, so it edits pages in place wherever it can.
+/// </summary>
 internal sealed class LogPlayer
 {
     private const int ShownBytes = 200;
@@ -29,7 +33,7 @@ internal sealed class LogPlayer
     public LogPlayer(int level, bool isCold)
     {
         _disk = isCold ? new CachedRecords(maxBytes: 4096) : null;
-        Machine = new StateMachine(_disk is null ? new BTree() : _disk.Cache, Words.AllSlots, level: level);
+        Machine = new StateMachine(_disk?.Cache ?? new RecordCache(new CheckedSlabs()), Words.AllSlots, level: level);
         _run = new EntryRun(Machine);
     }
 

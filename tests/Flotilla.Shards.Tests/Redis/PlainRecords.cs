@@ -61,6 +61,8 @@ internal sealed class PlainRecords : IWritableRecords
     public void PutHidden(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
         throw new NotSupportedException("These records have no pages.");
 
+    public bool TryOpenInPlace(ReadOnlySpan<byte> key, out int handle) => throw new NotSupportedException("These records have no pages.");
+
     public byte[] NewId(ReadOnlyMemory<byte> key) => throw new NotSupportedException("These records have no pages.");
 
     public void Undo()

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Data;
 using Flotilla.Primitives;
+using Flotilla.Redis.Collections;
 using Flotilla.Redis.Notifications;
 using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
@@ -43,6 +44,9 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 
     /// <summary>The changes, in the order of their first writes.</summary>
     public IReadOnlyList<Change> All => _changes;
+
+    /// <summary>The pages that the last command has edited in place. They are not among the other changes.</summary>
+    public PageEdits Edits { get; } = new();
 
     /// <summary>The keyspace notifications of the Redis commands that have made the changes.</summary>
     public List<KeyEvent> Events { get; } = [];
@@ -126,9 +130,10 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 
     void IWriteTarget.Remove(ReadOnlyMemory<byte> key, in Record old) => Remove(key);
 
-    /// <summary>Takes back the changes since a <see cref="Mark"/>.</summary>
+    /// <summary>Takes back the changes since a <see cref="Mark"/>, and all <see cref="Edits"/>.</summary>
     public void Undo(int mark)
     {
+        Edits.Undo();
         while (_undo.Count > mark)
         {
             var (index, replaced, bytesBefore) = _undo[^1];
@@ -213,6 +218,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>Drops all changes.</summary>
     public void Clear()
     {
+        Edits.Undo();
         _keys.Clear();
         _changes.Clear();
         ForgetUndo();

@@ -58,7 +58,10 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public bool HasHidden => Counts.Hidden.Keys > 0;
 
     /// <summary>The store, if it is a cache.</summary>
-    public RecordCache? Cache => store as RecordCache;
+    public RecordCache? Cache { get; } = store as RecordCache;
+
+    /// <summary>Whether pages may be edited in place. A move that this replica drives reads the old page at each write.</summary>
+    public bool AllowsEdits => Cache is not null && Moving.Count == 0;
 
     /// <summary>The moves that this replica drives. They are notified of every change. Not part of the state.</summary>
     public List<MovingRecords> Moving { get; } = [];
@@ -194,8 +197,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// </summary>
     public void RewritePage(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, in Version version, int spareBytes, bool hasEdits = false)
     {
-        NotifyOfWrite(key, value, version, expiresAtMs: 0);
-        _changesHash += hasEdits ? DigestOfEditedPage(key, value.Length) : DigestOfWrite(key, value, version, expiresAtMs: 0);
+        AnnouncePage(key, value, in version, hasEdits);
         var countBefore = Count;
         var bytesBefore = Bytes;
         store.Rewrite(key, value, version, expiresAtMs: 0, spareBytes);
@@ -203,6 +205,18 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         if (growth != default)
         {
             Counts.Add(Slot.Of(key), key, growth);
+        }
+    }
+
+    /// <summary>As <see cref="RewritePage"/>, for a page that was edited in its buffer, and now has this length.</summary>
+    public void CommitEdits(in ValueBuffer page, int length, in Version version, bool hasEdits)
+    {
+        var key = page.Key;
+        AnnouncePage(key, page.Span[..length], in version, hasEdits);
+        Cache!.CommitEdits(in page, length, in version);
+        if (length != page.StoredBytes)
+        {
+            Counts.Add(Slot.Of(key), key, new RecordCount(Keys: 0, Expiring: 0, length - page.StoredBytes));
         }
     }
 
@@ -337,6 +351,12 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         NotifyOfWrite(key, value, version, expiresAtMs);
         _changesHash += DigestOfWrite(key, value, version, expiresAtMs);
+    }
+
+    private void AnnouncePage(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, in Version version, bool hasEdits)
+    {
+        NotifyOfWrite(key, value, version, expiresAtMs: 0);
+        _changesHash += hasEdits ? DigestOfEditedPage(key, value.Length) : DigestOfWrite(key, value, version, expiresAtMs: 0);
     }
 
     private void NotifyOfWrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, in Version version, long expiresAtMs)

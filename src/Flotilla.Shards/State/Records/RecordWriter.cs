@@ -1,5 +1,6 @@
 using System.Runtime.InteropServices;
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis;
@@ -37,11 +38,13 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     private const int MaxRewrittenBytes = 2 * Page.FullBytes;
 
     /// <summary>The spare capacity for the version and the length of a rewritten page, which are stored as varints.</summary>
-    private const int VersionGrowthBytes = 8;
+    private const int VersionGrowthBytes = 32;
 
     private ChecksummedStore Store => machine.Store;
 
     private LogIndex CurrentEntry => machine.LastApplied.Next;
+
+    private bool ChecksumsEdits => machine.Level >= FormatLevel.EditChecksums;
 
     private WriteOrigin NonRedisOrigin => new(machine.LogTimeMs, IsRedis: false);
 
@@ -82,6 +85,10 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             machine.MissingKeys.Note(key.Span, version, CurrentEntry);
         }
     }
+
+    /// <summary>Commits the edits that a command has made in the buffer of a page, which now has this length.</summary>
+    public void CommitEdits(in ValueBuffer page, int length, in Version version) =>
+        Store.CommitEdits(in page, length, in version, hasEdits: ChecksumsEdits);
 
     /// <summary>Removes a record that was taken from the expiry index.</summary>
     public void Expire(byte[] key)
@@ -135,12 +142,12 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
             DropPages(key.Span, value.Span, origin);
         }
 
-        if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.Read(value) is { } root)
+        if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.HeaderBytesOf(value.Span) is > 0 and var headerBytes)
         {
             PutRoot(in record);
 
             // Watchers get only the type and the size of a collection.
-            machine.Events?.Add(ShardEventKind.Put, key.Span, value.Span[..^root.Top.Length], version);
+            machine.Events?.Add(ShardEventKind.Put, key.Span, value.Span[..headerBytes], version);
         }
         else if (value.Length < Record.LongBytes)
         {
@@ -183,7 +190,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         {
             // A page is split before it exceeds its full size, unless it has long elements.
             var spareBytes = length <= Page.FullBytes ? Page.FullBytes - length + VersionGrowthBytes : SpareBytesOf(length);
-            Store.RewritePage(key, page.Span, version, spareBytes, hasEdits: machine.Level >= FormatLevel.EditChecksums);
+            Store.RewritePage(key, page.Span, version, spareBytes, hasEdits: ChecksumsEdits);
         }
         else
         {

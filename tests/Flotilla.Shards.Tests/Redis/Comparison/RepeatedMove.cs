@@ -20,11 +20,13 @@ internal sealed class RepeatedMove(ChecksummedStore source, IRecordView model, A
     private const int ChunkBytes = 2000;
     private const int VisitsPerStep = 5;
     private const int MaxStepsWhileFrozen = 100_000;
+    private const int StepsBetweenMoves = 200; // Pages are edited in place only while no move runs.
 
     private readonly Random _random = new(2);
     private readonly KeyImage _noKeys = new IdempotencyTable().Snapshot();
     private readonly BTree _target = new();
     private MoveContent? _content;
+    private int _restingSteps;
 
     /// <summary>The number of moves that have ended.</summary>
     public int Arrivals { get; private set; }
@@ -32,6 +34,12 @@ internal sealed class RepeatedMove(ChecksummedStore source, IRecordView model, A
     /// <summary>Begins a move, or continues it. Call it between two entries.</summary>
     public void Step()
     {
+        if (_restingSteps > 0)
+        {
+            _restingSteps--;
+            return;
+        }
+
         if (_content is null)
         {
             _content = new MoveContent(source, SlotEpochs.Of(SlotSet.All, SlotEpoch.First));
@@ -73,6 +81,7 @@ internal sealed class RepeatedMove(ChecksummedStore source, IRecordView model, A
         source.Moving.Clear();
         _target.Clear();
         _content = null;
+        _restingSteps = StepsBetweenMoves;
         Arrivals++;
     }
 

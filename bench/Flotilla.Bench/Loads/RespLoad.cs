@@ -20,7 +20,7 @@ internal sealed record Commands(string Template, int Clients, int Pipeline = 1)
 
     /// <summary>One command for each number below a count, in long pipelines.</summary>
     public static Commands ForEach(string template, int count) =>
-        new(template, Clients: 8, Pipeline: Math.Clamp((128 << 10) / template.Length, 1, 128)) { Count = count };
+        new(template, Clients: 8, Pipeline: Math.Clamp((128 << 10) / new RespTemplate(template).Length, 1, 128)) { Count = count };
 
     /// <summary>The number of the command at a position. A stride that is a prime above any count reaches each number once.</summary>
     public long NumberAt(long position) => IsScattered ? position * 2_654_435_761 % Count : position;

@@ -25,6 +25,9 @@ internal static class MemoryScenarios
         },
         LargeNode("large-node", "loads, reads, overwrites and deletes ten times the memory; 25 GB of disk", isScattered: true),
         LargeNode("large-node-ordered", "as large-node, but writes in key order", isScattered: false),
+        DiskWrites("disk-random", "time, bytes written and disk space for incompressible values", static trial => trial.RandomValue),
+        DiskWrites("disk-json", "as disk-random, but with JSON documents", static trial => trial.JsonValue),
+        DiskWrites("disk-ordered", "as disk-random, but writes in key order", static trial => trial.RandomValue, isScattered: false),
         new("large-cluster", "a new replica, a backup and a new shard under clients, then a restore; 25 GB of disk", LargeClusterAsync)
         {
             Setup = Setup.Fresh("--memory 256MiB"),
@@ -34,8 +37,8 @@ internal static class MemoryScenarios
 
     private static async Task StallsAsync(Trial trial)
     {
-        var writes = new Commands(RedisScenarios.Set(trial), trial.Clients, trial.Pipeline);
-        var load = writes with { Template = $"SET key:<i> {trial.Value}", Count = trial.Records };
+        var writes = new Commands($"SET key:<{trial.Records}> {trial.RandomValue}", trial.Clients, trial.Pipeline);
+        var load = writes with { Template = $"SET key:<i> {trial.RandomValue}", Count = trial.Records };
         await ProbeAsync(trial, "load", () => trial.SendAllAsync(load));
         await ProbeAsync(trial, "overwrite", () => trial.MeasureAsync(writes));
         await ProbeAsync(trial, "read", () => trial.MeasureAsync(writes with { Template = RedisScenarios.Get(trial) }));
@@ -83,14 +86,52 @@ internal static class MemoryScenarios
     }
 
     private static Scenario LargeNode(string name, string summary, bool isScattered) =>
-        new(name, summary, trial => LargeNodeAsync(trial, Writes(trial) with { IsScattered = isScattered }))
+        new(name, summary, trial => LargeNodeAsync(trial, Writes(trial, trial.RandomValue) with { IsScattered = isScattered }))
         {
             Setup = Setup.Fresh("--memory 512MiB"),
             Options = "--nodes 1 --clients 50 --records 5000000 --value-bytes 1024 --seconds 10 --rounds 1",
         };
 
-    /// <summary>Writes each record, with its number at the end of its value.</summary>
-    private static Commands Writes(Trial trial) => Commands.ForEach($"SET {Key} {trial.Value[RespTemplate.Digits..]}<i>", trial.Records);
+    private static Scenario DiskWrites(string name, string summary, Func<Trial, string> value, bool isScattered = true) =>
+        new(name, summary, trial => DiskWritesAsync(trial, Writes(trial, value(trial)) with { IsScattered = isScattered }))
+        {
+            Setup = Setup.Fresh("--memory 512MiB"),
+            Options = "--nodes 1 --clients 50 --records 5000000 --value-bytes 1024 --seconds 10 --rounds 1",
+        };
+
+    private static Commands Writes(Trial trial, string value) => Commands.ForEach($"SET {Key} {value}", trial.Records);
+
+    private static async Task DiskWritesAsync(Trial trial, Commands writes)
+    {
+        // Without the keys that have probed the node at its start, rising keys are the highest ones.
+        await Task.WhenAll("abcdef".Select(key => trial.Nodes.RunAsync("del", $"probe-{key}")));
+        await WriteAndSettleAsync(trial, "load", writes);
+        trial.Report("GET of any record", await trial.MeasureAsync(new Commands($"GET big:00<{trial.Records}>", trial.Clients)));
+        await WriteAndSettleAsync(trial, "overwrite", writes);
+    }
+
+    /// <summary>Sends writes. The bytes written and the disk space include the compactions that are still due afterwards.</summary>
+    private static async Task WriteAndSettleAsync(Trial trial, string step, Commands writes)
+    {
+        var process = trial.Nodes.Servers[0].Process;
+        var writtenBefore = process.WrittenMiB;
+        var measured = await trial.SendAllAsync(writes);
+        double written;
+        do
+        {
+            written = process.WrittenMiB;
+            await Task.Delay(TimeSpan.FromSeconds(1));
+        }
+        while (process.WrittenMiB > written + 1);
+
+        var valueMiB = (double)trial.Records * trial.Value.Length / (1 << 20);
+        trial.Report(
+            step,
+            measured,
+            new Figure("written ÷ values", (written - writtenBefore) / valueMiB) { IsCompared = true },
+            await trial.DiskAsync("records") with { IsCompared = true },
+            trial.PeakMemory());
+    }
 
     private static async Task LargeNodeAsync(Trial trial, Commands writes)
     {
@@ -136,7 +177,7 @@ internal static class MemoryScenarios
     {
         var nodes = trial.Nodes;
         var folder = nodes.Workspace.NewFolder();
-        await trial.TimeAsync("load", () => trial.SendAllAsync(Writes(trial) with { IsScattered = true }));
+        await trial.TimeAsync("load", () => trial.SendAllAsync(Writes(trial, trial.RandomValue) with { IsScattered = true }));
 
         // The clients have small records of their own.
         await trial.SendAllAsync(Commands.ForEach($"SET key:<i> {new string('v', 100)}", 10_000));
@@ -167,13 +208,13 @@ internal static class MemoryScenarios
     private static async Task ReadBackAsync(Trial trial, NodeCluster nodes)
     {
         using var database = FlotillaDatabase.Connect(nodes.ConnectionString);
-        var padding = trial.Value[RespTemplate.Digits..];
+        var value = trial.RandomValue;
         var count = 0;
         await foreach (var page in database.Client.ScanAsync("big:"u8.ToArray()))
         {
             foreach (var record in page.Document?.Items ?? throw new IOException($"the scan has failed: {page.Error}"))
             {
-                if (record.Key != $"big:{count:D14}" || record.Value != $"{padding}{count:D12}")
+                if (record.Key != $"big:{count:D14}" || !RecordBytes.ValueOf(record).SequenceEqual(RespTemplate.Expand(value, count)))
                 {
                     throw new InvalidDataException($"record {count} is missing or wrong");
                 }

@@ -44,7 +44,7 @@ internal static class RestartScenarios
     {
         var servers = trial.Nodes.Servers;
         trial.Report("empty", new Figure("s", trial.Nodes.StartTime.TotalSeconds));
-        await trial.SendAllAsync(Commands.ForEach($"SET key:<i> {trial.Value}", trial.Records) with { IsScattered = true });
+        await trial.SendAllAsync(Commands.ForEach($"SET key:<i> {trial.RandomValue}", trial.Records) with { IsScattered = true });
         servers.ForEach(static server => server.Process.Dispose());
         await trial.TimeAsync("after a kill", StartAgainAsync);
 

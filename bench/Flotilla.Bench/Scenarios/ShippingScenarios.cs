@@ -87,7 +87,7 @@ internal static class ShippingScenarios
         var folder = nodes.Workspace.NewFolder() + "/";
         await trial.FillAsync();
         await trial.TimeAsync("full", () => nodes.RunAsync("backup", folder));
-        await trial.SendAllAsync(Commands.ForEach($"SET key:<{trial.Records}> {trial.Value.ToUpperInvariant()}", trial.Records / 100));
+        await trial.SendAllAsync(Commands.ForEach($"SET key:<{trial.Records}> {trial.RandomValue}", trial.Records / 100));
         await trial.TimeAsync("incremental", () => nodes.RunAsync("backup", folder, "--incremental"));
 
         using var empty = new NodeCluster(nodes.Workspace, nodes.Build, nodes.Servers.Count, nodes.Settings);
@@ -103,7 +103,7 @@ internal static class ShippingScenarios
     {
         var nodes = trial.Nodes;
         await trial.FillAsync();
-        var writes = $"SET key:<10000> {trial.Value}";
+        var writes = $"SET key:<10000> {trial.RandomValue}";
         trial.Report($"{FullLoadClients} clients", await trial.MeasureAsync(new Commands(writes, FullLoadClients)));
         using var clients = await RespLoad.OpenAsync(nodes, new Commands(writes, trial.Clients));
         trial.Report("before", await trial.MeasureAsync(clients));
@@ -179,12 +179,12 @@ internal static class ShippingScenarios
     /// <summary>Returns the database's shard.</summary>
     private static async Task<int> FillDatabaseAsync(Trial trial)
     {
-        await trial.SendAllAsync(Commands.ForEach($"SET {InDatabase}<i> {trial.Value}", trial.Records));
+        await trial.SendAllAsync(Commands.ForEach($"SET {InDatabase}<i> {trial.RandomValue}", trial.Records));
         return (await OwnerAsync(trial.Nodes))!.Id;
     }
 
     private static Task<ILoad> OpenWritersAsync(Trial trial) =>
-        RespLoad.OpenAsync(trial.Nodes, new Commands($"SET {InDatabase}<{trial.Records}> {trial.Value}", trial.Clients));
+        RespLoad.OpenAsync(trial.Nodes, new Commands($"SET {InDatabase}<{trial.Records}> {trial.RandomValue}", trial.Clients));
 
     private static async Task<bool> HasLeftAsync(NodeCluster nodes, int source) =>
         await OwnerAsync(nodes) is { } owner && owner.Id != source;

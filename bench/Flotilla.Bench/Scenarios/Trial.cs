@@ -21,6 +21,12 @@ internal sealed class Trial(Scenario scenario, Cluster cluster, bool hasDetails,
 
     public string Value => new('v', (int)scenario.Sizes[Size.ValueBytes]);
 
+    /// <summary>A value for a <see cref="RespTemplate"/> that differs in each command, and can't be compressed.</summary>
+    public string RandomValue => $"<random:{Value.Length}>";
+
+    /// <summary>A value for a <see cref="RespTemplate"/> that is another JSON document in each command.</summary>
+    public string JsonValue => $"<json:{Value.Length}>";
+
     public TimeSpan Duration => TimeSpan.FromSeconds(scenario.Sizes[Size.Seconds]);
 
     /// <summary>Runs something in the background while work is done, then stops it and returns its result.</summary>
@@ -62,7 +68,7 @@ internal sealed class Trial(Scenario scenario, Cluster cluster, bool hasDetails,
         new($"{subfolder} MiB", (await Task.WhenAll(cluster.Servers.Select(one => one.DiskMiBAsync(subfolder)))).Max(), Summary.Maximum);
 
     /// <summary>Writes the records <c>key:NUMBER</c>.</summary>
-    public Task FillAsync() => SendAllAsync(Commands.ForEach($"SET key:<i> {Value}", Records));
+    public Task FillAsync() => SendAllAsync(Commands.ForEach($"SET key:<i> {RandomValue}", Records));
 
     /// <summary>Sends commands that have a count, and throws if one fails.</summary>
     public async Task<Measurement> SendAllAsync(Commands commands)

@@ -42,6 +42,9 @@ internal sealed class Child : IDisposable
     /// <summary>The part of <see cref="ReadMiB"/> that RocksDB's threads have read for compactions.</summary>
     public double CompactedMiB => ReadMiBOf("rocksdb");
 
+    /// <summary>What the process has written to files so far, including its log.</summary>
+    public double WrittenMiB => FieldOf(Read("io"), "wchar:") / (1 << 20);
+
     /// <summary>The threads that exist now, with their totals so far.</summary>
     public List<ThreadUse> Threads()
     {
